@@ -14,6 +14,8 @@ pub(crate) struct NodeReport {
     pub(crate) horizon: u64,
     /// Backends whose identity the node has read and found to be ours.
     pub(crate) identified: Vec<BackendId>,
+    /// Backends whose circuits are open there: a hint, which other nodes check for themselves.
+    pub(crate) failing: Vec<BackendId>,
     /// How the node is.
     pub(crate) about: About,
 }
@@ -84,6 +86,8 @@ struct Wire {
     identified: Vec<u32>,
     #[prost(message, optional, tag = "3")]
     about: Option<About>,
+    #[prost(uint32, repeated, tag = "140")]
+    failing: Vec<u32>,
 }
 
 impl NodeReport {
@@ -91,6 +95,7 @@ impl NodeReport {
         let wire = Wire {
             horizon: self.horizon,
             identified: self.identified.iter().map(|backend| backend.0).collect(),
+            failing: self.failing.iter().map(|backend| backend.0).collect(),
             about: Some(self.about.clone()),
         };
         wire.encode_to_vec().into()
@@ -102,6 +107,7 @@ impl NodeReport {
         Self {
             horizon: wire.horizon,
             identified: wire.identified.into_iter().map(BackendId).collect(),
+            failing: wire.failing.into_iter().map(BackendId).collect(),
             about: wire.about.unwrap_or_default(),
         }
     }
@@ -116,6 +122,7 @@ mod tests {
         let report = NodeReport {
             horizon: 77,
             identified: vec![BackendId(1), BackendId(9)],
+            failing: vec![BackendId(9)],
             about: About {
                 version: "1.2.3".to_owned(),
                 drift: vec![Drift {

@@ -10,7 +10,7 @@
 //! - the decorators, each a [`Backend`] around a [`Backend`]: [`guard`] (nothing destructive without a
 //!   fresh look at the identity), [`observe`] (metrics), [`limit`] (concurrent requests),
 //!   [`timeout`] (no request goes without progress for long), [`count`] (requests are money),
-//!   [`fault`] (scripted faults for tests);
+//!   [`breaker`] (which backends keep failing), [`fault`] (scripted faults for tests);
 //! - the conformance suite in `conformance` (feature `conformance`), which every implementation and
 //!   every decorated one passes.
 //!
@@ -23,12 +23,13 @@
 //! ```text
 //!   replica writer / reader, executors          (crate `node`)
 //!        │ dyn Backend
-//!   guard → observe → limit → (breaker) → timeout → (fault) → fs | memory | s3
+//!   guard → breaker → observe → limit → timeout → (fault) → fs | memory | s3
 //! ```
 //! A decorator holds its inner backend by value (`Limit<FsBackend>`) or shared
 //! (`Limit<Arc<dyn Backend>>`): `Arc<dyn Backend>` is a [`Backend`] too.
 
 pub mod body;
+pub mod breaker;
 pub mod budget;
 pub mod capabilities;
 #[cfg(any(test, feature = "conformance"))]

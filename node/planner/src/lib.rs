@@ -5,6 +5,7 @@
 //! plan that leaves its executor no choice. May not: IO, a clock, randomness, a configuration.
 
 mod collect;
+mod health;
 mod placement;
 mod read_order;
 mod readers;
@@ -13,7 +14,8 @@ mod sweep;
 mod testing;
 
 pub use collect::{CollectPlan, Held, Horizon, ReleaseStep, Sighting, plan_garbage, plan_release};
-pub use placement::{Candidate, place};
+pub use health::{Availability, Health};
+pub use placement::{Candidate, Domain, Placement, RoutingStrategy, place};
 pub use read_order::read_order;
 pub use readers::reads_horizon;
 pub use sweep::{SealedEpochs, SecondSweeps, SweepReach, SweepTask};

@@ -1,36 +1,215 @@
-//! Where the replicas of a new body go.
+//! Where new replicas go, those of requests and of jobs alike.
 
 use raft_types::BackendId;
+use raft_types::records::BackendState;
 
-/// A backend that takes replicas.
+use crate::health::Availability;
+
+/// Which backend a new replica goes to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RoutingStrategy {
+    /// The first one of the settings that can take it.
+    #[default]
+    Pack,
+    /// The one that has used the smallest share of its quota; among equals, the one with the fewest bytes.
+    Spread,
+}
+
+/// A failure domain: backends that bear the same one may be lost together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Domain(pub u32);
+
+/// What placement knows of a backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Candidate {
     /// The backend.
     pub backend: BackendId,
+    /// Where it stands in its life.
+    pub state: BackendState,
+    /// Whether it can be expected to take a write.
+    pub availability: Availability,
+    /// Its place in the settings.
+    pub rank: u32,
+    /// Its failure domain.
+    pub domain: Domain,
+    /// Bytes that it holds, dead ones included (M15).
+    pub used: u64,
+    /// Bytes that it may hold.
+    pub quota: Option<u64>,
 }
 
-/// Chooses `copies` backends for a new body, best first: the first candidates in the order of
-/// their ids, so that equal views give equal plans. Fewer than wanted where there are fewer.
-pub fn place(candidates: &[Candidate], copies: usize) -> Vec<BackendId> {
-    let mut backends: Vec<BackendId> = candidates.iter().map(|candidate| candidate.backend).collect();
-    backends.sort_unstable();
-    backends.dedup();
-    backends.truncate(copies);
-    backends
+/// Replicas of one blob that need a place.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Placement<'a> {
+    /// How to choose among backends that are equally fit.
+    pub strategy: RoutingStrategy,
+    /// How many, beside those of `holders`.
+    pub copies: usize,
+    /// The size of each.
+    pub bytes: u64,
+    /// Backends that have a replica and keep it. Their domains are avoided.
+    pub holders: &'a [BackendId],
+    /// Backends that are not to be chosen.
+    pub excluded: &'a [BackendId],
+}
+
+impl Candidate {
+    /// An empty, healthy backend without a quota, in a domain of its own and ranked by its id.
+    pub fn new(backend: BackendId) -> Self {
+        Self {
+            backend,
+            state: BackendState::Active,
+            availability: Availability::Up,
+            rank: backend.0,
+            domain: Domain(backend.0),
+            used: 0,
+            quota: None,
+        }
+    }
+
+    /// Whether so many more bytes stay within its quota.
+    pub fn has_room(&self, bytes: u64) -> bool {
+        self.quota
+            .is_none_or(|quota| self.used.saturating_add(bytes) <= quota)
+    }
+
+    /// Whether a replica of this size may be placed on it.
+    pub fn takes(&self, bytes: u64) -> bool {
+        self.state == BackendState::Active && self.availability != Availability::Down && self.has_room(bytes)
+    }
+
+    /// The share of its quota that is used, in units of 2^-64; zero without a quota.
+    fn share_used(&self) -> u128 {
+        self.quota.map_or(0, |quota| {
+            (u128::from(self.used) << u64::BITS) / u128::from(quota.max(1))
+        })
+    }
+}
+
+/// Chooses backends, best first; fewer than wanted where there are fewer.
+///
+/// The domain with the fewest replicas decides first, then health, then the strategy. So replicas share a domain only
+/// where the alternative is to have one replica less.
+pub fn place(candidates: &[Candidate], placement: &Placement<'_>) -> Vec<BackendId> {
+    let mut chosen = Vec::new();
+    while chosen.len() < placement.copies
+        && let Some(next) = best(candidates, placement, &chosen)
+    {
+        chosen.push(next);
+    }
+    chosen
+}
+
+fn best(candidates: &[Candidate], placement: &Placement<'_>, chosen: &[BackendId]) -> Option<BackendId> {
+    let holds =
+        |other: &Candidate| placement.holders.contains(&other.backend) || chosen.contains(&other.backend);
+    candidates
+        .iter()
+        .filter(|candidate| candidate.takes(placement.bytes))
+        .filter(|candidate| !holds(candidate) && !placement.excluded.contains(&candidate.backend))
+        .min_by_key(|candidate| {
+            let neighbours = candidates
+                .iter()
+                .filter(|other| other.domain == candidate.domain && holds(other));
+            let load = match placement.strategy {
+                RoutingStrategy::Pack => (0, 0),
+                RoutingStrategy::Spread => (candidate.share_used(), candidate.used),
+            };
+            (
+                neighbours.count(),
+                candidate.availability,
+                load,
+                candidate.rank,
+                candidate.backend,
+            )
+        })
+        .map(|candidate| candidate.backend)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn four() -> [Candidate; 4] {
+        [0, 1, 2, 3].map(|id| Candidate::new(BackendId(id)))
+    }
+
+    fn copies(copies: usize) -> Placement<'static> {
+        Placement {
+            copies,
+            bytes: 10,
+            ..Placement::default()
+        }
+    }
+
+    fn placed(candidates: &[Candidate], placement: Placement<'_>) -> Vec<u32> {
+        place(candidates, &placement).iter().map(|id| id.0).collect()
+    }
+
     #[test]
-    fn a_body_goes_to_the_first_backends_whatever_the_order_of_the_candidates() {
-        let candidates = [3, 1, 2, 1].map(|id| Candidate {
-            backend: BackendId(id),
-        });
-        assert_eq!(place(&candidates, 1), [1].map(BackendId));
-        assert_eq!(place(&candidates, 2), [1, 2].map(BackendId));
-        assert_eq!(place(&candidates, 9), [1, 2, 3].map(BackendId));
-        assert_eq!(place(&[], 2), []);
+    fn pack_follows_the_settings_and_fills_a_backend_to_its_last_byte() {
+        let mut all = four();
+        all[0].rank = 9;
+        (all[1].used, all[1].quota) = (90, Some(100));
+        assert_eq!(placed(&all, copies(2)), [1, 2]);
+        all[1].used += 1;
+        assert_eq!(placed(&all, copies(9)), [2, 3, 0]);
+    }
+
+    #[test]
+    fn spread_compares_shares_of_quotas_and_bytes_where_there_are_none() {
+        let mut all = four();
+        (all[0].used, all[0].quota) = (50, Some(100));
+        (all[1].used, all[1].quota) = (u64::MAX / 3, Some(u64::MAX));
+        (all[2].used, all[3].used) = (900, 800);
+        let spread = Placement {
+            strategy: RoutingStrategy::Spread,
+            ..copies(4)
+        };
+        assert_eq!(placed(&all, spread), [3, 2, 1, 0]);
+    }
+
+    #[test]
+    fn a_domain_is_shared_only_when_no_other_is_left() {
+        let mut all = four();
+        all[1].domain = all[0].domain;
+        all[2].availability = Availability::Doubted;
+        assert_eq!(placed(&all, copies(4)), [0, 3, 2, 1]);
+    }
+
+    #[test]
+    fn a_holder_occupies_its_domain_and_an_excluded_backend_does_not() {
+        let mut all = four();
+        all[1].domain = all[0].domain;
+        let first = &[BackendId(0)];
+        assert_eq!(
+            placed(
+                &all,
+                Placement {
+                    holders: first,
+                    ..copies(4)
+                }
+            ),
+            [2, 3, 1]
+        );
+        assert_eq!(
+            placed(
+                &all,
+                Placement {
+                    excluded: first,
+                    ..copies(4)
+                }
+            ),
+            [1, 2, 3]
+        );
+    }
+
+    #[test]
+    fn only_active_backends_that_are_not_down_are_chosen() {
+        let mut all = four();
+        all[0].state = BackendState::Attaching;
+        all[1].state = BackendState::Draining;
+        all[2].availability = Availability::Down;
+        assert_eq!(placed(&all, copies(4)), [3]);
     }
 }

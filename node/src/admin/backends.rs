@@ -46,7 +46,7 @@ fn describe(
         return Ok(backend);
     }
     for (node, heard) in heard.iter().filter(|(_, heard)| is_recent(heard.age)) {
-        let list = if heard.report.identified.contains(&id) {
+        let list = if heard.report.identified.contains(&id) && !heard.report.failing.contains(&id) {
             &mut backend.usable_from
         } else {
             &mut backend.unusable_from

@@ -22,6 +22,7 @@ use crate::identity_access::Grants;
 use crate::lifecycle::chain;
 use crate::node_report::Drift;
 use crate::objects::{Access, Granted};
+use crate::replicas::{Backends, StoragePolicy};
 
 /// How often a node looks whether the settings are others: one lookup.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -45,6 +46,7 @@ pub(super) enum AdoptError {
 pub(crate) struct Adopted {
     agreement: Arc<Agreement>,
     access: Arc<Access>,
+    backends: Arc<Backends>,
     standing: Standing,
     /// Whether the newest settings cannot be read here. Requests are refused then.
     unreadable: AtomicBool,
@@ -67,6 +69,7 @@ impl Adopted {
     pub(super) fn new(
         agreement: Arc<Agreement>,
         access: Arc<Access>,
+        backends: Arc<Backends>,
         standing: Standing,
         admission: watch::Sender<Admission>,
         file: &ClusterSettings,
@@ -76,6 +79,7 @@ impl Adopted {
         Self {
             agreement,
             access,
+            backends,
             standing,
             unreadable: AtomicBool::new(false),
             admission,
@@ -140,6 +144,7 @@ impl Adopted {
             revision,
             policy: Arc::new(Grants::of(&present)),
         });
+        self.backends.set_policy(StoragePolicy::of(&present));
         self.admission.send_replace(admission_under(&present));
         // They were made before the settings were offered. One may have been deleted in between, by who owned it.
         buckets::ensure(&self.agreement.metadata, &present).await?;

@@ -1,6 +1,6 @@
 //! What a node demands of the settings of the cluster, beside what they say themselves.
 
-use raft_types::BackendName;
+use raft_types::{BackendName, Feature, FeatureLevel};
 
 use crate::config::{BackendSettings, ClusterSettings, EncryptionMode};
 
@@ -22,6 +22,13 @@ pub(crate) enum Unfit {
     /// Nothing could be sealed.
     #[error("encryption cannot be switched on: this node has no master key")]
     NoMasterKey,
+    /// Nodes of the earlier release could not read them.
+    #[error(
+        "the settings need feature level {} ({}): upgrade every node, then run `holdfast admin upgrade finalize`",
+        .0.since(),
+        .0.summary()
+    )]
+    Level(Feature),
     /// Each node would see another backend.
     #[error(
         "the cluster has {nodes} nodes, and they would not all see the backend {backend}: only a directory that is \
@@ -60,6 +67,12 @@ impl HouseRules {
             _ => Ok(()),
         }
     }
+}
+
+/// Whether every release that may run at `level` can read these settings.
+pub(super) fn judge_level(new: &ClusterSettings, level: FeatureLevel) -> Result<(), Unfit> {
+    let missing = new.features().into_iter().find(|feature| !level.has(*feature));
+    missing.map_or(Ok(()), |feature| Err(Unfit::Level(feature)))
 }
 
 /// A backend of which every node would see another one.

@@ -16,7 +16,7 @@ use raft_types::records::SettingsRecord;
 use raft_types::{Command, Digest, NodeId, Outcome, SettingsVerdict};
 
 use super::buckets::{self, BucketsError};
-use super::house_rules::{HouseRules, Unfit};
+use super::house_rules::{HouseRules, Unfit, judge_level};
 use super::used_backends::{UnnamedBackends, unnamed};
 use crate::config::{ClusterSettings, Problems};
 use crate::identity_access::Grants;
@@ -128,6 +128,9 @@ impl Agreement {
     /// They leave out a backend that holds something, or the nodes that there are cannot use them.
     pub(crate) fn judge(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
         self.fits(new)?;
+        if let Some(identity) = queries::identity(&self.metadata.local())? {
+            judge_level(new, identity.feature_level)?;
+        }
         self.check_backends(new)
     }
 

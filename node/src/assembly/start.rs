@@ -46,7 +46,9 @@ use crate::keys::{BucketKeys, Master, Sealing};
 use crate::lifecycle::{Assemble, AssembleError, Assembled, Failure};
 use crate::metadata::Metadata;
 use crate::objects::{Access, BodyRoom, Gateway, GatewayParts, Granted, ObjectLimits};
-use crate::replicas::{Backends, BlobReader, BlobWriter, Discards, EpochLimits, Epochs, Reads};
+use crate::replicas::{
+    Backends, BlobReader, BlobWriter, Discards, EpochLimits, Epochs, Reads, StoragePolicy,
+};
 
 /// How long a node may take to apply what it had applied before it stopped: minutes of log at the
 /// worst, on a slow disk.
@@ -239,6 +241,7 @@ impl Started<'_> {
 
         let memory = BodyMemory::new(local.server.body_memory);
         let backends = Arc::new(Backends::default());
+        backends.set_policy(StoragePolicy::of(settings));
         let attach = AttachParts {
             metadata: metadata.clone(),
             identity: identity.clone(),
@@ -291,6 +294,7 @@ impl Started<'_> {
         let adopted = Adopted::new(
             Arc::clone(&agreement),
             Arc::clone(&access),
+            Arc::clone(&backends),
             standing,
             admission,
             own,
@@ -309,7 +313,6 @@ impl Started<'_> {
             incarnation: identity.incarnation.counter,
             limits: ObjectLimits {
                 max_object_size: settings.max_object_size,
-                copies: settings.replication.factor as usize,
                 completed_retention: settings.uploads.completed_retention,
                 reserved_buckets: local.reserved_bucket_names(),
             },

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_types::{BackendName, BucketName, PrincipalName};
+use node_backend::breaker::BreakerSettings;
+use node_planner::RoutingStrategy;
+use raft_types::{BackendName, BucketName, Feature, PrincipalName};
 use zeroize::Zeroizing;
 
 use super::secret::Secret;
@@ -37,6 +39,8 @@ pub struct ClusterSettings {
     pub encryption: EncryptionSettings,
     /// Copies.
     pub replication: ReplicationSettings,
+    /// When a failing backend is left alone.
+    pub breaker: BreakerSettings,
     /// When dead bytes are deleted.
     pub garbage: GarbageSettings,
     /// When what a silent node left is given up.
@@ -103,6 +107,8 @@ pub struct BackendSettings {
     pub name: BackendName,
     /// Its kind.
     pub kind: BackendKind,
+    /// Its failure domain, unless it is one of its own.
+    pub domain: Option<String>,
 }
 
 impl BackendSettings {
@@ -139,15 +145,6 @@ pub enum Sharing {
     NodeLocal,
 }
 
-/// Which backend a new object goes to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RoutingStrategy {
-    /// The first one of the file that can take it.
-    Pack,
-    /// The one with the least in it.
-    Spread,
-}
-
 /// Encryption of what goes to a backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EncryptionSettings {
@@ -173,6 +170,39 @@ pub struct ReplicationSettings {
     pub factor: u32,
     /// Copies that are verified before a write is acknowledged.
     pub write_copies: u32,
+    /// What becomes of a write when fewer backends than that are usable.
+    pub shortage: Shortage,
+    /// How often copies that could not be made or moved are tried again.
+    pub worker_interval: Duration,
+    /// Blobs that repair plans at a time.
+    pub batch_size: usize,
+    /// Copies that it makes at a time.
+    pub concurrency: usize,
+    /// How long a backend may be away before its copies are made anew.
+    pub unhealthy_threshold: Duration,
+}
+
+impl Default for ReplicationSettings {
+    fn default() -> Self {
+        Self {
+            factor: 1,
+            write_copies: 1,
+            shortage: Shortage::Recorded,
+            worker_interval: Duration::from_secs(5 * 60),
+            batch_size: 50,
+            concurrency: 5,
+            unhealthy_threshold: Duration::from_secs(10 * 60),
+        }
+    }
+}
+
+/// What becomes of a write when fewer backends are usable than `write_copies`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shortage {
+    /// It is acknowledged with those that there are, and repaired later.
+    Recorded,
+    /// It fails.
+    Refused,
 }
 
 /// When dead bytes are deleted.
@@ -211,6 +241,17 @@ pub struct UploadSettings {
 }
 
 impl ClusterSettings {
+    /// What the feature level must have switched on, because earlier releases refuse such settings.
+    pub(crate) fn features(&self) -> Vec<Feature> {
+        let copies = self.replication.factor > 1
+            || self.replication.shortage == Shortage::Refused
+            || (self.routing == RoutingStrategy::Spread && self.backends.len() > 1)
+            || self.backends.iter().any(|backend| backend.domain.is_some());
+        let mut features = Vec::new();
+        features.extend(copies.then_some(Feature::Copies));
+        features
+    }
+
     /// Tells two settings apart without telling what they are: `mac` over everything in them that is
     /// not a default, secrets included, so it must be keyed with a secret of the cluster. A key that
     /// a later version adds does not change it until somebody sets that key.

@@ -45,7 +45,7 @@ use figment::Figment;
 pub use cluster::{
     AllowedBuckets, BackendKind, BackendSettings, BucketCreation, BucketSettings, ClusterSettings,
     CredentialSettings, EncryptionMode, EncryptionSettings, Fingerprint, GarbageSettings, OPERATOR,
-    ReplicationSettings, RoutingStrategy, SessionSettings, Sharing, UploadSettings, UserSettings,
+    ReplicationSettings, SessionSettings, Sharing, Shortage, UploadSettings, UserSettings,
 };
 pub(crate) use differences::SettingChange;
 pub(crate) use document::data_dir;
@@ -57,6 +57,8 @@ pub use node::{
     HttpProtocols, LogFormat, LogLevel, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, RootAnswer,
     ServerConfig, TlsConfig, TlsVersion,
 };
+pub use node_backend::breaker::BreakerSettings;
+pub use node_planner::RoutingStrategy;
 pub use peers::{ClusterConfig, JoinConfig, PeerConfig, TokenSource};
 pub use places::Places;
 pub use problem::{Problem, Problems, Warning};

@@ -35,6 +35,7 @@ mod sweep_range;
     reason = "tests fail by panicking"
 )]
 mod tests;
+mod watch_backends;
 
 #[cfg(test)]
 pub(crate) use steps::Steps;
@@ -207,6 +208,7 @@ impl Jobs {
         tasks.spawn(discard::run(shared.clone(), discards, stopped.clone()));
         tasks.spawn(keep_keyring::run(shared.clone(), stopped.clone()));
         tasks.spawn(report::run(shared.clone(), stopped.clone()));
+        tasks.spawn(watch_backends::run(shared.clone(), stopped.clone()));
         tasks.spawn(activate::run(shared.clone(), stopped.clone()));
         tasks.spawn(seal_silent::run(shared.clone(), stopped.clone()));
         tasks.spawn(prove_keys::run(shared.clone(), stopped.clone()));

@@ -34,6 +34,7 @@ impl Shared {
         NodeReport {
             horizon: self.metadata.horizon(),
             identified: ours.map(|attached| attached.id).collect(),
+            failing: self.backends.failing(),
             about: self
                 .itself
                 .describe(self.metadata.applied_index(), self.keys.locked()),

@@ -440,8 +440,16 @@ impl BucketKeys {
         }
         let mut verified = Vec::new();
         let mut last = None;
-        for attached in self.backends.all() {
-            if verified.len() == KEYRING_COPIES {
+        let mut backends = self.backends.all();
+        backends.sort_by_cached_key(|attached| !self.backends.is_usable(attached.id));
+        for attached in backends {
+            // A write waits for this, so a backend that is down is tried only where no other has taken it.
+            let enough = if self.backends.is_usable(attached.id) {
+                KEYRING_COPIES
+            } else {
+                1
+            };
+            if verified.len() >= enough {
                 break;
             }
             match keyring_object::write(&attached, &contents, master).await {

@@ -181,10 +181,7 @@ impl Reading {
         if !self.keys.knows(&piece.content) {
             self.keys = keys.for_reading(&piece.content);
         }
-        let stream = reader.open(piece, self.keys.opener(), |replicas| {
-            node_planner::read_order(replicas);
-        })?;
-        Ok(stream)
+        Ok(reader.open(piece, self.keys.opener())?)
     }
 
     /// Looks the next blobs up.
@@ -219,7 +216,7 @@ impl Reading {
         Ok(self
             .current
             .as_mut()
-            .is_some_and(|current| current.add_replicas(replicas, |fresh| node_planner::read_order(fresh))))
+            .is_some_and(|current| current.add_replicas(replicas)))
     }
 }
 

@@ -9,7 +9,7 @@ use raft_types::limits::MIN_PART_SIZE;
 use raft_types::{BucketId, Outcome, Rejection};
 
 use crate::keys::KeysError;
-use crate::replicas::{ReadError, WriteError};
+use crate::replicas::{PlaceError, ReadError, WriteError};
 
 /// When a client is to try again after something that passes: longer than an election, short enough
 /// that a client does not give up.
@@ -69,11 +69,22 @@ pub(crate) fn keys_failed(bucket: BucketId, error: &KeysError) -> Error {
     unavailable()
 }
 
+/// A body has nowhere to go.
+pub(crate) fn place_failed(error: PlaceError) -> Error {
+    match error {
+        PlaceError::Fault(fault) => state_fault(fault),
+        PlaceError::NoRoom { .. } | PlaceError::TooFew { .. } => {
+            tracing::warn!(%error, "a write is refused");
+            unavailable()
+        }
+    }
+}
+
 /// A body was not written.
 pub(crate) fn write_failed(error: WriteError) -> Error {
     match error {
         WriteError::Body(error) => Error::Body(error),
-        WriteError::Epoch(error) => {
+        WriteError::Begin(error) => {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
                 "no attempt could be begun"

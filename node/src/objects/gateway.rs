@@ -25,8 +25,6 @@ use crate::replicas::{Backends, BlobReader, BlobWriter};
 pub(crate) struct ObjectLimits {
     /// Bytes of one PUT or part at most.
     pub(crate) max_object_size: u64,
-    /// Copies of every blob.
-    pub(crate) copies: usize,
     /// How long the result of a completed upload is kept for repetitions.
     pub(crate) completed_retention: Duration,
     /// Names that no bucket may bear, because the listener answers such paths itself.

@@ -13,7 +13,6 @@
 mod access;
 mod body;
 mod buckets;
-mod commit;
 mod complete;
 mod delete;
 mod errors;

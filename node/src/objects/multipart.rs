@@ -15,7 +15,6 @@ use raft_types::{BucketId, Command, ETag as StateETag, ObjectKey, Outcome, Uploa
 
 use super::access::{UsableBucket, usable_bucket};
 use super::buckets::principal;
-use super::commit::commit;
 use super::complete::Listed;
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
@@ -23,7 +22,7 @@ use super::list::{bytes_of, text};
 use super::put::{BodyOf, decide_early};
 use super::{sealed, translate, upload_id};
 use crate::metadata::RequestView;
-use crate::replicas::WrittenBody;
+use crate::replicas::{WrittenBody, commit};
 
 /// An upload that the caller may use.
 struct OpenUpload {
@@ -57,12 +56,11 @@ impl Gateway {
                 (self.clone(), caller, request),
                 |view, (gateway, caller, request)| {
                     let bucket = usable_bucket(&*gateway.policy(), view.tables(), caller, &request.bucket)?;
-                    Ok((bucket, gateway.place(view.tables())?))
+                    Ok((bucket, gateway.place(view.tables(), 0)?.first_choice()))
                 },
             )
             .await?;
         let UsableBucket { id, record } = bucket;
-        let backends = backends.iter().map(|backend| backend.id).collect();
         drop(view);
         let upload = upload_id::draw(SystemTime::now()).map_err(|error| {
             tracing::error!(%error, "no randomness for an upload id");
@@ -118,12 +116,15 @@ impl Gateway {
         mut body: B,
     ) -> Result<StoredPart, Error> {
         self.check_size(body.length())?;
-        let ((_, caller, request), (open, backends)) = view
+        let ((_, caller, request, _), (open, route)) = view
             .decide(
-                (self.clone(), caller, request),
-                |view, (gateway, caller, request)| {
+                (self.clone(), caller, request, body.length()),
+                |view, (gateway, caller, request, length)| {
                     let open = gateway.open_upload(view, caller, &request.upload)?;
-                    Ok((open, gateway.place(view.tables())?))
+                    let route = gateway
+                        .place(view.tables(), *length)?
+                        .pinned_to(&open.record.backends);
+                    Ok((open, route))
                 },
             )
             .await?;
@@ -153,11 +154,11 @@ impl Gateway {
             order,
             computed,
         };
-        let (written, _) = self.write_body(&caller, facts, body, &backends).await?;
+        let (written, _) = self.write_body(&caller, facts, body, route).await?;
         let WrittenBody {
             written,
             digests,
-            tickets,
+            attempts,
         } = written;
         let command = Command::CommitPart(Box::new(CommitPart {
             target,
@@ -171,7 +172,8 @@ impl Gateway {
                 .map(|checksum| translate::checksum(checksum, ChecksumType::FullObject))
                 .collect(),
         }));
-        match commit(&self.parts.metadata, command, tickets)
+        match attempts
+            .commit(&self.parts.metadata, command)
             .await
             .map_err(execute_failed)?
         {

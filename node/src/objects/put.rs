@@ -1,6 +1,5 @@
 //! PUT: place, write, commit.
 
-use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::port::{
@@ -10,19 +9,18 @@ use api::port::{
 use node_crypto::footer::{FooterFacts, Order, Place, UploadPart};
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{CommitObject, NewObject, OrderStamp};
-use raft_types::records::{BackendState, BucketRecord};
+use raft_types::records::BucketRecord;
 use raft_types::{BucketId, Command, ETag as StateETag, MillisUtc, ObjectKey, Outcome};
 
 use super::access::{UsableBucket, usable_bucket};
 use super::buckets::principal;
-use super::commit::commit;
 use super::errors::{
-    execute_failed, keys_failed, rejected, state_fault, unavailable, unexpected, write_failed,
+    execute_failed, keys_failed, place_failed, rejected, state_fault, unavailable, unexpected, write_failed,
 };
 use super::gateway::Gateway;
 use super::translate;
 use crate::metadata::RequestView;
-use crate::replicas::{AttachedBackend, BodyFacts, WrittenBody};
+use crate::replicas::{BodyFacts, Route, WrittenBody};
 
 /// Whose bytes a body is.
 pub(super) struct BodyOf<'a> {
@@ -41,7 +39,7 @@ pub(super) struct BodyOf<'a> {
 struct AcceptedPut {
     bucket: UsableBucket,
     key: ObjectKey,
-    backends: Vec<Arc<AttachedBackend>>,
+    route: Route,
 }
 
 impl Gateway {
@@ -53,16 +51,16 @@ impl Gateway {
         body: B,
     ) -> Result<StoredObject, Error> {
         self.check_size(body.length())?;
-        let ((_, caller, request), accepted) = view
+        let ((_, caller, request, _), accepted) = view
             .decide(
-                (self.clone(), caller, request),
-                |view, (gateway, caller, request)| gateway.accept_put(view, caller, request),
+                (self.clone(), caller, request, body.length()),
+                |view, (gateway, caller, request, length)| gateway.accept_put(view, caller, request, *length),
             )
             .await?;
         let AcceptedPut {
             bucket: UsableBucket { id, record },
             key,
-            backends,
+            route,
         } = accepted;
         let order = self.order(view.read_index());
         // A body may take hours; a snapshot that old would pin files of the store.
@@ -77,11 +75,11 @@ impl Gateway {
             order,
             computed: None,
         };
-        let (written, encryption) = self.write_body(&caller, facts, body, &backends).await?;
+        let (written, encryption) = self.write_body(&caller, facts, body, route).await?;
         let WrittenBody {
             written,
             digests,
-            tickets,
+            attempts,
         } = written;
         let etag = StateETag::of_whole(digests.md5);
         let checksum = digests.checksum;
@@ -104,7 +102,8 @@ impl Gateway {
             conditions: translate::conditions(&request.conditions),
             order,
         }));
-        let committed = match commit(&self.parts.metadata, command, tickets)
+        let committed = match attempts
+            .commit(&self.parts.metadata, command)
             .await
             .map_err(execute_failed)?
         {
@@ -129,16 +128,13 @@ impl Gateway {
         view: &RequestView,
         caller: &Caller,
         request: &PutObject,
+        length: u64,
     ) -> Result<AcceptedPut, Error> {
         let bucket = usable_bucket(&*self.policy(), view.tables(), caller, &request.bucket)?;
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
         decide_early(view.tables(), bucket.id, &key, &request.conditions)?;
-        let backends = self.place(view.tables())?;
-        Ok(AcceptedPut {
-            bucket,
-            key,
-            backends,
-        })
+        let route = self.place(view.tables(), length)?;
+        Ok(AcceptedPut { bucket, key, route })
     }
 
     /// Writes a body of the caller under the bucket's key.
@@ -147,7 +143,7 @@ impl Gateway {
         caller: &Caller,
         of: BodyOf<'_>,
         body: B,
-        backends: &[Arc<AttachedBackend>],
+        route: Route,
     ) -> Result<(WrittenBody, Encryption), Error> {
         let encryption = self.parts.keys.encryption(of.bucket, of.record).await;
         let encryption = encryption.map_err(|error| keys_failed(of.bucket, &error))?;
@@ -161,7 +157,8 @@ impl Gateway {
             computed: of.computed,
         };
         // Not a byte is asked for before there is room for what the body may hold.
-        let needed = self.parts.writer.memory_for(body.length(), backends.len());
+        let (writer, length) = (&self.parts.writer, body.length());
+        let needed = writer.memory_for(length, route.width()) + writer.replay_memory(length, &route);
         let memory = self.parts.room.of(caller).take(needed).await?;
         let session = self.parts.metadata.session();
         let written = tokio::select! {
@@ -172,7 +169,7 @@ impl Gateway {
                 tracing::warn!("a write is given up: the session of this node is sealed");
                 return Err(unavailable());
             }
-            written = self.parts.writer.write(facts, body, &encryption, backends, memory) => written,
+            written = writer.write(facts, body, &encryption, route, memory) => written,
         };
         Ok((written.map_err(write_failed)?, shown))
     }
@@ -196,28 +193,9 @@ impl Gateway {
         }
     }
 
-    /// Where a new body goes.
-    pub(super) fn place(&self, tables: &impl ReadTables) -> Result<Vec<Arc<AttachedBackend>>, Error> {
-        let rows = queries::backends(tables).map_err(state_fault)?;
-        let takes_writes = |id| {
-            let attached = self.parts.backends.get(id);
-            attached.is_some_and(|attached| attached.takes_writes())
-        };
-        let candidates: Vec<_> = rows
-            .into_iter()
-            .filter(|(id, row)| row.state == BackendState::Active && takes_writes(*id))
-            .map(|(id, _)| node_planner::Candidate { backend: id })
-            .collect();
-        let chosen = node_planner::place(&candidates, self.parts.limits.copies);
-        let backends: Vec<_> = chosen
-            .into_iter()
-            .filter_map(|id| self.parts.backends.get(id))
-            .collect();
-        if backends.is_empty() {
-            tracing::warn!("no backend takes writes");
-            return Err(unavailable());
-        }
-        Ok(backends)
+    /// Where a new body of `length` bytes goes.
+    pub(super) fn place(&self, tables: &impl ReadTables, length: u64) -> Result<Route, Error> {
+        Route::plan(&self.parts.backends, tables, length).map_err(place_failed)
     }
 
     pub(super) fn check_size(&self, size: u64) -> Result<(), Error> {

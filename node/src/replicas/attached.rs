@@ -2,13 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use node_backend::breaker::{Breaker, Circuit, CircuitState};
 use node_backend::identity::{Identity, Verdict};
 use node_backend::{Backend, BackendKey, Guard, KeyError, KeyPrefix};
+use parking_lot::Mutex;
 use raft_types::BackendName;
 use raft_types::address::PhysicalKey;
 use raft_types::ids::BackendId;
+
+use super::policy::StoragePolicy;
+use crate::telemetry::copies;
 
 /// A backend whose identity this node has read, with everything that is needed to address it.
 #[derive(Debug)]
@@ -19,7 +25,11 @@ pub(crate) struct AttachedBackend {
     pub(crate) prefix: KeyPrefix,
     /// The adapter with its decorators; refuses what is destructive while the identity is not ours.
     pub(crate) backend: Arc<dyn Backend>,
-    guard: Arc<Guard<Arc<dyn Backend>>>,
+    /// Knows how its requests have ended.
+    pub(super) circuit: Arc<Circuit>,
+    guard: Arc<Guard<Breaker<Arc<dyn Backend>>>>,
+    /// When it was first noticed that the identity is not ours.
+    not_ours_since: Mutex<Option<Instant>>,
 }
 
 impl AttachedBackend {
@@ -33,12 +43,16 @@ impl AttachedBackend {
         expected: Identity,
     ) -> Result<Self, KeyError> {
         let id = expected.backend;
+        let circuit = Arc::new(Circuit::new(Arc::clone(adapter.name()), copies::circuit_changed));
+        let adapter = Breaker::new(adapter, Arc::clone(&circuit));
         let guard = Arc::new(Guard::new(adapter, prefix.clone(), expected)?);
         Ok(Self {
             id,
             prefix,
             backend: Arc::<Guard<_>>::clone(&guard),
+            circuit,
             guard,
+            not_ours_since: Mutex::default(),
         })
     }
 
@@ -55,6 +69,24 @@ impl AttachedBackend {
         self.guard.verdict() == Some(Verdict::Ours)
     }
 
+    /// For how long it has been known not to be ours, if it is not.
+    pub(super) fn not_ours_for(&self) -> Option<Duration> {
+        let mut since = self.not_ours_since.lock();
+        *since = (!self.takes_writes()).then(|| since.unwrap_or_else(Instant::now));
+        since.map(|since| since.elapsed())
+    }
+
+    /// Probes it if its circuit asks for that. A probe reads the identity: what comes back may be another place.
+    pub(crate) async fn probe_if_due(&self) {
+        if let Err(error) = self.circuit.probe_if_due(self.check_identity()).await {
+            tracing::info!(
+                backend = %self.backend.name(),
+                error = &error as &dyn std::error::Error,
+                "a backend has failed its probe"
+            );
+        }
+    }
+
     /// Where an attempt lies on this backend.
     pub(crate) fn key(&self, key: &PhysicalKey) -> Result<BackendKey, KeyError> {
         BackendKey::parse(&key.under(self.prefix.as_str().trim_end_matches('/')))
@@ -65,9 +97,44 @@ impl AttachedBackend {
 #[derive(Debug, Default)]
 pub(crate) struct Backends {
     by_id: ArcSwap<BTreeMap<BackendId, Arc<AttachedBackend>>>,
+    policy: ArcSwap<StoragePolicy>,
+    /// Held while circuits are given their settings, so that none is left with earlier ones.
+    configuring: Mutex<()>,
+    /// When each backend that is not attached here was first missed.
+    missed: Mutex<BTreeMap<BackendId, Instant>>,
 }
 
 impl Backends {
+    /// How they are used.
+    pub(crate) fn policy(&self) -> Arc<StoragePolicy> {
+        self.policy.load_full()
+    }
+
+    /// Goes by this policy from now on. Writes under way keep theirs.
+    pub(crate) fn set_policy(&self, policy: StoragePolicy) {
+        let _configuring = self.configuring.lock();
+        for attached in self.all() {
+            attached.circuit.configure(policy.breaker);
+        }
+        self.policy.store(Arc::new(policy));
+    }
+
+    /// The backend of this id, if it is ours and the settings name it.
+    pub(super) fn writable(&self, id: BackendId) -> Option<Arc<AttachedBackend>> {
+        let attached = self.get(id)?;
+        let is_listed = self.policy.load().locate(attached.backend.name()).is_some();
+        (is_listed && attached.takes_writes()).then_some(attached)
+    }
+
+    /// For how long a backend that is not attached has been missed.
+    pub(super) fn unattached_for(&self, id: BackendId) -> Duration {
+        self.missed
+            .lock()
+            .entry(id)
+            .or_insert_with(Instant::now)
+            .elapsed()
+    }
+
     /// The backend of this id, if this node has attached it.
     pub(crate) fn get(&self, id: BackendId) -> Option<Arc<AttachedBackend>> {
         self.by_id.load().get(&id).cloned()
@@ -88,6 +155,10 @@ impl Backends {
 
     /// Adds a backend, or takes the place of an earlier adapter of the same id.
     pub(crate) fn insert(&self, attached: AttachedBackend) {
+        let _configuring = self.configuring.lock();
+        attached.circuit.configure(self.policy.load().breaker);
+        copies::circuit_is(attached.backend.name(), CircuitState::Closed);
+        self.missed.lock().remove(&attached.id);
         let attached = Arc::new(attached);
         self.by_id.rcu(|map| {
             let mut map = BTreeMap::clone(map);

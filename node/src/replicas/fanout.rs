@@ -1,228 +1,299 @@
 //! One blob on its way to several backends at once.
 
-use bytes::Bytes;
-use futures_util::future::join_all;
-use node_backend::{Body, BodyWriter, PutOptions, Stored, Taken};
-use raft_types::address::BlobAttempt;
-use raft_types::checksum::Crc64;
-use raft_types::commands::NewReplica;
+use std::future::poll_fn;
 use std::sync::Arc;
-use tokio::task::JoinHandle;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::select_all;
+use node_backend::{BodyWriter, Taken};
+use raft_types::checksum::Crc64;
+use raft_types::{BackendId, BlobId};
+use tokio::time::timeout;
 
 use super::attached::AttachedBackend;
-use super::ticket::Ticket;
-use node_backend::BackendKey;
-use node_backend::port::Confirmation;
+use super::destination::{BeginError, Destination, FailedCopy, VerifiedCopy};
+use super::epoch::Epochs;
+use super::put_task::{Ended, PutTask};
+use super::replay::Replay;
+use super::route::Route;
+use super::writer::WriteError;
+use crate::telemetry::copies;
 
-/// One attempt: its ticket, and where it is written.
+/// How long a backend that the acknowledgement does not need may hold the others up. Longer than the hiccups of
+/// providers, since a copy that is left to repair costs egress.
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Each byte restores so much patience: a backend that keeps up 1 MB/s is never left behind.
+const PATIENCE_PER_BYTE: Duration = Duration::from_micros(1);
+
+/// The attempts of one blob. Dropped, all of them are given up.
 #[derive(Debug)]
-pub(super) struct Destination {
-    pub(super) ticket: Ticket,
-    pub(super) backend: Arc<AttachedBackend>,
-    pub(super) key: BackendKey,
+pub(super) struct FanOut<'a> {
+    epochs: &'a Arc<Epochs>,
+    route: &'a mut Route,
+    memory: &'a Arc<Taken>,
+    blob: BlobId,
+    stored: u64,
+    /// Backends of the attempts that have not failed, in the order in which they were chosen.
+    holders: Vec<BackendId>,
+    /// Attempts that wait for the first byte.
+    unstarted: Vec<Destination>,
+    /// `None` before the first byte.
+    replay: Option<Replay>,
+    lanes: Vec<Lane>,
+    patience: Duration,
+    finished: Finished,
 }
 
-/// A streamed blob: every attempt has a task that feeds its backend.
+/// A put under way.
 #[derive(Debug)]
-pub(super) struct FanOut {
-    running: Vec<Running>,
-    /// Puts that took no more: they end with the reason.
-    failed: Vec<PutTask>,
-}
-
-#[derive(Debug)]
-struct Running {
-    writer: BodyWriter,
+struct Lane {
     put: PutTask,
+    /// `None` where it has all bytes from the start.
+    writer: Option<BodyWriter>,
+    intake: Intake,
 }
 
-/// The task of one put, which gives its destination back. It holds the attempt's ticket: a put that
-/// nobody waits for any more goes on until its backend has answered, and the attempt is handed over
-/// only then. Handed over before, its bytes could arrive after their deletion, and stay.
-#[derive(Debug)]
-struct PutTask(JoinHandle<(Destination, node_backend::Result<Stored>)>);
-
-impl PutTask {
-    /// `memory` is that of the bytes, given back when nothing of them is under way any more.
-    fn start(destination: Destination, body: Body, options: PutOptions, memory: impl Send + 'static) -> Self {
-        Self(tokio::spawn(async move {
-            let _memory = memory;
-            let backend = &destination.backend.backend;
-            let result = backend.put(&destination.key, body, options).await;
-            (destination, result)
-        }))
-    }
-
-    /// `None` where it panicked, which the panic hook has told the operator, or ends with the process.
-    async fn end(self) -> Option<(Destination, node_backend::Result<Stored>)> {
-        self.0.await.ok()
-    }
+/// What a put has done with the latest piece.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Intake {
+    Taken,
+    Behind,
+    Closed,
 }
 
-/// What became of all attempts of one blob.
+/// What became of the attempts of one blob by the time that enough of them were verified.
 #[derive(Debug, Default)]
 pub(super) struct Finished {
-    /// Copies that the backends have confirmed.
-    pub(super) verified: Vec<(NewReplica, Ticket)>,
-    /// Attempts that failed.
-    pub(super) failed: Vec<(BlobAttempt, Ticket)>,
-    /// Why the last of them did.
-    pub(super) cause: Option<node_backend::Error>,
+    pub(super) verified: Vec<VerifiedCopy>,
+    pub(super) failed: Vec<FailedCopy>,
+    /// They have been given every byte, and their backends have not answered yet.
+    pub(super) running: Vec<PutTask>,
 }
 
-impl FanOut {
-    /// Begins to write `stored` bytes to all destinations.
-    pub(super) fn begin(destinations: Vec<Destination>, stored: u64, memory: &Arc<Taken>) -> Self {
-        let running = destinations
-            .into_iter()
-            .map(|destination| {
-                let (writer, body) = Body::channel(stored);
-                let put = PutTask::start(destination, body, PutOptions::default(), Arc::clone(memory));
-                Running { writer, put }
-            })
-            .collect();
-        Self {
-            running,
-            failed: Vec::new(),
+impl<'a> FanOut<'a> {
+    /// Begins the attempts of a blob of `stored` bytes. Nothing is sent yet.
+    pub(super) async fn begin(
+        epochs: &'a Arc<Epochs>,
+        route: &'a mut Route,
+        memory: &'a Arc<Taken>,
+        blob: BlobId,
+        stored: u64,
+    ) -> Result<Self, WriteError> {
+        let mut fanout = Self {
+            epochs,
+            route,
+            memory,
+            blob,
+            stored,
+            holders: Vec::new(),
+            unstarted: Vec::new(),
+            replay: None,
+            lanes: Vec::new(),
+            patience: PATIENCE,
+            finished: Finished::default(),
+        };
+        fanout.replenish().await?;
+        Ok(fanout)
+    }
+
+    /// Starts the puts.
+    pub(super) fn start(&mut self, replay: Replay) {
+        self.replay = Some(replay);
+        self.start_puts();
+    }
+
+    /// Sends the next stored bytes of a stream.
+    pub(super) async fn write(&mut self, piece: &Bytes) -> Result<(), WriteError> {
+        if let Some(replay) = &mut self.replay {
+            replay.push(piece);
         }
-    }
-
-    /// Sends the next stored bytes to every backend that still takes them. `false` when none does.
-    pub(super) async fn write(&mut self, bytes: &Bytes) -> bool {
-        let sent = join_all(
-            self.running
-                .iter_mut()
-                .map(|running| running.writer.write(bytes.clone())),
-        )
-        .await;
-        let mut sent = sent.into_iter();
-        let (running, failed): (Vec<_>, Vec<_>) = self
-            .running
-            .drain(..)
-            .partition(|_| sent.next().is_some_and(|result| result.is_ok()));
-        self.running = running;
-        self.failed.extend(failed.into_iter().map(|running| running.put));
-        !self.running.is_empty()
-    }
-
-    /// Why the puts that took no more have failed. The tickets of all attempts give them up.
-    pub(super) async fn cause(self) -> Option<node_backend::Error> {
-        let mut cause = None;
-        for put in self.failed {
-            if let Some((_, Err(error))) = put.end().await {
-                cause = Some(error);
+        self.patience = PATIENCE.min(self.patience + PATIENCE_PER_BYTE * piece.len() as u32);
+        for lane in &mut self.lanes {
+            lane.intake = Intake::Behind;
+            lane.feed(piece).now_or_never();
+        }
+        loop {
+            if let Some(closed) = self.find(Intake::Closed) {
+                let mut put = self.lanes.remove(closed).put;
+                let ended = (&mut put).await;
+                self.note_end(&put.backend, ended).await?;
+            } else if let Some(behind) = self.find(Intake::Behind) {
+                self.catch_up(behind, piece).await?;
+            } else {
+                return Ok(());
             }
         }
-        cause
     }
 
-    /// Waits for all puts and sorts them by what the backends confirm.
-    pub(super) async fn finish(self, stored: u64, checksum: Crc64) -> Finished {
-        let mut finished = Finished::default();
-        for put in self.failed {
-            if let Some((destination, result)) = put.end().await {
-                finished.fail(destination, result.err());
-            }
+    /// Sends the last bytes of a stream; `checksum` is that of all of them.
+    pub(super) async fn write_last(&mut self, piece: &Bytes, checksum: Crc64) -> Result<(), WriteError> {
+        if let Some(replay) = &self.replay {
+            replay.set_checksum(checksum);
         }
-        let ended = join_all(self.running.into_iter().map(|running| {
-            let Running { writer, put } = running;
-            drop(writer);
-            put.end()
-        }));
-        for (destination, result) in ended.await.into_iter().flatten() {
-            finished.take(destination, result, stored, checksum).await;
+        self.write(piece).await
+    }
+
+    /// Waits until enough copies are verified.
+    pub(super) async fn finish(mut self) -> Result<Finished, WriteError> {
+        while !self.lanes.is_empty() && !self.route.is_quorum(&self.holders, |id| self.is_verified(id)) {
+            let (put, ended) = self.next_end().await;
+            self.note_end(&put.backend, ended).await?;
         }
+        let Self {
+            holders,
+            lanes,
+            mut finished,
+            ..
+        } = self;
+        // The row lists them as they were chosen, not as they happened to answer.
         finished
+            .verified
+            .sort_by_key(|copy| holders.iter().position(|id| *id == copy.replica.backend));
+        finished.running.extend(lanes.into_iter().map(|lane| lane.put));
+        Ok(finished)
     }
-}
 
-impl Finished {
-    /// Writes a blob that is wholly in memory.
-    pub(super) async fn of_memory(
-        destinations: Vec<Destination>,
-        bytes: Bytes,
-        checksum: Crc64,
-        memory: Taken,
-    ) -> Self {
-        let stored = bytes.len() as u64;
-        let options = PutOptions {
-            checksum: Some(checksum),
-            ..PutOptions::default()
-        };
-        let shares = memory.split(destinations.len());
-        let puts = destinations.into_iter().zip(shares).map(|(destination, share)| {
-            PutTask::start(destination, Body::from_bytes(bytes.clone()), options, share).end()
-        });
-        let mut finished = Self::default();
-        for (destination, result) in join_all(puts).await.into_iter().flatten() {
-            finished.take(destination, result, stored, checksum).await;
+    /// Waits until one more put has taken `piece`, or goes on without the one at `behind`.
+    async fn catch_up(&mut self, behind: usize, piece: &Bytes) -> Result<(), WriteError> {
+        let is_dispensable = self.route.is_quorum(&self.holders, |id| self.keeps_up(id));
+        let lagging = self.lanes.iter_mut().filter(|lane| lane.intake == Intake::Behind);
+        let fed = select_all(lagging.map(|lane| Box::pin(lane.feed(piece))));
+        if !is_dispensable {
+            // Bounded by the timeout of the backends.
+            fed.await;
+            return Ok(());
         }
-        finished
-    }
-
-    async fn take(
-        &mut self,
-        destination: Destination,
-        result: node_backend::Result<Stored>,
-        size: u64,
-        checksum: Crc64,
-    ) {
-        let stored = match result {
-            Ok(stored) => stored,
-            Err(error) => return self.fail(destination, Some(error)),
-        };
-        match stored.confirms(size, checksum) {
-            Confirmation::Confirmed => self.verified(destination, stored),
-            Confirmation::SizeOnly => self.ask(destination, size, checksum).await,
-            Confirmation::Differs => self.fail(destination, None),
+        let began = Instant::now();
+        let is_fed = timeout(self.patience, fed).await.is_ok();
+        self.patience = self.patience.saturating_sub(began.elapsed());
+        if is_fed {
+            return Ok(());
         }
+        // Its body ends short, so its task fails and gives the attempt up.
+        let slow = self.lanes.remove(behind).put.backend;
+        tracing::warn!(blob = %self.blob, backend = %slow.backend.name(), "a write goes on without a slow backend");
+        slow.circuit.write_failed();
+        self.patience = PATIENCE;
+        self.replace(&slow).await
     }
 
-    /// Asks a backend that echoed no checksum what it has stored.
-    async fn ask(&mut self, destination: Destination, size: u64, checksum: Crc64) {
-        match destination.backend.backend.head(&destination.key).await {
-            Ok(head) => {
-                let stored = Stored {
-                    size: head.size,
-                    evidence: head.evidence,
-                    version: head.version,
-                };
-                match stored.confirms(size, checksum) {
-                    Confirmation::Confirmed | Confirmation::SizeOnly => self.verified(destination, stored),
-                    Confirmation::Differs => self.fail(destination, None),
+    async fn next_end(&mut self) -> (PutTask, Ended) {
+        let (index, ended) = poll_fn(|cx| {
+            for (index, lane) in self.lanes.iter_mut().enumerate() {
+                if let Poll::Ready(ended) = lane.put.poll_unpin(cx) {
+                    return Poll::Ready((index, ended));
                 }
             }
-            Err(error) => self.fail(destination, Some(error)),
+            Poll::Pending
+        })
+        .await;
+        (self.lanes.remove(index).put, ended)
+    }
+
+    async fn note_end(&mut self, backend: &AttachedBackend, ended: Ended) -> Result<(), WriteError> {
+        match ended {
+            Some(Ok(copy)) => {
+                self.finished.verified.push(copy);
+                return Ok(());
+            }
+            Some(Err(failed)) => self.finished.failed.push(failed),
+            None => {}
+        }
+        self.replace(backend).await
+    }
+
+    async fn replace(&mut self, failed: &AttachedBackend) -> Result<(), WriteError> {
+        self.route.exclude(failed.id);
+        self.holders.retain(|id| *id != failed.id);
+        // Boxed, so that the future of every write does not grow by what few of them do.
+        Box::pin(self.replenish()).await?;
+        if !self.unstarted.is_empty() {
+            copies::failover(failed.backend.name());
+        }
+        self.start_puts();
+        Ok(())
+    }
+
+    /// Begins attempts up to the factor, as far as that can be done. Fails where those that there are then could not
+    /// be acknowledged.
+    async fn replenish(&mut self) -> Result<(), WriteError> {
+        let mut refusal = None;
+        while self.holders.len() < self.route.factor() && self.replay.as_ref().is_none_or(Replay::is_complete)
+        {
+            let Some(backend) = self.route.next(&self.holders) else {
+                break;
+            };
+            let id = backend.id;
+            match Destination::begin(self.epochs, backend, self.blob, self.stored).await {
+                Ok(destination) => {
+                    self.holders.push(id);
+                    self.unstarted.push(destination);
+                }
+                Err(error) if error.is_of_the_backend() => {
+                    self.route.exclude(id);
+                    refusal = Some(error);
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if self.route.accepts(&self.holders) {
+            return Ok(());
+        }
+        Err(self.failure(refusal))
+    }
+
+    /// A put that failed goes before a refusal: it may succeed when the client tries again.
+    fn failure(&mut self, refusal: Option<BeginError>) -> WriteError {
+        match (self.finished.failed.pop(), refusal) {
+            (None, Some(refusal)) => refusal.into(),
+            (failed, _) => WriteError::Backends {
+                blob: self.blob,
+                source: failed.map(|failed| failed.cause),
+            },
         }
     }
 
-    fn verified(&mut self, destination: Destination, stored: Stored) {
-        let Destination { mut ticket, .. } = destination;
-        let version = stored.version.map(|version| version.as_str().to_owned());
-        ticket.set_provider_version(version.clone());
-        let Some(attempt) = ticket.attempt() else { return };
-        let address = attempt.address;
-        let replica = NewReplica {
-            backend: address.backend,
-            incarnation: address.incarnation,
-            epoch: address.epoch,
-            attempt: address.attempt,
-            provider_version: version,
+    fn start_puts(&mut self) {
+        let Some(replay) = &self.replay else { return };
+        for destination in self.unstarted.drain(..) {
+            let (put, writer) = replay.start(destination, Arc::clone(self.memory));
+            self.lanes.push(Lane {
+                put,
+                writer,
+                intake: Intake::Taken,
+            });
+        }
+    }
+
+    fn find(&self, intake: Intake) -> Option<usize> {
+        self.lanes.iter().position(|lane| lane.intake == intake)
+    }
+
+    fn keeps_up(&self, backend: BackendId) -> bool {
+        self.lanes
+            .iter()
+            .any(|lane| lane.put.backend.id == backend && lane.intake == Intake::Taken)
+    }
+
+    fn is_verified(&self, backend: BackendId) -> bool {
+        self.finished
+            .verified
+            .iter()
+            .any(|copy| copy.replica.backend == backend)
+    }
+}
+
+impl Lane {
+    /// Hands `piece` over. Dropped before its end, it has done nothing.
+    async fn feed(&mut self, piece: &Bytes) {
+        let is_closed = match &mut self.writer {
+            Some(writer) => writer.write(piece.clone()).await.is_err(),
+            None => false,
         };
-        self.verified.push((replica, ticket));
-    }
-
-    fn fail(&mut self, destination: Destination, cause: Option<node_backend::Error>) {
-        if let Some(error) = &cause {
-            tracing::warn!(
-                backend = %destination.backend.backend.name(),
-                error = error as &dyn std::error::Error,
-                "a replica could not be written"
-            );
-        }
-        self.cause = cause.or(self.cause.take());
-        if let Some(attempt) = destination.ticket.attempt().cloned() {
-            self.failed.push((attempt, destination.ticket));
-        }
+        self.intake = if is_closed { Intake::Closed } else { Intake::Taken };
     }
 }

@@ -1,17 +1,25 @@
 //! Bytes on backends: how a body becomes blobs with replicas, and how a range is read back.
 //!
 //! Lives here: attempts and their tickets, the epoch in use, the fan-out of a write, the failover of
-//! a read. May not: a decision about placement (`node-planner`), a commit (`objects`), a deletion
+//! a read. May not: a decision about placement (`node-planner`), what a commit says (`objects`), a deletion
 //! (`jobs`). Nothing written here is visible to a client before a use case commits it.
 //!
 //! Entry points: [`Epochs`] hands out tickets, [`BlobWriter`] writes a body, [`BlobReader`] reads one.
 
 mod attached;
+mod attempts;
+mod commit;
+mod destination;
 mod epoch;
 mod fanout;
 mod pieces;
+mod placing;
+mod policy;
+mod put_task;
 mod reader;
 mod reads;
+mod replay;
+mod route;
 #[cfg(test)]
 #[allow(
     clippy::unwrap_used,
@@ -24,9 +32,15 @@ mod ticket;
 mod writer;
 
 pub(crate) use attached::{AttachedBackend, Backends};
+pub(crate) use commit::commit;
+pub(crate) use destination::{BeginError, Destination, FailedCopy, VerifiedCopy};
 pub(crate) use epoch::{AdvanceError, EpochLimits, Epochs};
 pub(crate) use pieces::{KeyIds, PieceOpener, PieceRead};
+#[cfg(test)]
+pub(crate) use policy::ListedBackend;
+pub(crate) use policy::StoragePolicy;
 pub(crate) use reader::{BlobReader, PieceStream, ReadError, Suspicion};
 pub(crate) use reads::{ReadGuard, Reads};
+pub(crate) use route::{PlaceError, Route};
 pub(crate) use ticket::{Discarded, Discards, Ticket};
 pub(crate) use writer::{BlobWriter, BodyFacts, WriteError, WrittenBody};

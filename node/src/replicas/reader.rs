@@ -114,7 +114,7 @@ impl BlobReader {
         )
     }
 
-    /// Begins to read a piece. `order` sorts the replicas, best first. One that is being removed serves
+    /// Begins to read a piece. A replica that is being removed serves
     /// as long as it is there: it may be the last that a read which has lasted can use.
     ///
     /// # Errors
@@ -123,14 +123,13 @@ impl BlobReader {
         self: &Arc<Self>,
         piece: PieceRead,
         opener: PieceOpener<'_>,
-        order: impl FnOnce(&mut Vec<Replica>),
     ) -> Result<PieceStream, OpenError> {
         let decoder = opener
             .decoder(&piece)
             .inspect_err(|error| tell_unopened(&piece, error))?;
         tell_opened(&piece);
         let mut untried = piece.replicas.clone();
-        order(&mut untried);
+        self.backends.read_order(&mut untried);
         untried.reverse();
         let reader = Arc::clone(self);
         Ok(PieceStream {
@@ -212,14 +211,10 @@ impl PieceStream {
         }
     }
 
-    /// Adds replicas that were found later, sorted by `order`; whether any of them was not tried yet.
-    pub(crate) fn add_replicas(
-        &mut self,
-        mut replicas: Vec<Replica>,
-        order: impl FnOnce(&mut Vec<Replica>),
-    ) -> bool {
+    /// Adds replicas that were found later; whether any of them was not tried yet.
+    pub(crate) fn add_replicas(&mut self, mut replicas: Vec<Replica>) -> bool {
         replicas.retain(|replica| !self.tried.contains(&replica.address()));
-        order(&mut replicas);
+        self.reader.backends.read_order(&mut replicas);
         replicas.reverse();
         self.untried = replicas;
         !self.untried.is_empty()

@@ -16,10 +16,12 @@ use raft_types::commands::{NewBlob, Written};
 use raft_types::ids::{BlobId, BucketId, KeyVersion};
 use raft_types::records::{Frame, Sealing, Suite};
 
-use super::attached::AttachedBackend;
-use super::epoch::{Epochs, EpochsError};
-use super::fanout::{Destination, FanOut, Finished};
-use super::ticket::Ticket;
+use super::attempts::Attempts;
+use super::destination::BeginError;
+use super::epoch::Epochs;
+use super::fanout::{FanOut, Finished};
+use super::replay::Replay;
+use super::route::Route;
 use crate::telemetry::sealing::{SealingFailure, SealingOperation};
 
 /// A body of at most so many bytes is sealed in memory and stored in one call: for a small object the
@@ -29,6 +31,10 @@ const IN_MEMORY: u64 = 256 * 1024;
 /// What a body that streams holds before it is sealed: the buffer of its connection, and what waits to be
 /// hashed and is being hashed.
 const UNSEALED: u64 = (128 + 512) * 1024;
+
+/// So much of a blob that streams is kept for a backend that has to take the place of another, beside what a put takes
+/// before it sends anything. Enough to outlast a refused connection or request.
+const REPLAY: u64 = 1024 * 1024;
 
 /// Plaintext bytes of one blob at most (DESIGN 3.3).
 const BLOB_BYTES: u64 = raft_types::limits::BLOB_SIZE;
@@ -41,12 +47,12 @@ pub(crate) enum WriteError {
     Body(#[from] BodyError),
     /// No attempt could be begun.
     #[error(transparent)]
-    Epoch(#[from] EpochsError),
+    Begin(#[from] BeginError),
     /// The bucket's key cannot seal.
     #[error(transparent)]
     Key(#[from] keys::Error),
-    /// No backend took the bytes.
-    #[error("no backend took blob {blob}")]
+    /// Too few backends took the bytes.
+    #[error("too few backends took blob {blob}")]
     Backends {
         /// The blob.
         blob: BlobId,
@@ -77,15 +83,6 @@ pub(crate) struct BodyFacts {
     pub(crate) computed: Option<ChecksumAlgorithm>,
 }
 
-/// The memory that a body has taken. It is given back when the last put has ended that may hold bytes of
-/// it, which can be long after its request.
-enum Hold {
-    /// Of a body that is sealed in memory: each put has its share.
-    Whole(Taken),
-    /// Of one that streams.
-    Streamed(Arc<Taken>),
-}
-
 /// A verified body that lies on backends and is nobody's yet.
 #[derive(Debug)]
 pub(crate) struct WrittenBody {
@@ -93,8 +90,8 @@ pub(crate) struct WrittenBody {
     pub(crate) written: Written,
     /// What the body turned out to be.
     pub(crate) digests: Digests,
-    /// One for each attempt that `written` names.
-    pub(crate) tickets: Vec<Ticket>,
+    /// The attempts that `written` names.
+    pub(crate) attempts: Attempts,
 }
 
 /// Writes bodies.
@@ -131,29 +128,35 @@ impl BlobWriter {
         UNSEALED + 2 * chunk + copies * budget::streamed_put(chunk)
     }
 
+    /// What it holds beside that, so that a backend on its route can be replaced.
+    pub(crate) fn replay_memory(&self, length: u64, route: &Route) -> u64 {
+        if self.is_sealed_in_memory(length) || !route.has_spares() {
+            return 0;
+        }
+        REPLAY + budget::streamed_put(self.chunk.bytes() as u64)
+    }
+
     fn is_sealed_in_memory(&self, length: u64) -> bool {
         length <= IN_MEMORY.min(self.blob_bytes)
     }
 
-    /// Reads `body` to its verified end and stores it on `backends`. `memory` is what
-    /// [`memory_for`](Self::memory_for) says.
+    /// Reads `body` to its verified end and stores it along `route`. `memory` is what
+    /// [`memory_for`](Self::memory_for) and [`replay_memory`](Self::replay_memory) say. It is given back when the
+    /// last put has ended that may hold bytes of the body, which can be long after its request.
     ///
     /// # Errors
-    /// The body or every backend failed; then nothing will stay of it.
+    /// The body or too many backends failed; then nothing will stay of it.
     pub(crate) async fn write<B: VerifiedBody>(
         &self,
         facts: BodyFacts,
         mut body: B,
         encryption: &Encryption,
-        backends: &[Arc<AttachedBackend>],
+        mut route: Route,
         memory: Taken,
     ) -> Result<WrittenBody, WriteError> {
         let length = body.length();
-        let memory = if self.is_sealed_in_memory(length) {
-            Hold::Whole(memory)
-        } else {
-            Hold::Streamed(Arc::new(memory))
-        };
+        let memory = Arc::new(memory);
+        let replay = self.replay_memory(length, &route);
         let algorithms: Vec<FooterAlgorithm> = body
             .declared_checksum()
             .or(facts.computed)
@@ -161,7 +164,13 @@ impl BlobWriter {
             .into_iter()
             .collect();
         let count = length.div_ceil(self.blob_bytes).max(1);
-        let mut done = Gathered::new(backends.len());
+        let mut written = Written {
+            blobs: Vec::new(),
+            given_up: Vec::new(),
+            running: Vec::new(),
+            wanted: route.factor() as u32,
+        };
+        let mut attempts = Attempts::default();
         let mut first = None;
         let mut rest = Bytes::new();
         for index in 0..count {
@@ -194,112 +203,58 @@ impl BlobWriter {
             let stored = Layout::new(self.chunk, size)
                 .map_err(|error| internal(blob, &error))?
                 .stored_len(plan.footer_len());
-            let destinations = self.destinations(blob, stored, backends).await?;
             let encoder = Encoder::new(sealer, size, plan).map_err(|error| internal(blob, &error))?;
-            let one = OneBlob {
+            let mut fanout = FanOut::begin(&self.epochs, &mut route, &memory, blob, stored).await?;
+            let whole = self.is_sealed_in_memory(length).then(BytesMut::new);
+            if whole.is_none() {
+                fanout.start(Replay::of_stream(replay));
+            }
+            let mut one = OneBlob {
                 blob,
                 size,
                 encoder,
-                destinations,
+                fanout,
+                whole,
             };
-            match &memory {
-                Hold::Streamed(memory) if index + 1 < count => {
-                    let finished = one.stream(&mut body, &mut rest, memory).await?.end(size).await?;
-                    done.add(finished);
-                }
-                _ => return one.last(body, rest, done, memory).await,
+            one.fill(&mut body, &mut rest).await?;
+            if index + 1 < count {
+                let (new, finished) = one.end(None).await?;
+                attempts.enter(&mut written, new, finished);
+                continue;
             }
+            // The footer of the last blob says what the whole body is, so it ends when the body is verified.
+            if !rest.is_empty() || body.next().await?.is_some() {
+                return Err(WriteError::Body(BodyError::TooLong));
+            }
+            let digests = body.finish().await?;
+            let (new, finished) = one.end(Some(body_results(&digests))).await?;
+            attempts.enter(&mut written, new, finished);
+            return Ok(WrittenBody {
+                written,
+                digests,
+                attempts,
+            });
         }
         Err(WriteError::Internal {
             blob: BlobId([0; 16]),
             what: "a body has no blob".to_owned(),
         })
     }
-
-    async fn destinations(
-        &self,
-        blob: BlobId,
-        stored: u64,
-        backends: &[Arc<AttachedBackend>],
-    ) -> Result<Vec<Destination>, WriteError> {
-        let mut destinations = Vec::with_capacity(backends.len());
-        for backend in backends {
-            let (ticket, physical) = self.epochs.begin(blob, backend.id, stored).await?;
-            let key = backend.key(&physical).map_err(|error| internal(blob, &error))?;
-            destinations.push(Destination {
-                ticket,
-                backend: Arc::clone(backend),
-                key,
-            });
-        }
-        Ok(destinations)
-    }
 }
 
 /// A blob that is being written.
-struct OneBlob {
+struct OneBlob<'a> {
     blob: BlobId,
     size: u64,
     encoder: Encoder,
-    destinations: Vec<Destination>,
+    fanout: FanOut<'a>,
+    /// What is sealed so far of a blob that is stored in one call; `None` where it streams.
+    whole: Option<BytesMut>,
 }
 
-/// A blob whose plaintext has all come.
-struct Ending {
-    blob: BlobId,
-    size: u64,
-    encoder: Encoder,
-    sink: Sink,
-}
-
-enum Sink {
-    Memory {
-        bytes: BytesMut,
-        destinations: Vec<Destination>,
-        memory: Taken,
-    },
-    Streams(FanOut),
-}
-
-impl OneBlob {
-    /// The last blob: its footer says what the whole body is, so it ends when the body is verified.
-    async fn last<B: VerifiedBody>(
-        self,
-        mut body: B,
-        mut rest: Bytes,
-        mut done: Gathered,
-        memory: Hold,
-    ) -> Result<WrittenBody, WriteError> {
-        let size = self.size;
-        let ending = match memory {
-            Hold::Whole(memory) => self.in_memory(&mut body, &mut rest, memory).await?,
-            Hold::Streamed(memory) => self.stream(&mut body, &mut rest, &memory).await?,
-        };
-        let blob = ending.blob;
-        if !rest.is_empty() || body.next().await?.is_some() {
-            return Err(WriteError::Body(BodyError::TooLong));
-        }
-        let digests = body.finish().await?;
-        let results = FooterResults {
-            content_len: size,
-            body: Some(BodyResults {
-                len: digests.length,
-                etag: hex::encode(digests.md5),
-                checksums: digests.checksum.iter().map(footer_checksum).collect(),
-            }),
-        };
-        done.add(ending.end_with(results).await?);
-        done.into_body(digests)
-            .ok_or(WriteError::Backends { blob, source: None })
-    }
-
-    async fn in_memory<B: VerifiedBody>(
-        mut self,
-        body: &mut B,
-        rest: &mut Bytes,
-        memory: Taken,
-    ) -> Result<Ending, WriteError> {
-        let mut bytes = BytesMut::new();
+impl OneBlob<'_> {
+    /// Takes its plaintext from `rest` and `body`.
+    async fn fill<B: VerifiedBody>(&mut self, body: &mut B, rest: &mut Bytes) -> Result<(), WriteError> {
         let mut missing = self.size;
         while missing > 0 {
             let mut piece = next_piece(body, rest, missing).await?;
@@ -309,75 +264,29 @@ impl OneBlob {
                 .push(&mut piece)
                 .map_err(|error| internal(self.blob, &error))?
             {
-                bytes.extend_from_slice(&sealed);
-            }
-        }
-        let sink = Sink::Memory {
-            bytes,
-            destinations: self.destinations,
-            memory,
-        };
-        Ok(Ending {
-            blob: self.blob,
-            size: self.size,
-            encoder: self.encoder,
-            sink,
-        })
-    }
-
-    async fn stream<B: VerifiedBody>(
-        mut self,
-        body: &mut B,
-        rest: &mut Bytes,
-        memory: &Arc<Taken>,
-    ) -> Result<Ending, WriteError> {
-        let stored = self.encoder.stored_len();
-        let mut fanout = FanOut::begin(self.destinations, stored, memory);
-        let mut missing = self.size;
-        while missing > 0 {
-            let mut piece = next_piece(body, rest, missing).await?;
-            missing -= piece.len() as u64;
-            while let Some(sealed) = self
-                .encoder
-                .push(&mut piece)
-                .map_err(|error| internal(self.blob, &error))?
-            {
-                if !fanout.write(&sealed).await {
-                    let source = fanout.cause().await;
-                    return Err(WriteError::Backends {
-                        blob: self.blob,
-                        source,
-                    });
+                match &mut self.whole {
+                    Some(whole) => whole.extend_from_slice(&sealed),
+                    None => self.fanout.write(&sealed).await?,
                 }
             }
         }
-        Ok(Ending {
-            blob: self.blob,
-            size: self.size,
-            encoder: self.encoder,
-            sink: Sink::Streams(fanout),
-        })
-    }
-}
-
-impl Ending {
-    /// Ends a blob that others follow.
-    async fn end(self, size: u64) -> Result<(NewBlob, Finished), WriteError> {
-        self.end_with(FooterResults {
-            content_len: size,
-            body: None,
-        })
-        .await
+        Ok(())
     }
 
-    async fn end_with(self, results: FooterResults) -> Result<(NewBlob, Finished), WriteError> {
+    /// Sends the footer, with `body` in that of the last blob, and waits for the backends. The blob names no replica yet.
+    async fn end(self, body: Option<BodyResults>) -> Result<(NewBlob, Finished), WriteError> {
         let Self {
             blob,
             size,
             encoder,
-            sink,
+            mut fanout,
+            whole,
         } = self;
         let frame = frame(&encoder);
+        let results = FooterResults {
+            content_len: size,
+            body,
+        };
         let Sealed {
             tail,
             stored_len,
@@ -386,85 +295,32 @@ impl Ending {
         if frame.sealing.is_some() {
             SealingOperation::Encrypt.done();
         }
-        let finished = match sink {
-            Sink::Memory {
-                mut bytes,
-                destinations,
-                memory,
-            } => {
-                let bytes = if bytes.is_empty() {
-                    tail
-                } else {
-                    bytes.extend_from_slice(&tail);
-                    bytes.freeze()
-                };
-                Finished::of_memory(destinations, bytes, Crc64(crc64_nvme), memory).await
+        let crc = Crc64(crc64_nvme);
+        match whole {
+            Some(whole) if whole.is_empty() => fanout.start(Replay::Whole(tail, crc)),
+            Some(mut whole) => {
+                whole.extend_from_slice(&tail);
+                fanout.start(Replay::Whole(whole.freeze(), crc));
             }
-            Sink::Streams(mut fanout) => {
-                fanout.write(&tail).await;
-                fanout.finish(stored_len, Crc64(crc64_nvme)).await
-            }
-        };
-        if finished.verified.is_empty() {
-            return Err(WriteError::Backends {
-                blob,
-                source: finished.cause,
-            });
+            None => fanout.write_last(&tail, crc).await?,
         }
         let new = NewBlob {
             blob,
             size,
             stored: stored_len,
-            crc: Crc64(crc64_nvme),
+            crc,
             frame,
-            replicas: finished
-                .verified
-                .iter()
-                .map(|(replica, _)| replica.clone())
-                .collect(),
+            replicas: Vec::new(),
         };
-        Ok((new, finished))
+        Ok((new, fanout.finish().await?))
     }
 }
 
-/// What the blobs of a body have come to.
-struct Gathered {
-    written: Written,
-    tickets: Vec<Ticket>,
-}
-
-impl Gathered {
-    fn new(wanted: usize) -> Self {
-        let written = Written {
-            blobs: Vec::new(),
-            given_up: Vec::new(),
-            running: Vec::new(),
-            wanted: wanted as u32,
-        };
-        Self {
-            written,
-            tickets: Vec::new(),
-        }
-    }
-
-    fn add(&mut self, (blob, finished): (NewBlob, Finished)) {
-        self.written.blobs.push(blob);
-        for (_, ticket) in finished.verified {
-            self.tickets.push(ticket);
-        }
-        for (attempt, ticket) in finished.failed {
-            self.written.given_up.push(attempt);
-            self.tickets.push(ticket);
-        }
-    }
-
-    fn into_body(self, digests: Digests) -> Option<WrittenBody> {
-        let Self { written, tickets } = self;
-        (!written.blobs.is_empty()).then_some(WrittenBody {
-            written,
-            digests,
-            tickets,
-        })
+fn body_results(digests: &Digests) -> BodyResults {
+    BodyResults {
+        len: digests.length,
+        etag: hex::encode(digests.md5),
+        checksums: digests.checksum.iter().map(footer_checksum).collect(),
     }
 }
 

@@ -10,6 +10,7 @@
 //! No line holds a secret: secrets are types without `Debug`, libraries are kept to warnings, since
 //! their finer lines repeat what passes through them, and object keys appear at `debug` only.
 
+pub(crate) mod copies;
 mod current;
 mod lines;
 mod logs;

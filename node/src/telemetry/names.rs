@@ -69,6 +69,11 @@ pub(crate) const QUOTA_ORPHAN_BYTES: &str = "s3o_quota_orphan_bytes";
 pub(crate) const BACKEND_REPLICAS: &str = "s3o_backend_replicas";
 pub(crate) const BACKEND_GARBAGE: &str = "s3o_backend_garbage";
 pub(crate) const BACKEND_USABLE: &str = "s3o_backend_usable";
+pub(crate) const BREAKER_STATE: &str = "s3o_circuit_breaker_state";
+pub(crate) const BREAKER_TRANSITIONS: &str = "s3o_circuit_breaker_transitions_total";
+pub(crate) const WRITE_FAILOVERS: &str = "s3o_write_failover_total";
+pub(crate) const WRITE_SHORTAGES: &str = "s3o_write_shortages_total";
+pub(crate) const AUDIT_EVENTS: &str = "s3o_audit_events_total";
 pub(crate) const CLEANUP_QUEUE_DEPTH: &str = "s3o_cleanup_queue_depth";
 pub(crate) const CONFIG_DRIFT: &str = "s3o_config_drift";
 pub(crate) const CLOCK_AHEAD: &str = "s3o_replicated_clock_ahead_seconds";
@@ -275,6 +280,31 @@ pub const CATALOGUE: &[Metric] = &[
         BACKEND_USABLE,
         &["backend"],
         "1 where a backend that the settings name can be used from this node, 0 while it is missing or not ours.",
+    ),
+    gauge(
+        BREAKER_STATE,
+        &["name"],
+        "The circuit breaker of a backend on this node: 0 closed, 1 open, 2 half-open.",
+    ),
+    counter(
+        BREAKER_TRANSITIONS,
+        &["name", "from", "to"],
+        "Changes of a circuit breaker between `closed`, `open` and `half-open`.",
+    ),
+    counter(
+        WRITE_FAILOVERS,
+        &["failed_backend"],
+        "Puts that failed and whose place another backend took within the same request.",
+    ),
+    counter(
+        WRITE_SHORTAGES,
+        &[],
+        "Blobs that their write left with fewer copies than `replication.factor`.",
+    ),
+    counter(
+        AUDIT_EVENTS,
+        &["event"],
+        "Audit events: log lines with the field `audit`.",
     ),
     gauge(
         BACKEND_REPLICAS,

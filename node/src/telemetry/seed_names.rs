@@ -31,7 +31,6 @@ use Fate::{Differs, Instead, Later, Same, Without};
 const QUOTAS: &str = "quotas and budgets";
 const COPIES: &str = "copies on several backends";
 const LIMITS: &str = "limits on requests";
-const BREAKERS: &str = "circuit breakers";
 const REBALANCING: &str = "rebalancing";
 
 /// Each: its name without `s3o_`, its labels, and what becomes of it.
@@ -114,12 +113,8 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     ("over_replication_errors_total", &[], Later(COPIES)),
     ("over_replication_runs_total", &["status"], Later(COPIES)),
     ("over_replication_duration_seconds", &[], Later(COPIES)),
-    ("circuit_breaker_state", &["name"], Later(BREAKERS)),
-    (
-        "circuit_breaker_transitions_total",
-        &["name", "from", "to"],
-        Later(BREAKERS),
-    ),
+    ("circuit_breaker_state", &["name"], Same),
+    ("circuit_breaker_transitions_total", &["name", "from", "to"], Same),
     (
         "degraded_reads_total",
         &["operation"],
@@ -138,7 +133,7 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     (
         "write_failover_total",
         &["operation", "failed_backend", "success_backend"],
-        Later(COPIES),
+        Differs("with `failed_backend` alone: it is counted when the other put begins"),
     ),
     (
         "cleanup_queue_enqueued_total",
@@ -150,7 +145,7 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     ("lifecycle_deleted_total", &[], Later("lifecycle rules")),
     ("lifecycle_failed_total", &[], Later("lifecycle rules")),
     ("lifecycle_runs_total", &["status"], Later("lifecycle rules")),
-    ("audit_events_total", &["event"], Later("audit events")),
+    ("audit_events_total", &["event"], Same),
     ("drain_objects_moved_total", &[], Later("draining")),
     ("drain_bytes_moved_total", &[], Later("draining")),
     ("drain_active", &[], Later("draining")),

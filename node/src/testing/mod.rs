@@ -10,6 +10,7 @@
 
 mod body;
 mod oracle;
+mod outages;
 mod requests;
 mod wire;
 mod world;

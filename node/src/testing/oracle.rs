@@ -52,6 +52,8 @@ impl World {
             backend.script.end_all();
             backend.script.release().await;
         }
+        // Closes every circuit.
+        self.change_policy(|policy| policy.breaker.enabled = false);
         self.wire.release();
         self.quiet().await;
         self.epochs.rotate();

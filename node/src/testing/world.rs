@@ -32,7 +32,9 @@ use crate::metadata::{Metadata, RequestView};
 use crate::objects::{
     Access, AccessPolicy, BodyRoom, CreateBuckets, Gateway, GatewayParts, Granted, ObjectLimits, ReadGranted,
 };
-use crate::replicas::{Backends, BlobReader, BlobWriter, Discards, EpochLimits, Epochs, Reads};
+use crate::replicas::{
+    Backends, BlobReader, BlobWriter, Discards, EpochLimits, Epochs, ListedBackend, Reads,
+};
 
 /// Name of the user who asks, and of its access key.
 pub(super) const USER: &str = "tester";
@@ -47,6 +49,8 @@ pub(crate) struct Options {
     pub(crate) backends: u32,
     /// Copies of every blob.
     pub(crate) copies: usize,
+    /// Those that a write waits for; all of them when absent.
+    pub(crate) write_copies: Option<u32>,
     /// Whether the backends keep versions.
     pub(crate) versioned: bool,
     /// Whether bodies are encrypted.
@@ -68,6 +72,7 @@ impl Default for Options {
         Self {
             backends: 1,
             copies: 1,
+            write_copies: None,
             versioned: false,
             encrypted: true,
             epochs: EpochLimits::default(),
@@ -250,6 +255,11 @@ impl World {
         let metadata = Metadata::new(node.handle(), wire.clone(), Reads::default());
         let identity = queries::identity(&metadata.local()).unwrap().unwrap();
         let attached = Arc::new(Backends::default());
+        let listed = backends.iter().map(|memory| ListedBackend {
+            name: BackendName::clone(memory.name()),
+            domain: None,
+        });
+        attached.set_policy(options.policy(listed.collect()));
         let backends = attach(backends, &metadata, &identity, &attached).await;
         let keys = BucketKeys::open(
             metadata.clone(),
@@ -294,7 +304,6 @@ impl World {
             incarnation: identity.incarnation.counter,
             limits: ObjectLimits {
                 max_object_size: 1 << 30,
-                copies: options.copies,
                 completed_retention: Duration::from_secs(24 * 3600),
                 reserved_buckets: Vec::new(),
             },

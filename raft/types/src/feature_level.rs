@@ -10,6 +10,7 @@
 //! | 1 | nothing: the first data directories |
 //! | 2 | [`Feature::NodeAddresses`] |
 //! | 3 | [`Feature::WholeLifeSweeps`] |
+//! | 4 | [`Feature::Copies`] |
 //!
 //! To add one: a variant of [`Feature`] with the next level, [`FeatureLevel::NEWEST`], this table, and that of
 //! `docs/guides/upgrade.md`. What a level has switched on stays as it is: logs are applied anew.
@@ -30,6 +31,8 @@ pub enum Feature {
     /// The end of a quarantine covers all that its life has written, also where the restored state has never heard
     /// of it.
     WholeLifeSweeps,
+    /// The settings may ask for several copies, name failure domains, and spread objects over backends.
+    Copies,
 }
 
 /// The cluster is at a level with which this release cannot work.
@@ -55,7 +58,7 @@ impl FeatureLevel {
     /// The oldest level with which this release works.
     pub const OLDEST: Self = Self(1);
     /// The newest level that this release knows. New clusters begin with it.
-    pub const NEWEST: Self = Self(3);
+    pub const NEWEST: Self = Self(4);
     /// The level of clusters whose first entry names none.
     pub const UNNAMED: Self = Self(2);
 
@@ -80,7 +83,7 @@ impl FeatureLevel {
 
 impl Feature {
     /// All of them, in the order of their levels.
-    pub const ALL: &'static [Self] = &[Self::NodeAddresses, Self::WholeLifeSweeps];
+    pub const ALL: &'static [Self] = &[Self::NodeAddresses, Self::WholeLifeSweeps, Self::Copies];
 
     /// The level that switches it on.
     #[must_use]
@@ -88,6 +91,7 @@ impl Feature {
         match self {
             Self::NodeAddresses => FeatureLevel(2),
             Self::WholeLifeSweeps => FeatureLevel(3),
+            Self::Copies => FeatureLevel(4),
         }
     }
 
@@ -99,6 +103,7 @@ impl Feature {
                 "nodes tell the cluster where they are reached, each from its next start on"
             }
             Self::WholeLifeSweeps => "`holdfast admin quarantine end`",
+            Self::Copies => "several copies, failure domains and `routing_strategy: spread`",
         }
     }
 }

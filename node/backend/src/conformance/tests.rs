@@ -64,6 +64,19 @@ mod memory {
     crate::conformance_suite!(fixture());
 }
 
+mod behind_a_breaker {
+    use super::*;
+    use crate::breaker::{Breaker, Circuit};
+
+    async fn fixture() -> Fixture {
+        let circuit = Circuit::new(backend_name().into(), |_, _, _| {});
+        let backend = Breaker::new(MemoryBackend::new(backend_name()), circuit.into());
+        Fixture::new(backend).holding(Holding::ThisProcess)
+    }
+
+    crate::conformance_suite!(fixture());
+}
+
 mod versioned_memory {
     use super::*;
 

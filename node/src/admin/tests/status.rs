@@ -43,9 +43,9 @@ pub(super) fn heard(about: About) -> Heard {
     Heard {
         age: Duration::ZERO,
         report: NodeReport {
-            horizon: 0,
             identified: vec![BackendId(1)],
             about,
+            ..NodeReport::default()
         },
         leader_applied: 100,
     }

@@ -73,6 +73,7 @@ async fn what_was_revoked_is_revoked_although_a_bucket_cannot_be_made() {
     let adopted = Adopted::new(
         Arc::clone(&agreement),
         Arc::clone(&access),
+        Arc::default(),
         Standing::default(),
         watch::Sender::new(Admission::Undecided),
         &old,

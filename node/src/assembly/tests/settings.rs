@@ -6,10 +6,10 @@ use node_crypto::{ClusterSecret, SealError};
 use raft_machine::queries;
 use raft_types::commands::RegisterNode;
 use raft_types::records::SettingsRecord;
-use raft_types::{Command, DiskId, NodeId, NodeName, Outcome};
+use raft_types::{Command, DiskId, FeatureLevel, NodeId, NodeName, Outcome};
 
 use crate::assembly::gauges::drifted;
-use crate::assembly::house_rules::{HouseRules, Unfit};
+use crate::assembly::house_rules::{HouseRules, Unfit, judge_level};
 use crate::assembly::settings::{Agreed, Agreement, SettingsError};
 use crate::config::{ClusterSettings, Loader};
 use crate::testing::{Fate, World, bytes};
@@ -96,6 +96,18 @@ async fn the_file_of_the_founder_enters_the_settings_and_its_secrets_are_sealed(
     }
     assert_eq!(drifted(&world.metadata.local()).unwrap(), 0);
     world.finish().await;
+}
+
+#[test]
+fn several_copies_wait_for_their_feature_level() {
+    let copies = ClusterSettings::read("backends: [{name: a, path: /a}]\nreplication: {factor: 2}").unwrap();
+    let refused = judge_level(&copies, FeatureLevel(3)).unwrap_err().to_string();
+    assert!(
+        refused.contains("level 4") && refused.contains("upgrade finalize"),
+        "{refused}"
+    );
+    assert_eq!(judge_level(&copies, FeatureLevel(4)), Ok(()));
+    assert_eq!(judge_level(&ann(), FeatureLevel::OLDEST), Ok(()));
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@
 //! [`build`] throws the result away when there are problems.
 
 mod access;
+mod copies;
 mod node;
 mod peers;
 mod storage;
@@ -17,9 +18,7 @@ use std::time::Duration;
 use raft_types::InvalidName;
 
 use super::Config;
-use super::cluster::{
-    ClusterSettings, GarbageSettings, ReplicationSettings, RoutingStrategy, SessionSettings, UploadSettings,
-};
+use super::cluster::{ClusterSettings, GarbageSettings, SessionSettings, UploadSettings};
 use super::document::document;
 use super::forms::is_host_name;
 use super::problem::{Problem, Warning};
@@ -89,12 +88,7 @@ struct Here {
 
 fn cluster(root: &Section, here: &Here, findings: &mut Findings) -> ClusterSettings {
     let server = root.section("server");
-    let replication = root.section("replication");
     let (buckets, users) = access::build(root, &here.reserved, findings);
-    let factor = replication
-        .count("factor")
-        .and_then(|factor| u32::try_from(factor).ok())
-        .unwrap_or(1);
     let garbage = root.section("garbage");
     let sessions = root.section("sessions");
     let time = |section: &Section, key: &str| section.time(key).unwrap_or_default();
@@ -109,15 +103,10 @@ fn cluster(root: &Section, here: &Here, findings: &mut Findings) -> ClusterSetti
         buckets,
         users,
         backends: storage::backends(root, here.data_dir.as_deref(), findings),
-        routing: routing(root, findings),
+        routing: copies::routing(root),
         encryption: storage::encryption(root, here.has_master_key, findings),
-        replication: ReplicationSettings {
-            factor,
-            write_copies: replication
-                .count("write_copies")
-                .and_then(|copies| u32::try_from(copies).ok())
-                .unwrap_or_else(|| factor.min(2)),
-        },
+        replication: copies::replication(root, findings),
+        breaker: copies::breaker(root),
         garbage: GarbageSettings {
             min_age: time(&garbage, "min_age"),
             max_age: time(&garbage, "max_age"),
@@ -136,27 +125,6 @@ fn cluster(root: &Section, here: &Here, findings: &mut Findings) -> ClusterSetti
         },
         statement: statement(root),
         document: document(root),
-    }
-}
-
-fn routing(root: &Section, findings: &mut Findings) -> RoutingStrategy {
-    let several = root.sections("backends").len() > 1;
-    let spread = root.choice("routing_strategy") == Some("spread");
-    if several && spread {
-        findings.problem(
-            "routing_strategy",
-            "is not built yet: objects are not spread over several backends",
-        );
-    } else if several {
-        findings.warning(
-            "backends",
-            "objects go to the first one only; the others keep what they hold",
-        );
-    }
-    if spread {
-        RoutingStrategy::Spread
-    } else {
-        RoutingStrategy::Pack
     }
 }
 

@@ -131,7 +131,7 @@ fn join(section: &Section, findings: &mut Findings) -> Option<JoinConfig> {
 
 /// What other nodes would not see of the backends.
 pub(super) fn sharing(root: &Section, backends: &[BackendSettings], findings: &mut Findings) {
-    for BackendSettings { name, kind } in backends {
+    for BackendSettings { name, kind, .. } in backends {
         let why = match kind {
             BackendKind::Fs {
                 sharing: Sharing::Shared,

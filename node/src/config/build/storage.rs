@@ -41,11 +41,12 @@ pub(super) fn backends(
         let Some(name) = section.text("name") else {
             continue;
         };
+        let domain = section.text("domain").map(str::to_owned);
         match BackendName::new(name) {
             Ok(name) if built.iter().any(|other| other.name == name) => {
                 findings.problem(section.path_of("name"), "is the name of another backend already");
             }
-            Ok(name) => built.extend(kind.map(|kind| BackendSettings { name, kind })),
+            Ok(name) => built.extend(kind.map(|kind| BackendSettings { name, kind, domain })),
             Err(invalid) => findings.problem(section.path_of("name"), invalid_name(&invalid)),
         }
     }

@@ -52,19 +52,6 @@ const CIRCUIT_BREAKER_KEYS: &[Key] = &[
         .not_built(&["false"], "reads without a quorum are not built yet"),
 ];
 
-pub(super) const BACKEND_CIRCUIT_BREAKER: Key = Key::new(
-    "backend_circuit_breaker",
-    Form::Section(BACKEND_CIRCUIT_BREAKER_KEYS),
-    "When a failing backend is left alone.",
-)
-.no_effect("backends are not put aside yet; every request tries its own");
-
-const BACKEND_CIRCUIT_BREAKER_KEYS: &[Key] = &[
-    Key::new("enabled", Form::Flag, "Whether failing backends are put aside."),
-    Key::new("failure_threshold", ANY_COUNT, "Failures in a row."),
-    Key::new("open_timeout", ANY_TIME, "Time until the next try."),
-];
-
 pub(super) const UI: Key = Key::new("ui", Form::Section(UI_KEYS), "The web interface.")
     .no_effect("there is no web interface yet; nothing answers under its path");
 

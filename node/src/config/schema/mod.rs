@@ -236,10 +236,12 @@ pub(crate) const ROOT: &[Key] = &[
         .live(),
     Key::new("users", Form::Sections(access::USER), "Users and the buckets that they may use.").live(),
     Key::new("backends", Form::Sections(storage::BACKEND), "Where the bytes lie; at least one.").required(),
-    Key::new("routing_strategy", Form::Choice(&["pack", "spread"]), "Which backend a new object goes to: `pack` fills them in the order of the file, `spread` takes the one with the least in it, which is not built yet and refused where there are several.")
-        .default("pack"),
+    Key::new("routing_strategy", Form::Choice(&["pack", "spread"]), "Which backend a new object goes to: `pack` fills them in the order of the file, `spread` takes the one that has used the smallest share of its quota, and among those without one the emptiest.")
+        .default("pack")
+        .live(),
     Key::new("encryption", Form::Section(storage::ENCRYPTION), "Encryption of everything that goes to a backend. The choice holds for objects written from then on, and a bucket that was encrypted once stays encrypted."),
     Key::new("replication", Form::Section(storage::REPLICATION), "How many copies of an object there are."),
+    Key::new("backend_circuit_breaker", Form::Section(storage::BREAKER), "When a failing backend is left alone."),
     Key::new("garbage", Form::Section(jobs::GARBAGE), "When bytes that nothing refers to are deleted."),
     Key::new("sessions", Form::Section(jobs::SESSIONS), "When a node that fell silent is given up, and how long a prefix of uploads stays in use."),
     Key::new("uploads", Form::Section(jobs::UPLOADS), "Multipart uploads."),
@@ -249,7 +251,6 @@ pub(crate) const ROOT: &[Key] = &[
     cluster::CLUSTER,
     later::RATE_LIMIT,
     later::CIRCUIT_BREAKER,
-    later::BACKEND_CIRCUIT_BREAKER,
     later::UI,
     later::USAGE_FLUSH,
     later::REBALANCE,

@@ -4,7 +4,6 @@ use super::{ANY_COUNT, ANY_SIZE, Form, Key, POSITIVE_TIME};
 
 const QUOTAS: &str = "quotas and budgets are not enforced yet";
 const S3_ONLY: &str = "belongs to a backend of type s3, which is refused until it is built";
-const ONE_COPY: &str = "an object has one copy; copies on several backends are not built yet";
 
 pub(super) const BACKEND: &[Key] = &[
     Key::new("name", Form::Text, "Name of the backend, unique; objects remember it, so it never changes.").required(),
@@ -22,7 +21,7 @@ pub(super) const BACKEND: &[Key] = &[
     Key::new("disable_checksum", Form::Flag, "No checksum headers to the provider.").goes_with(S3_ONLY),
     Key::new("strip_sdk_headers", Form::Flag, "No SDK headers to the provider.").goes_with(S3_ONLY),
     Key::new("prefix", Form::Text, "Prefix of every key on the backend.").goes_with(S3_ONLY),
-    Key::new("domain", Form::Text, "Failure domain of the backend.").not_built(&[], ONE_COPY),
+    Key::new("domain", Form::Text, "Failure domain: backends that may be lost together bear the same name. Copies share a domain only where there is no other. Without one the backend is a domain of its own.").live(),
     Key::new("quota_bytes", ANY_SIZE, "Most bytes on the backend, 0 for no limit.").not_built(&["0"], QUOTAS),
     Key::new("api_request_limit", ANY_COUNT, "Most requests in a month, 0 for no limit.").not_built(&["0"], QUOTAS),
     Key::new("egress_byte_limit", ANY_SIZE, "Most bytes read in a month, 0 for no limit.").not_built(&["0"], QUOTAS),
@@ -42,37 +41,21 @@ pub(super) const ENCRYPTION: &[Key] = &[
 ];
 
 pub(super) const REPLICATION: &[Key] = &[
-    Key::new(
-        "factor",
-        Form::Count(1, 16),
-        "Copies of every object, each on another backend.",
-    )
-    .default("1")
-    .not_built(&["1"], ONE_COPY),
-    Key::new(
-        "write_copies",
-        Form::Count(1, 16),
-        "Copies that are verified before a write is acknowledged.",
-    )
-    .not_built(&["1"], ONE_COPY),
-    Key::new(
-        "write_copies_strict",
-        Form::Flag,
-        "Refuse a write when fewer backends are usable.",
-    )
-    .not_built(&["false"], ONE_COPY),
-    Key::new(
-        "worker_interval",
-        POSITIVE_TIME,
-        "How often all objects are checked for missing copies.",
-    )
-    .no_effect(ONE_COPY),
-    Key::new("batch_size", ANY_COUNT, "Copies made at a time.").no_effect(ONE_COPY),
-    Key::new("concurrency", ANY_COUNT, "Copies made at a time.").no_effect(ONE_COPY),
-    Key::new(
-        "unhealthy_threshold",
-        POSITIVE_TIME,
-        "How long a backend may be away before its copies are made anew.",
-    )
-    .no_effect(ONE_COPY),
+    Key::new("factor", Form::Count(1, 16), "Copies of every object, each on another backend.").default("1").live(),
+    Key::new("write_copies", Form::Count(1, 16), "Copies that are verified before a write is acknowledged; at most `factor`. Unless it is given: 2, or 1 where `factor` is.").live(),
+    Key::new("write_copies_strict", Form::Flag, "Whether a write is answered 503 when fewer backends are usable than `write_copies`. Otherwise it is acknowledged with those that there are, and repaired later.")
+        .default("false")
+        .live(),
+    Key::new("worker_interval", POSITIVE_TIME, "How often copies that could not be made or moved are tried again.").default("5m").live(),
+    Key::new("batch_size", Form::Count(1, 10_000), "Blobs that repair plans at a time.").default("50").live(),
+    Key::new("concurrency", Form::Count(1, 256), "Copies that repair makes at a time.").default("5").live(),
+    Key::new("unhealthy_threshold", POSITIVE_TIME, "How long a backend may be away before its copies are made anew.").default("10m").live(),
+];
+
+pub(super) const BREAKER: &[Key] = &[
+    Key::new("enabled", Form::Flag, "Whether failures and latencies of backends are observed. Without that every request tries them in a fixed order, and one that fails never counts as away.")
+        .default("true")
+        .live(),
+    Key::new("failure_threshold", Form::Count(1, 1_000_000), "Failures in a row after which a backend is used only where no other can serve.").default("5").live(),
+    Key::new("open_timeout", POSITIVE_TIME, "Time between the probes of such a backend, with up to a quarter more at random.").default("15s").live(),
 ];

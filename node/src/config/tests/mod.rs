@@ -7,6 +7,7 @@
 
 mod access;
 mod canary;
+mod copies;
 mod differences;
 mod examples;
 mod files;

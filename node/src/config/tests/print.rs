@@ -75,6 +75,15 @@ encryption:
   chunk_size: 64KiB
 replication:
   factor: 1
+  write_copies_strict: false
+  worker_interval: 5m
+  batch_size: 50
+  concurrency: 5
+  unhealthy_threshold: 10m
+backend_circuit_breaker:
+  enabled: true
+  failure_threshold: 5
+  open_timeout: 15s
 garbage:
   min_age: 5m
   max_age: 24h

@@ -297,7 +297,7 @@ buckets: [{name: UPPER}, {name: health}]
 users: [{access_key: k, secret_key: short, allowed_buckets: ['a*']}]
 backends: [{name: disk}]
 encryption: {enabled: true}
-replication: {factor: 3}
+replication: {factor: 30}
 database: {driver: sqlite}
 garbage: {min_age: '${NONE}'}
 ";

@@ -16,7 +16,6 @@ fn the_orchestrators_systemd_example_is_refused_for_exactly_what_is_missing() {
             "backends[0].quota_bytes: is not built yet: quotas and budgets are not enforced yet",
             "backends[0].api_request_limit: is not built yet: quotas and budgets are not enforced yet",
             "backends[0].egress_byte_limit: is not built yet: quotas and budgets are not enforced yet",
-            "replication.factor: is not built yet: an object has one copy; copies on several backends are not built yet",
             "rate_limit.enabled: is not built yet: requests are not limited yet",
             "database: Holdfast needs no database: it keeps its metadata itself, in data_dir. Remove this section",
             "backends[0]: is a backend of type s3, which is not built yet; type fs is",
@@ -40,12 +39,10 @@ fn the_orchestrators_nomad_template_is_refused_for_exactly_what_is_missing() {
             "backends[1].quota_bytes",
             "backends[1].api_request_limit",
             "encryption.vault",
-            "replication.factor",
             "rate_limit.enabled",
             "database",
             "backends[0]",
             "backends[1]",
-            "routing_strategy",
         ],
         "{found:#?}"
     );

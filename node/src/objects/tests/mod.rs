@@ -1,5 +1,6 @@
 //! The use cases on a real state and backends that fail as told.
 
+mod copies;
 mod credentials;
 mod deletes;
 mod dropped;

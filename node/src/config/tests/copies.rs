@@ -1,0 +1,52 @@
+//! Replication, failure domains and the circuit breaker.
+
+use raft_types::Feature;
+
+use super::*;
+
+const THREE: &str = "backends: [{name: a, path: /a}, {name: b, path: /b}, {name: c, path: /c}]\n";
+
+fn over_three(yaml: &str) -> ClusterSettings {
+    load(&format!("{THREE}{yaml}")).unwrap().config.cluster
+}
+
+#[test]
+fn the_defaults_of_the_file_are_those_of_the_types() {
+    let settings = over_three("");
+    assert_eq!(settings.replication, ReplicationSettings::default());
+    assert_eq!(settings.breaker, BreakerSettings::default());
+    assert_eq!(over_three("replication: {factor: 3}").replication.write_copies, 2);
+}
+
+#[test]
+fn copies_that_cannot_be_had_are_told() {
+    assert_eq!(
+        problems_beside_minimal("replication: {write_copies: 2}"),
+        ["replication.write_copies: is more than replication.factor"]
+    );
+    assert_eq!(
+        problems_beside_minimal("replication: {factor: 2, write_copies_strict: true}"),
+        [
+            "replication.write_copies_strict: would refuse every write: there are fewer backends than write_copies"
+        ]
+    );
+    assert_eq!(
+        minimal("replication: {factor: 2}").warnings[0].path,
+        "replication.factor"
+    );
+}
+
+#[test]
+fn only_what_the_earlier_release_refuses_needs_the_feature() {
+    for yaml in [
+        "replication: {factor: 2}",
+        "replication: {write_copies_strict: true}",
+        "routing_strategy: spread",
+    ] {
+        assert_eq!(over_three(yaml).features(), [Feature::Copies], "{yaml}");
+    }
+    let with_domain = load("backends: [{name: a, path: /a, domain: cellar}]").unwrap();
+    assert_eq!(with_domain.config.cluster.features(), [Feature::Copies]);
+    let accepted = "replication: {batch_size: 7}\nbackend_circuit_breaker: {open_timeout: 5m}";
+    assert_eq!(over_three(accepted).features(), []);
+}

@@ -1,0 +1,133 @@
+//! The attempts of a body from its last byte on: those that the commit decides, and those that run on after it.
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use raft::ExecuteError;
+use raft_types::commands::{NewBlob, Written};
+use raft_types::{BlobId, Command, Outcome, Rejection};
+use tokio::time::timeout;
+
+use super::commit::{Decision, Sequel, commit_then};
+use super::fanout::{Finished, PATIENCE};
+use super::put_task::PutTask;
+use super::ticket::Ticket;
+use crate::metadata::Metadata;
+use crate::telemetry::copies;
+
+/// Every attempt that a [`Written`] names. Dropped, all of them are given up.
+#[derive(Debug, Default)]
+pub(crate) struct Attempts {
+    /// Of those that have ended.
+    tickets: Vec<Ticket>,
+    short: Vec<ShortBlob>,
+}
+
+/// A blob that is committed with fewer copies than are wanted.
+#[derive(Debug)]
+struct ShortBlob {
+    blob: BlobId,
+    verified: usize,
+    wanted: usize,
+    running: Vec<PutTask>,
+}
+
+impl Attempts {
+    /// Takes the attempts of `blob` over and names them, and it, in `written`.
+    pub(super) fn enter(&mut self, written: &mut Written, mut blob: NewBlob, finished: Finished) {
+        let Finished {
+            verified,
+            failed,
+            running,
+        } = finished;
+        for copy in verified {
+            blob.replicas.push(copy.replica);
+            self.tickets.push(copy.ticket);
+        }
+        for copy in failed {
+            written.given_up.extend(copy.ticket.attempt().cloned());
+            self.tickets.push(copy.ticket);
+        }
+        written
+            .running
+            .extend(running.iter().map(|put| put.attempt.clone()));
+        let (verified, wanted) = (blob.replicas.len(), written.wanted as usize);
+        if verified < wanted {
+            self.short.push(ShortBlob {
+                blob: blob.blob,
+                verified,
+                wanted,
+                running,
+            });
+        }
+        written.blobs.push(blob);
+    }
+
+    /// Executes the command that names them. Those still running are added or given up only when its outcome is known:
+    /// had their end overtaken it, repair would wait for them as long as the session lasts.
+    ///
+    /// # Errors
+    /// As [`commit`](super::commit::commit).
+    pub(crate) async fn commit(self, metadata: &Metadata, command: Command) -> Result<Outcome, ExecuteError> {
+        let Self { tickets, short } = self;
+        let sequel = (!short.is_empty()).then(|| sequel(short, metadata.clone()));
+        commit_then(metadata, command, tickets, sequel).await
+    }
+}
+
+fn sequel(short: Vec<ShortBlob>, metadata: Metadata) -> Sequel {
+    Box::new(move |decision| {
+        async move {
+            if decision == Decision::Applied {
+                join_all(short.into_iter().map(|blob| blob.conclude(&metadata))).await;
+                return;
+            }
+            for blob in short {
+                blob.abandon(decision).await;
+            }
+        }
+        .boxed()
+    })
+}
+
+impl ShortBlob {
+    /// The tickets keep the epoch open until the puts have ended, so its sweep finds what arrives after its deletion.
+    async fn abandon(self, decision: Decision) {
+        for put in self.running {
+            match put.await {
+                Some(Ok(copy)) => decision.let_go(copy.ticket),
+                Some(Err(failed)) => decision.let_go(failed.ticket),
+                None => {}
+            }
+        }
+    }
+
+    async fn conclude(self, metadata: &Metadata) {
+        let made = join_all(self.running.into_iter().map(|put| run_on(put, metadata))).await;
+        let copies = self.verified + made.into_iter().filter(|made| *made).count();
+        if copies < self.wanted {
+            copies::shortage(self.blob, copies, self.wanted);
+        }
+    }
+}
+
+/// Waits for a put and adds its copy. `false` where the copy is left to repair.
+async fn run_on(mut put: PutTask, metadata: &Metadata) -> bool {
+    let ended = match timeout(PATIENCE, &mut put).await {
+        Ok(ended) => ended,
+        Err(_) => {
+            // No client waits for these puts, so nothing else keeps them from piling up before a backend that hangs.
+            put.backend.circuit.write_failed();
+            put.await
+        }
+    };
+    let Some(Ok(copy)) = ended else { return false };
+    let (blob, backend) = (copy.blob, copy.replica.backend);
+    match copy.add(metadata).await {
+        // A blob that has died meanwhile misses nothing.
+        Ok(Outcome::Done | Outcome::Rejected(Rejection::NoSuchBlob | Rejection::ReplicaExists)) => true,
+        answer => {
+            tracing::warn!(%blob, %backend, ?answer, "a copy that came after its commit was not added");
+            false
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! One attempt: its put, and the proof that the backend has stored what was sent.
+
+use std::sync::{Arc, OnceLock};
+
+use node_backend::port::Confirmation;
+use node_backend::{BackendKey, Body, Error, ErrorKind, KeyError, Operation, PutOptions, Stored};
+use raft::ExecuteError;
+use raft_types::checksum::Crc64;
+use raft_types::commands::{AddReplica, NewReplica};
+use raft_types::{AttemptAddress, BlobAttempt, BlobId, Command, Outcome};
+
+use super::attached::AttachedBackend;
+use super::commit::commit;
+use super::epoch::{Epochs, EpochsError};
+use super::ticket::Ticket;
+use crate::metadata::Metadata;
+
+/// Why no attempt was begun.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BeginError {
+    /// No ticket could be had.
+    #[error(transparent)]
+    Epoch(#[from] EpochsError),
+    /// The backend's prefix leaves no room for the key.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+}
+
+impl BeginError {
+    /// Whether another backend may fare better.
+    pub(crate) fn is_of_the_backend(&self) -> bool {
+        matches!(self, Self::Key(_))
+    }
+}
+
+/// An attempt that has its key and no byte yet.
+#[derive(Debug)]
+pub(crate) struct Destination {
+    pub(super) attempt: BlobAttempt,
+    pub(super) backend: Arc<AttachedBackend>,
+    ticket: Ticket,
+    key: BackendKey,
+}
+
+/// A copy that lies on its backend and that no row names yet. Dropped, it is given up.
+#[derive(Debug)]
+pub(crate) struct VerifiedCopy {
+    pub(crate) blob: BlobId,
+    pub(crate) stored: u64,
+    pub(crate) replica: NewReplica,
+    pub(crate) ticket: Ticket,
+}
+
+/// An attempt that failed and may have left bytes all the same. Dropped, it is given up.
+#[derive(Debug)]
+pub(crate) struct FailedCopy {
+    pub(crate) ticket: Ticket,
+    pub(crate) cause: Error,
+}
+
+impl Destination {
+    /// Begins an attempt to write the `stored` bytes of `blob`.
+    ///
+    /// # Errors
+    /// It has no ticket or no key.
+    pub(crate) async fn begin(
+        epochs: &Arc<Epochs>,
+        backend: Arc<AttachedBackend>,
+        blob: BlobId,
+        stored: u64,
+    ) -> Result<Self, BeginError> {
+        let (ticket, physical) = epochs.begin(blob, backend.id, stored).await?;
+        let key = backend.key(&physical)?;
+        let address = AttemptAddress {
+            backend: backend.id,
+            incarnation: physical.incarnation.counter,
+            epoch: physical.epoch,
+            attempt: physical.attempt,
+        };
+        let attempt = BlobAttempt {
+            blob,
+            address,
+            stored,
+            provider_version: None,
+        };
+        Ok(Self {
+            attempt,
+            backend,
+            ticket,
+            key,
+        })
+    }
+
+    /// Stores `body`, whose CRC64-NVME is `checksum`.
+    ///
+    /// # Errors
+    /// The put failed, or the backend has stored something else.
+    pub(crate) async fn put(self, body: Body, checksum: Crc64) -> Result<VerifiedCopy, FailedCopy> {
+        self.put_checked_by(body, &OnceLock::from(checksum)).await
+    }
+
+    /// As [`put`](Self::put), with a checksum that need not be set until the last byte of `body` is written.
+    pub(super) async fn put_checked_by(
+        mut self,
+        body: Body,
+        checksum: &OnceLock<Crc64>,
+    ) -> Result<VerifiedCopy, FailedCopy> {
+        if let Err(cause) = self.store(body, checksum).await {
+            return Err(self.failed(cause));
+        }
+        self.backend.circuit.write_succeeded();
+        let BlobAttempt {
+            blob,
+            address,
+            stored,
+            provider_version,
+        } = self.attempt;
+        let replica = NewReplica {
+            backend: address.backend,
+            incarnation: address.incarnation,
+            epoch: address.epoch,
+            attempt: address.attempt,
+            provider_version,
+        };
+        Ok(VerifiedCopy {
+            blob,
+            stored,
+            replica,
+            ticket: self.ticket,
+        })
+    }
+
+    async fn store(&mut self, body: Body, checksum: &OnceLock<Crc64>) -> Result<(), Error> {
+        let options = PutOptions {
+            checksum: checksum.get().copied(),
+            ..PutOptions::default()
+        };
+        let stored = self.backend.backend.put(&self.key, body, options).await?;
+        // Before the verdict: wrong bytes are deleted by their version, too.
+        let version = stored.version.as_ref().map(|version| version.as_str().to_owned());
+        self.ticket.set_provider_version(version.clone());
+        self.attempt.provider_version = version;
+        let Some(checksum) = checksum.get().copied() else {
+            return Err(self.corrupt("acknowledged before its last byte was sent"));
+        };
+        let verdict = match stored.confirms(self.attempt.stored, checksum) {
+            Confirmation::SizeOnly => self.ask().await?.confirms(self.attempt.stored, checksum),
+            verdict => verdict,
+        };
+        match verdict {
+            Confirmation::Confirmed | Confirmation::SizeOnly => Ok(()),
+            Confirmation::Differs => Err(self.corrupt("what was stored is not what was sent")),
+        }
+    }
+
+    /// Asks a backend that echoed no checksum what it has stored.
+    async fn ask(&self) -> Result<Stored, Error> {
+        let head = self.backend.backend.head(&self.key).await?;
+        Ok(Stored {
+            size: head.size,
+            evidence: head.evidence,
+            version: head.version,
+        })
+    }
+
+    fn corrupt(&self, what: &'static str) -> Error {
+        Error::new(
+            ErrorKind::corrupt(what),
+            Operation::Put,
+            self.backend.backend.name(),
+        )
+        .with_key(&self.key)
+    }
+
+    fn failed(self, cause: Error) -> FailedCopy {
+        // The backend is not to blame for a body that broke off.
+        if !matches!(cause.kind(), ErrorKind::Body(_)) {
+            self.backend.circuit.write_failed();
+        }
+        FailedCopy {
+            ticket: self.ticket,
+            cause,
+        }
+    }
+}
+
+impl VerifiedCopy {
+    /// Makes it a replica of its blob. Where that is rejected it is garbage.
+    ///
+    /// # Errors
+    /// As [`commit`].
+    pub(crate) async fn add(self, metadata: &Metadata) -> Result<Outcome, ExecuteError> {
+        let Self {
+            blob,
+            stored,
+            replica,
+            ticket,
+        } = self;
+        commit(
+            metadata,
+            Command::AddReplica(AddReplica {
+                blob,
+                replica,
+                stored,
+            }),
+            vec![ticket],
+        )
+        .await
+    }
+}

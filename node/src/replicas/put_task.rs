@@ -1,0 +1,66 @@
+//! A put that goes on whether or not anybody waits for it.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use node_backend::Taken;
+use raft_types::BlobAttempt;
+use tokio::task::JoinHandle;
+
+use super::attached::AttachedBackend;
+use super::destination::{Destination, FailedCopy, VerifiedCopy};
+
+/// How a put has ended; `None` where it panicked, which the panic hook has told the operator, or ends with the process.
+pub(super) type Ended = Option<Result<VerifiedCopy, FailedCopy>>;
+
+/// The task of one put. It holds the attempt's ticket: a put that nobody waits for any more goes on until its backend
+/// has answered or timed out, and the attempt is handed over only then. Handed over before, its bytes could arrive
+/// after their deletion, and stay.
+#[derive(Debug)]
+pub(super) struct PutTask {
+    pub(super) attempt: BlobAttempt,
+    pub(super) backend: Arc<AttachedBackend>,
+    task: JoinHandle<Result<VerifiedCopy, FailedCopy>>,
+}
+
+impl PutTask {
+    /// `memory` is that of the bytes, given back when nothing of them is under way any more.
+    pub(super) fn start<F>(
+        destination: Destination,
+        memory: Arc<Taken>,
+        put: impl FnOnce(Destination) -> F,
+    ) -> Self
+    where
+        F: Future<Output = Result<VerifiedCopy, FailedCopy>> + Send + 'static,
+    {
+        let (attempt, backend) = (destination.attempt.clone(), Arc::clone(&destination.backend));
+        let put = put(destination);
+        let task = tokio::spawn(async move {
+            let _memory = memory;
+            put.await
+        });
+        Self {
+            attempt,
+            backend,
+            task,
+        }
+    }
+}
+
+impl Future for PutTask {
+    type Output = Ended;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ended> {
+        let ended = ready!(Pin::new(&mut self.task).poll(cx)).ok();
+        // Here and not in the task, so that the line bears the id of the request.
+        if let Some(Err(FailedCopy { cause, .. })) = &ended {
+            tracing::warn!(
+                backend = %cause.backend(),
+                error = cause as &dyn std::error::Error,
+                "a replica could not be written"
+            );
+        }
+        Poll::Ready(ended)
+    }
+}

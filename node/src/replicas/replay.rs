@@ -1,0 +1,91 @@
+//! What is kept of a blob, so that another backend can take the place of one that fails.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use node_backend::{Body, BodyWriter, Taken};
+use raft_types::checksum::Crc64;
+
+use super::destination::Destination;
+use super::put_task::PutTask;
+
+/// The stored bytes of a blob from the first one on.
+#[derive(Debug)]
+pub(super) enum Replay {
+    /// All of them.
+    Whole(Bytes, Crc64),
+    /// Those that were streamed so far, as long as they fit.
+    Streamed {
+        pieces: Vec<Bytes>,
+        /// Bytes that still fit; `None` once some did not.
+        room: Option<u64>,
+        checksum: Arc<OnceLock<Crc64>>,
+    },
+}
+
+impl Replay {
+    /// Keeps a stream until it is longer than `room` bytes.
+    pub(super) fn of_stream(room: u64) -> Self {
+        Self::Streamed {
+            pieces: Vec::new(),
+            room: Some(room),
+            checksum: Arc::default(),
+        }
+    }
+
+    /// Whether a put that begins now can be given every byte.
+    pub(super) fn is_complete(&self) -> bool {
+        !matches!(self, Self::Streamed { room: None, .. })
+    }
+
+    /// Notes the next piece of the stream.
+    pub(super) fn push(&mut self, piece: &Bytes) {
+        let Self::Streamed { pieces, room, .. } = self else {
+            return;
+        };
+        *room = room.and_then(|room| room.checked_sub(piece.len() as u64));
+        match room {
+            Some(_) => pieces.push(piece.clone()),
+            None => pieces.clear(),
+        }
+    }
+
+    /// Tells the puts of the stream what their backends must confirm.
+    pub(super) fn set_checksum(&self, crc: Crc64) {
+        if let Self::Streamed { checksum, .. } = self {
+            checksum.get_or_init(|| crc);
+        }
+    }
+
+    /// Starts a put with what is kept. The rest of a stream goes to the writer.
+    pub(super) fn start(
+        &self,
+        destination: Destination,
+        memory: Arc<Taken>,
+    ) -> (PutTask, Option<BodyWriter>) {
+        match self {
+            Self::Whole(bytes, crc) => {
+                let body = Body::from_bytes(bytes.clone());
+                (PutTask::start(destination, memory, |to| to.put(body, *crc)), None)
+            }
+            Self::Streamed { pieces, checksum, .. } => {
+                let (writer, body) = resumed(pieces.clone(), destination.attempt.stored);
+                let checksum = Arc::clone(checksum);
+                let put = |to: Destination| async move { to.put_checked_by(body, &checksum).await };
+                (PutTask::start(destination, memory, put), Some(writer))
+            }
+        }
+    }
+}
+
+/// A body of `length` bytes that begins with `pieces`.
+fn resumed(pieces: Vec<Bytes>, length: u64) -> (BodyWriter, Body) {
+    let kept: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
+    let (writer, rest) = Body::channel(length.saturating_sub(kept));
+    if kept == 0 {
+        return (writer, rest);
+    }
+    let all = stream::iter(pieces).map(Ok).chain(rest);
+    (writer, Body::from_stream(length, all.err_into()))
+}
