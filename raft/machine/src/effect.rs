@@ -28,6 +28,8 @@ pub enum Effect {
     SessionSealed(SessionId),
     /// An epoch was sealed and is to be swept.
     EpochSealed(EpochId),
+    /// Reservations were recalled.
+    Recall,
     /// A broken invariant was found.
     Incident,
 }

@@ -10,7 +10,7 @@
 //! | 1 | nothing: the first data directories |
 //! | 2 | [`Feature::NodeAddresses`] |
 //! | 3 | [`Feature::WholeLifeSweeps`] |
-//! | 4 | [`Feature::Copies`] |
+//! | 4 | [`Feature::Copies`], [`Feature::Quotas`] |
 //!
 //! To add one: a variant of [`Feature`] with the next level, [`FeatureLevel::NEWEST`], this table, and that of
 //! `docs/guides/upgrade.md`. What a level has switched on stays as it is: logs are applied anew.
@@ -33,6 +33,8 @@ pub enum Feature {
     WholeLifeSweeps,
     /// The settings may ask for several copies, name failure domains, and spread objects over backends.
     Copies,
+    /// Backends may have quotas, under which epochs hold reservations.
+    Quotas,
 }
 
 /// The cluster is at a level with which this release cannot work.
@@ -83,7 +85,12 @@ impl FeatureLevel {
 
 impl Feature {
     /// All of them, in the order of their levels.
-    pub const ALL: &'static [Self] = &[Self::NodeAddresses, Self::WholeLifeSweeps, Self::Copies];
+    pub const ALL: &'static [Self] = &[
+        Self::NodeAddresses,
+        Self::WholeLifeSweeps,
+        Self::Copies,
+        Self::Quotas,
+    ];
 
     /// The level that switches it on.
     #[must_use]
@@ -91,7 +98,7 @@ impl Feature {
         match self {
             Self::NodeAddresses => FeatureLevel(2),
             Self::WholeLifeSweeps => FeatureLevel(3),
-            Self::Copies => FeatureLevel(4),
+            Self::Copies | Self::Quotas => FeatureLevel(4),
         }
     }
 
@@ -103,6 +110,7 @@ impl Feature {
                 "nodes tell the cluster where they are reached, each from its next start on"
             }
             Self::WholeLifeSweeps => "`holdfast admin quarantine end`",
+            Self::Quotas => "`quota_bytes`",
             Self::Copies => "several copies, failure domains and `routing_strategy: spread`",
         }
     }

@@ -63,6 +63,10 @@ pub const INCIDENTS: u32 = 1_000;
 /// Nodes of a cluster, learners included: a new life takes all of an earlier one out in one command.
 pub const NODES: usize = 200;
 
+/// What is left of a quota is cut into so many portions for each node, and a reservation gets one of them to spare
+/// at most: portions shrink near the limit, and most of what is left can be had without a recall.
+pub const PORTIONS_PER_NODE: u64 = 4;
+
 /// Tokens to join with that may stand, expired ones included until the next is issued.
 pub const TOKENS: usize = 100;
 

@@ -41,6 +41,11 @@ choice! {
 
         /// The backend is entered.
         60 => BackendAttached(BackendId),
+
+        /// The attempts of the epoch on the backend may add up to so many bytes.
+        100 => Reserved(u64),
+        /// Nothing was granted. By the entry of this index, others have been asked for what they do not need.
+        101 => Recalled(u64),
     }
 }
 

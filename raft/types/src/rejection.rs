@@ -104,6 +104,9 @@ choice! {
         81 => TooLarge,
         /// A broken invariant was found; an incident row says which.
         82 => Incident(RowId),
+
+        /// The quota of the backend leaves no room.
+        100 => QuotaExceeded(BackendId),
     }
 }
 

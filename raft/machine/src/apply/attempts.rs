@@ -64,6 +64,7 @@ pub(super) fn discard<T: ReadTables>(
         provider_version: attempt.provider_version.clone(),
     };
     put_garbage(context, blob, &replica, attempt.stored, cause, context.index);
+    context.deltas.spend(&replica, attempt.stored);
     record.replicas.push(replica);
     if record.short {
         forget_pending(context, blob, &attempt.address)?;
@@ -144,6 +145,7 @@ fn put_garbage<T: ReadTables>(
 
 /// Notes that a replica was added.
 pub(super) fn count_added<T: ReadTables>(context: &mut Context<'_, '_, T>, replica: &Replica, stored: u64) {
+    context.deltas.spend(replica, stored);
     let delta = context.deltas.backend(replica.backend);
     delta.replicas += 1;
     delta.stored_bytes = delta.stored_bytes.saturating_add(signed(stored));

@@ -1,10 +1,11 @@
 //! Derived counters. Handlers note row transitions; the sums are written once, at the end of a command.
 
 use raft_types::keys::{BackendCountersKey, BucketCountersKey, BucketKey, WrapKey};
-use raft_types::records::{IncidentKind, WrapRecord};
-use raft_types::{BackendId, BucketId, KeyVersion};
+use raft_types::records::{IncidentKind, Replica, WrapRecord};
+use raft_types::{BackendId, BucketId, EpochId, KeyVersion};
 
 use super::context::Context;
+use super::reservation;
 use super::stop::Stop;
 use crate::port::ReadTables;
 use crate::queries;
@@ -34,6 +35,7 @@ pub(super) struct Deltas {
     buckets: Vec<(BucketId, BucketDelta)>,
     backends: Vec<(BackendId, BackendDelta)>,
     wraps: Vec<((BucketId, KeyVersion), i64)>,
+    spent: Vec<((BackendId, EpochId), u64)>,
 }
 
 fn entry<I: PartialEq, D: Default>(list: &mut Vec<(I, D)>, id: I) -> &mut D {
@@ -55,6 +57,12 @@ impl Deltas {
 
     pub(super) fn backend(&mut self, backend: BackendId) -> &mut BackendDelta {
         entry(&mut self.backends, backend)
+    }
+
+    /// Notes that an attempt enters the counters of its backend, as a replica or as garbage.
+    pub(super) fn spend(&mut self, attempt: &Replica, stored: u64) {
+        let spent = entry(&mut self.spent, (attempt.backend, attempt.epoch));
+        *spent = spent.saturating_add(stored);
     }
 
     pub(super) fn wrap(&mut self, bucket: BucketId, version: KeyVersion) -> &mut i64 {
@@ -83,6 +91,9 @@ pub(super) fn settle<T: ReadTables>(context: &mut Context<'_, '_, T>) -> Result<
     }
     for (backend, delta) in deltas.backends {
         settle_backend(context, backend, delta)?;
+    }
+    for ((backend, epoch), bytes) in deltas.spent {
+        reservation::spend(context, backend, epoch, bytes)?;
     }
     for ((bucket, version), delta) in deltas.wraps {
         let key = WrapKey { bucket, version };

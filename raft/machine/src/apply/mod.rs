@@ -23,6 +23,7 @@ mod member;
 mod numbered;
 mod references;
 mod release;
+mod reservation;
 mod session;
 mod stop;
 mod upload;

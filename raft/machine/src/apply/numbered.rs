@@ -10,7 +10,7 @@ use super::context::{Context, Moment};
 use super::stop::Stop;
 use super::{
     Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, copy, delete,
-    keep_time, key, life, member, release, session, upload,
+    keep_time, key, life, member, release, reservation, session, upload,
 };
 use crate::effect::Applied;
 use crate::fault::Fault;
@@ -163,6 +163,8 @@ fn dispatch<T: ReadTables>(
         Command::CloseEpoch(command) => session::close_epoch(context, command),
         Command::SealEpoch(command) => session::seal_epoch(context, &command),
         Command::RecordSweep(command) => session::record_sweep(context, &command),
+        Command::Reserve(command) => reservation::reserve(context, &command),
+        Command::TrimReservation(command) => reservation::trim(context, &command),
         Command::CreateBucket(command) => bucket::create(context, command),
         Command::DeleteBucket(command) => bucket::delete(context, &command),
         Command::SetVersioning(command) => bucket::set_versioning(context, &command),

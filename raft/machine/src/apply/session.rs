@@ -10,6 +10,7 @@ use raft_types::{EpochId, IncarnationCounter, Outcome, Rejection, SessionId};
 use super::context::Context;
 use super::numbered::required;
 use super::references::release;
+use super::reservation;
 use super::stop::Stop;
 use crate::effect::Effect;
 use crate::fault::Fault;
@@ -172,7 +173,7 @@ fn opened_now<T: ReadTables>(context: &Context<'_, '_, T>) -> EpochRecord {
 }
 
 /// The epoch of the session that sends the command, in the state that the command needs.
-fn own_epoch<T: ReadTables>(
+pub(super) fn own_epoch<T: ReadTables>(
     context: &Context<'_, '_, T>,
     epoch: EpochId,
     state: EpochState,
@@ -229,6 +230,7 @@ fn put_or_forget<T: ReadTables>(
     epoch: EpochId,
     record: EpochRecord,
 ) -> Result<(), Stop> {
+    reservation::end_swept(context, epoch, &record)?;
     let key = EpochKey { epoch };
     if !queries::sweep_targets(&*context.tx, &record)?.is_empty() {
         context.put(&key, &record);

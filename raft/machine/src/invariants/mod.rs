@@ -132,6 +132,11 @@ pub const ALL: &[Invariant] = &[
         sentence: "epochs are numbered as they are opened, each while its session is open",
         check: sessions::i19_epochs_are_in_order,
     },
+    Invariant {
+        id: "I20",
+        sentence: "a reservation belongs to a known epoch, which has claimed and spent no more than was granted",
+        check: sessions::i20_reservations,
+    },
 ];
 
 /// Where invariants do not hold. A row that cannot be read is a fault.

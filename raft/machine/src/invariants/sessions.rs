@@ -1,6 +1,6 @@
 //! Invariants of sessions, outcomes and epochs.
 
-use raft_types::keys::{IncarnationKey, SessionKey};
+use raft_types::keys::{EpochKey, IncarnationKey, SessionKey};
 use raft_types::limits::SEQ_WINDOW;
 use raft_types::records::ReleaseSubject;
 
@@ -117,6 +117,24 @@ pub(super) fn i19_epochs_are_in_order(world: &World) -> Vec<String> {
             found.push(format!(
                 "epoch {} was opened while its session {session} was not open",
                 key.epoch
+            ));
+        }
+    }
+    found
+}
+
+pub(super) fn i20_reservations(world: &World) -> Vec<String> {
+    let mut found = Vec::new();
+    for (key, row) in &world.reservations {
+        let (backend, epoch) = (key.backend, key.epoch);
+        if !world.epochs.contains_key(&EpochKey { epoch }) {
+            found.push(format!(
+                "backend {backend}: reserved by epoch {epoch}, which does not stand"
+            ));
+        }
+        if row.claimed.max(row.spent) > row.granted {
+            found.push(format!(
+                "backend {backend}: epoch {epoch} is beyond its grant: {row:?}"
             ));
         }
     }

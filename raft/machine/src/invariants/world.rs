@@ -5,14 +5,14 @@ use raft_types::keys::{
     BackendCountersKey, BackendKey, BackendNameKey, BlobKey, BucketCountersKey, BucketKey, BucketNameKey,
     CompletionDueKey, CompletionKey, CurrentKey, EpochKey, GarbageKey, IncarnationKey, IncidentKey, KeyRange,
     KeyVersionKey, ManifestKey, NodeKey, NodeNameKey, NullVersionKey, OutcomeKey, PartKey, ReleaseKey,
-    RowKey, SessionKey, TokenKey, UploadKey, VersionKey, WorkKey, WrapKey,
+    ReservationKey, RowKey, SessionKey, TokenKey, UploadKey, VersionKey, WorkKey, WrapKey,
 };
 use raft_types::records::{
     BackendCounters, BackendNameRecord, BackendRecord, BlobRecord, BucketCounters, BucketNameRecord,
     BucketRecord, CompletionDueRecord, CompletionRecord, CountersRecord, EpochRecord, GarbageRecord,
     Identity, IncarnationRecord, IncidentRecord, KeyRecord, ManifestRecord, NodeNameRecord, NodeRecord,
-    NullVersionRecord, ObjectRecord, PartRecord, ReleaseRecord, SessionRecord, TokenRecord, UploadRecord,
-    VersionEntry, WorkRecord, WrapRecord,
+    NullVersionRecord, ObjectRecord, PartRecord, ReleaseRecord, ReservationRecord, SessionRecord,
+    TokenRecord, UploadRecord, VersionEntry, WorkRecord, WrapRecord,
 };
 
 use crate::fault::Fault;
@@ -49,6 +49,7 @@ pub struct World {
     pub sessions: BTreeMap<SessionKey, SessionRecord>,
     pub outcomes: BTreeMap<OutcomeKey, Outcome>,
     pub epochs: BTreeMap<EpochKey, EpochRecord>,
+    pub reservations: BTreeMap<ReservationKey, ReservationRecord>,
     pub incarnations: BTreeMap<IncarnationKey, IncarnationRecord>,
     pub keys: BTreeMap<KeyVersionKey, KeyRecord>,
     pub nodes: BTreeMap<NodeKey, NodeRecord>,
@@ -94,6 +95,7 @@ impl World {
             sessions: map(tables)?,
             outcomes: map(tables)?,
             epochs: map(tables)?,
+            reservations: map(tables)?,
             incarnations: map(tables)?,
             keys: map(tables)?,
             nodes: map(tables)?,

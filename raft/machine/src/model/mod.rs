@@ -29,6 +29,7 @@ mod member;
 mod object;
 mod queue;
 mod replica;
+mod reservation;
 mod session;
 mod upload;
 mod write;
@@ -43,7 +44,7 @@ use raft_types::keys::Table;
 use raft_types::records::{
     BackendRecord, BackupsRecord, BucketRecord, CompletionRecord, Content, CountersRecord, DeathCause,
     EpochRecord, Identity, IncarnationRecord, IncidentKind, KeyRecord, KeyringRecord, NodeRecord, PartRecord,
-    ReleaseRecord, SettingsRecord, TokenRecord, UploadRecord, VersionEntry,
+    ReleaseRecord, ReservationRecord, SettingsRecord, TokenRecord, UploadRecord, VersionEntry,
 };
 use raft_types::{
     AttemptAddress, BackendId, BlobAttempt, BlobId, BucketId, Envelope, EpochId, IncarnationCounter,
@@ -72,6 +73,7 @@ pub struct Model {
     backups: BackupsRecord,
     sessions: BTreeMap<SessionId, Session>,
     epochs: BTreeMap<EpochId, EpochRecord>,
+    reservations: BTreeMap<(BackendId, EpochId), ReservationRecord>,
     backends: BTreeMap<BackendId, BackendRecord>,
     buckets: BTreeMap<BucketId, BucketRecord>,
     keys: BTreeMap<(BucketId, KeyVersion), KeyRecord>,
@@ -155,6 +157,7 @@ impl Model {
             backups: BackupsRecord::default(),
             sessions: BTreeMap::new(),
             epochs: BTreeMap::new(),
+            reservations: BTreeMap::new(),
             backends: BTreeMap::new(),
             buckets: BTreeMap::new(),
             keys: BTreeMap::new(),
@@ -365,6 +368,8 @@ impl Model {
             Command::CloseEpoch(command) => self.close_epoch(command),
             Command::SealEpoch(command) => self.seal_epoch(command),
             Command::RecordSweep(command) => self.record_sweep(command),
+            Command::Reserve(command) => self.reserve(command),
+            Command::TrimReservation(command) => self.trim_reservation(command),
             Command::CreateBucket(command) => self.create_bucket(command),
             Command::DeleteBucket(command) => self.delete_bucket(command),
             Command::SetVersioning(command) => self.set_versioning(command),

@@ -49,6 +49,7 @@ impl Model {
             fate: Fate::Removing(death),
         });
         blob.forget_pending(&address);
+        self.spend(&address, attempt.stored);
         GivenUp::Yes
     }
 
@@ -98,6 +99,7 @@ impl Model {
             return Err(Rejection::ReplicaExists.into());
         }
         blob.replicas.push(replica_of(replica, Fate::Present));
+        self.spend(&address, *stored);
         blob.forget_pending(&address);
         blob.end_work();
         self.blobs.insert(*id, blob);

@@ -158,7 +158,7 @@ impl Model {
     }
 
     /// An epoch of the session that sends the command.
-    fn own_epoch(&self, id: EpochId, state: EpochState) -> Result<EpochRecord, No> {
+    pub(super) fn own_epoch(&self, id: EpochId, state: EpochState) -> Result<EpochRecord, No> {
         match self.epochs.get(&id) {
             Some(epoch) if epoch.session == self.moment.session && self.epoch_state(epoch) == state => {
                 Ok(epoch.clone())
@@ -199,6 +199,7 @@ impl Model {
     }
 
     fn keep_while_unswept(&mut self, id: EpochId, epoch: EpochRecord) {
+        self.end_reservations(id, &epoch);
         if self.sweep_targets(&epoch).is_empty() {
             self.epochs.remove(&id);
         } else {

@@ -118,6 +118,7 @@ impl Model {
                 return Err(Rejection::NoSuchReplica.into());
             }
             blob.replicas.push(replica_of(replica, Fate::Present));
+            self.spend(&replica.address(), new.stored);
         }
         blob.content = Some(BlobContent {
             bucket,

@@ -16,6 +16,7 @@ mod listing;
 mod manifest_part;
 mod objects;
 mod queues;
+mod reservations;
 mod sessions;
 mod uploads;
 mod versions_listing;
@@ -36,6 +37,7 @@ pub use listing::{ListEntry, ListPage, ListQuery, ListStart, list_objects};
 pub use manifest_part::{ManifestPart, has_due_completion, manifest_part};
 pub use objects::{Lookup, current, lookup};
 pub use queues::{garbage, release, release_row, work};
+pub use reservations::{Occupancy, Room, occupancy, reservation};
 pub use sessions::{outcome, session, sessions};
 pub use uploads::{
     UploadEntry, UploadPage, UploadStart, UploadsQuery, completion, list_parts, list_uploads, part, upload,

@@ -29,12 +29,13 @@ pub struct Transaction<'t, T> {
 }
 
 /// Tables whose few rows nearly every command reads: they are read from the base once per transaction.
-const HOT: [Table; 6] = [
+const HOT: [Table; 7] = [
     Table::Cluster,
     Table::Buckets,
     Table::Backends,
     Table::Sessions,
     Table::Epochs,
+    Table::Reservations,
     Table::Keys,
 ];
 

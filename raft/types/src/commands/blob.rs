@@ -26,17 +26,15 @@ impl Written {
             .try_fold(0_u64, |sum, blob| sum.checked_add(blob.size))
     }
 
-    /// All attempts, verified or not.
+    /// The attempts that have ended, verified or not. Those still running stay their node's whatever becomes of the
+    /// command: handed over now, they could be deleted, and no longer counted, before their bytes arrive.
     pub fn attempts(&self) -> Vec<BlobAttempt> {
         let verified = self.blobs.iter().flat_map(|blob| {
             blob.replicas
                 .iter()
                 .map(|replica| replica.attempt(blob.blob, blob.stored))
         });
-        verified
-            .chain(self.given_up.iter().cloned())
-            .chain(self.running.iter().cloned())
-            .collect()
+        verified.chain(self.given_up.iter().cloned()).collect()
     }
 }
 

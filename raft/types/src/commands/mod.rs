@@ -14,6 +14,7 @@ mod key;
 mod life;
 mod member;
 mod object;
+mod reservation;
 mod session;
 mod upload;
 
@@ -36,6 +37,7 @@ pub use object::{
     CommitObject, Conditions, CopyReference, DeleteObjects, DeleteTarget, ETagCondition, ETags, NewObject,
     OrderStamp,
 };
+pub use reservation::{Reserve, TrimReservation};
 pub use session::{
     CloseEpoch, CloseSession, OpenEpoch, OpenSession, RecordSweep, SealEpoch, SealSession, Settle, SweepMark,
 };
@@ -148,6 +150,11 @@ choice! {
 
         /// Switches on what all nodes know.
         90 => RaiseFeatureLevel(RaiseFeatureLevel),
+
+        /// Asks for room under the quota of a backend.
+        100 => Reserve(Reserve),
+        /// Gives back what is idle of a reservation.
+        101 => TrimReservation(TrimReservation),
     }
 }
 
@@ -171,6 +178,8 @@ impl Command {
             Command::CloseEpoch(_) => "CloseEpoch",
             Command::SealEpoch(_) => "SealEpoch",
             Command::RecordSweep(_) => "RecordSweep",
+            Command::Reserve(_) => "Reserve",
+            Command::TrimReservation(_) => "TrimReservation",
             Command::CreateBucket(_) => "CreateBucket",
             Command::DeleteBucket(_) => "DeleteBucket",
             Command::SetVersioning(_) => "SetVersioning",

@@ -284,6 +284,33 @@ fn the_encoding_of_commands_is_the_one_that_was_released() {
     );
 }
 
+#[test]
+fn the_encoding_of_reservations_is_the_one_that_was_released() {
+    let (backend, epoch, serial, claimed) = (BackendId(1), EpochId(2), 3, 4);
+    let reserve = Reserve {
+        backend,
+        epoch,
+        serial,
+        claimed,
+        spare: 5,
+        limit: 6,
+        settings: 7,
+    };
+    let trim = TrimReservation {
+        backend,
+        epoch,
+        serial,
+        claimed,
+    };
+    for (command, encoded) in [
+        (Command::Reserve(reserve), "a2060e0801100218032004280530063807"),
+        (Command::TrimReservation(trim), "aa06080801100218032004"),
+    ] {
+        assert_eq!(hex::encode(command.encode()), encoded);
+        assert_eq!(Command::decode(command.encode()).unwrap(), command);
+    }
+}
+
 proptest! {
     #[test]
     fn a_damaged_envelope_is_read_or_refused(
@@ -321,8 +348,8 @@ fn the_attempts_of_a_command_are_all_that_it_names_as_its_own() {
     assert_eq!(
         named,
         [
-            ("CommitObject", 3),
-            ("CommitPart", 3),
+            ("CommitObject", 2),
+            ("CommitPart", 2),
             ("AddReplica", 1),
             ("GiveUpAttempts", 1)
         ]

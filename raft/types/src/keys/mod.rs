@@ -35,6 +35,7 @@
 //! | `epochs` | epoch u64 | [`EpochRecord`](crate::records::EpochRecord) |
 //! | `incarnations` | counter u32 | [`IncarnationRecord`](crate::records::IncarnationRecord) |
 //! | `grants` | session u64, backend u32, month u32 | with budgets |
+//! | `reservations` | backend u32, epoch u64 | [`ReservationRecord`](crate::records::ReservationRecord) |
 //! | `keys` | bucket u64, key version u32 | [`KeyRecord`](crate::records::KeyRecord) |
 //! | `nodes` | node u64 | [`NodeRecord`](crate::records::NodeRecord) |
 //! | `node_names` | name | node id |
@@ -59,8 +60,8 @@ pub use rows::{
     BackendCountersKey, BackendKey, BackendNameKey, BackupsKey, BlobKey, BucketCountersKey, BucketKey,
     BucketNameKey, ClockKey, CompletionDueKey, CompletionKey, CountersKey, EpochKey, GarbageKey, GrantKey,
     IdentityKey, IncarnationKey, IncidentKey, JobKey, KeyVersionKey, KeyringKey, ManifestKey, NativeKey,
-    NodeKey, NodeNameKey, OutcomeKey, PartKey, PrincipalKey, ReleaseKey, RevisionKey, SessionKey,
-    SettingsKey, TokenKey, UsageKey, WorkKey, WrapKey,
+    NodeKey, NodeNameKey, OutcomeKey, PartKey, PrincipalKey, ReleaseKey, ReservationKey, RevisionKey,
+    SessionKey, SettingsKey, TokenKey, UsageKey, WorkKey, WrapKey,
 };
 pub use table::Table;
 

@@ -11,8 +11,8 @@ use crate::records::{
     BackendCounters, BackendNameRecord, BackendRecord, BackupsRecord, BlobRecord, BucketCounters,
     BucketNameRecord, BucketRecord, ClockRecord, CompletionDueRecord, CompletionRecord, CountersRecord,
     EpochRecord, GarbageRecord, Identity, IncarnationRecord, IncidentRecord, KeyRecord, KeyringRecord,
-    ManifestRecord, NodeNameRecord, NodeRecord, PartRecord, ReleaseRecord, RevisionRecord, SessionRecord,
-    SettingsRecord, TokenRecord, WorkKind, WorkRecord, WrapRecord,
+    ManifestRecord, NodeNameRecord, NodeRecord, PartRecord, ReleaseRecord, ReservationRecord, RevisionRecord,
+    SessionRecord, SettingsRecord, TokenRecord, WorkKind, WorkRecord, WrapRecord,
 };
 use crate::time::MillisUtc;
 
@@ -311,6 +311,16 @@ row_key! {
         /// Months since January of year 0.
         month: u32,
     }
+}
+row_key! {
+    /// A portion of a backend's quota.
+    ReservationKey in Reservations {
+        /// Whose quota it is.
+        backend: BackendId,
+        /// Who holds it.
+        epoch: EpochId,
+    }
+    holds ReservationRecord
 }
 row_key! {
     /// A version of a bucket key.

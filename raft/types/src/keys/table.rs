@@ -60,6 +60,8 @@ numbered! {
         0x3b => Incarnations,
         /// Portions of budgets that sessions hold.
         0x3c => Grants,
+        /// Portions of quotas that epochs hold.
+        0x3d => Reservations,
         /// Wrapped bucket keys.
         0x40 => Keys,
         /// Nodes by id.
@@ -111,6 +113,7 @@ impl Table {
             Table::Epochs => "epochs",
             Table::Incarnations => "incarnations",
             Table::Grants => "grants",
+            Table::Reservations => "reservations",
             Table::Keys => "keys",
             Table::Nodes => "nodes",
             Table::NodeNames => "node_names",

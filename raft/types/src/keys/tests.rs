@@ -450,6 +450,14 @@ fn the_bytes_of_every_layout_are_those_that_were_released() {
             format!("3c{n64}0000030400000007"),
         ),
         (
+            ReservationKey {
+                backend,
+                epoch: EpochId(0x0102),
+            }
+            .to_bytes(),
+            format!("3d00000304{n64}"),
+        ),
+        (
             KeyVersionKey {
                 bucket,
                 version: KeyVersion(5),

@@ -9,6 +9,7 @@ mod incident;
 mod node;
 mod object;
 mod queue;
+mod reservation;
 mod session;
 mod upload;
 
@@ -31,5 +32,6 @@ pub use queue::{
     BlobList, DeadUpload, DeathCause, GarbageRecord, PendingAttempt, ReleaseRecord, ReleaseSubject, WorkKind,
     WorkRecord,
 };
+pub use reservation::ReservationRecord;
 pub use session::{Closing, EpochRecord, Seal, SealCause, SessionRecord, Sweep, SweepPass};
 pub use upload::{CompletionDueRecord, CompletionRecord, PartRecord, UploadRecord};

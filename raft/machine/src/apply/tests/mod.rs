@@ -22,5 +22,6 @@ mod members;
 mod numbers;
 mod objects;
 mod random;
+mod reservations;
 mod uploads;
 mod versions;

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use raft_types::checksum::ChecksumScope;
 use raft_types::keys::{
     BackendCountersKey, BackendKey, BlobKey, BucketCountersKey, BucketKey, BucketNameKey, CompletionDueKey,
-    CurrentKey, EpochKey, GarbageKey, KeyVersionKey, NullVersionKey, OutcomeKey, PartKey, UploadKey,
-    VersionKey, WorkKey,
+    CurrentKey, EpochKey, GarbageKey, KeyVersionKey, NullVersionKey, OutcomeKey, PartKey, ReservationKey,
+    UploadKey, VersionKey, WorkKey,
 };
 use raft_types::records::{
     BackendCounters, BackendState, BlobRecord, BucketCounters, BucketNameRecord, BucketRecord,
     CompletionDueRecord, Content, CountersRecord, DeathCause, EpochRecord, Frame, GarbageRecord,
-    NullVersionRecord, ObjectRecord, PartRecord, Replica, ReplicaState, Sealing, Suite, UploadRecord,
-    VersionEntry, Versioning, WorkKind, WorkRecord,
+    NullVersionRecord, ObjectRecord, PartRecord, Replica, ReplicaState, ReservationRecord, Sealing, Suite,
+    UploadRecord, VersionEntry, Versioning, WorkKind, WorkRecord,
 };
 use raft_types::{
     Attempt, BackendId, BlobId, BucketId, ETag, EpochId, IncarnationCounter, KeyVersion, MillisUtc, Outcome,
@@ -461,6 +461,27 @@ fn i19_finds_epochs_out_of_order_and_outside_of_their_session() {
     breaks("I19", |state| {
         state.put(&EpochKey { epoch: EpochId(1) }, &epoch(1, 3));
         state.put(&EpochKey { epoch: EpochId(2) }, &epoch(1, 2));
+    });
+}
+
+#[test]
+fn i20_finds_reservations_of_nobody_and_overdrawn_ones() {
+    let key = ReservationKey {
+        backend: BackendId(1),
+        epoch: EpochId(9),
+    };
+    breaks("I20", |state| {
+        state.put(&key, &ReservationRecord::default());
+    });
+    breaks("I20", |state| {
+        state.put(&EpochKey { epoch: key.epoch }, &epoch(1, 3));
+        state.put(
+            &key,
+            &ReservationRecord {
+                spent: 1,
+                ..ReservationRecord::default()
+            },
+        );
     });
 }
 

@@ -176,6 +176,12 @@ fn backends(tables: &MemoryTables, model: &Model, dice: &mut Dice) {
             "backend counters",
             backend
         );
+        same!(
+            queries::occupancy(tables, backend),
+            model.occupancy(backend),
+            "occupancy",
+            backend
+        );
         let all = model.garbage(backend, u64::MAX, None, ALL);
         same!(
             queries::garbage(tables, backend, u64::MAX, None, ALL),

@@ -233,8 +233,9 @@ fn random_histories_come_by_everything_that_can_happen() {
         "Upload",
     ];
     assert_eq!(seen.releases, subjects.map(str::to_owned).into());
-    // Nothing writes these yet.
+    // Nothing writes these yet, but for reservations, which have histories of their own.
     let later = [
+        Table::Reservations,
         Table::Usage,
         Table::Native,
         Table::Grants,

@@ -13,6 +13,7 @@ mod ending;
 mod history;
 mod members;
 mod objects;
+mod reservations;
 mod written;
 
 use proptest::collection::SizeRange;
