@@ -1,5 +1,6 @@
 //! Gives up the attempts of requests that ended without a commit.
 
+use raft::ExecuteError;
 use raft_types::commands::GiveUpAttempts;
 use raft_types::limits::ATTEMPTS;
 use raft_types::{BlobAttempt, Command, Outcome};
@@ -50,7 +51,14 @@ impl Shared {
             return Ok(());
         }
         let give_up = GiveUpAttempts { attempts };
-        match session.execute(Command::GiveUpAttempts(give_up)).await? {
+        let executed = session.execute(Command::GiveUpAttempts(give_up)).await;
+        if let Err(ExecuteError::Unknown { number }) = executed {
+            // Settling its number hands them over. Under another one they could be given up again after their
+            // deletion, and be taken off their reservation twice.
+            session.settled(number).await;
+            return Ok(());
+        }
+        match executed? {
             Outcome::Done => Ok(()),
             // An attempt is live that should not be. Apply has handed over all others and left an
             // incident; to say it again would change nothing.
