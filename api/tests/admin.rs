@@ -131,6 +131,8 @@ fn backends() -> Vec<Backend> {
         stored_bytes: 3,
         garbage: 4,
         garbage_bytes: 5,
+        reserved_bytes: 6,
+        quota_bytes: 70,
         usable_from: vec!["n1".to_owned()],
         unusable_from: vec!["n2".to_owned()],
     };

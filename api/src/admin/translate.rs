@@ -158,6 +158,8 @@ message!(
         stored_bytes,
         garbage,
         garbage_bytes,
+        reserved_bytes,
+        quota_bytes,
         usable_from,
         unusable_from,
     }

@@ -9,14 +9,16 @@ use raft_types::{BackendId, NodeId};
 
 use super::office::{Heard, Office, fault, name_of};
 use super::status::is_recent;
+use crate::replicas::Quotas;
 
 impl Office {
     pub(super) async fn backends(&self) -> Result<Vec<Backend>, Error> {
         let heard = self.heard().await?;
+        let quotas = self.backends.quotas().clone();
         self.ask(move |tables| {
             let rows = queries::backends(tables).map_err(fault)?;
             rows.into_iter()
-                .map(|(id, row)| describe(tables, id, row, &heard))
+                .map(|(id, row)| describe(tables, id, row, &heard, &quotas))
                 .collect()
         })
         .await
@@ -28,6 +30,7 @@ fn describe(
     id: BackendId,
     row: BackendRecord,
     heard: &BTreeMap<NodeId, Heard>,
+    quotas: &Quotas,
 ) -> Result<Backend, Error> {
     let counters = queries::backend_counters(tables, id).map_err(fault)?;
     let mut backend = Backend {
@@ -39,6 +42,8 @@ fn describe(
         stored_bytes: counters.stored_bytes,
         garbage: counters.garbage,
         garbage_bytes: counters.garbage_bytes,
+        reserved_bytes: queries::occupancy(tables, id).map_err(fault)?.reserved,
+        quota_bytes: quotas.limit(&row.name).unwrap_or(0),
         usable_from: Vec::new(),
         unusable_from: Vec::new(),
     };

@@ -18,6 +18,7 @@ use crate::keys::BucketKeys;
 use crate::lifecycle::chain;
 use crate::metadata::Metadata;
 use crate::node_report::NodeReport;
+use crate::replicas::Backends;
 
 /// Longest time that one question may wait for the disk of the metadata.
 const LONGEST_QUERY: Duration = Duration::from_secs(30);
@@ -29,6 +30,7 @@ pub(crate) struct Office {
     pub(crate) identity: Identity,
     pub(crate) agreement: Arc<Agreement>,
     pub(crate) keys: Arc<BucketKeys>,
+    pub(crate) backends: Arc<Backends>,
     pub(crate) itself: Arc<Itself>,
     pub(crate) backup: Backup,
 }

@@ -145,6 +145,7 @@ impl Adopted {
             policy: Arc::new(Grants::of(&present)),
         });
         self.backends.set_policy(StoragePolicy::of(&present));
+        self.backends.quotas().adopt(revision, present.quotas());
         self.admission.send_replace(admission_under(&present));
         // They were made before the settings were offered. One may have been deleted in between, by who owned it.
         buckets::ensure(&self.agreement.metadata, &present).await?;

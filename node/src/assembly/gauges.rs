@@ -44,7 +44,7 @@ impl Gauges {
             let mut ticks = tokio::time::interval(INTERVAL);
             loop {
                 ticks.tick().await;
-                if let Err(error) = set(&metadata) {
+                if let Err(error) = set(&metadata, &backends) {
                     tracing::warn!(
                         error = &error as &dyn std::error::Error,
                         "the gauges could not be read"
@@ -74,7 +74,7 @@ impl Drop for Gauges {
     }
 }
 
-fn set(metadata: &Metadata) -> Result<(), Fault> {
+fn set(metadata: &Metadata, backends: &Backends) -> Result<(), Fault> {
     let view = metadata.local();
     let mut waiting = 0;
     for (id, row) in queries::backends(&view)? {
@@ -86,6 +86,12 @@ fn set(metadata: &Metadata) -> Result<(), Fault> {
         gauge(names::QUOTA_BYTES_USED).set(counters.stored_bytes as f64);
         gauge(names::BACKEND_GARBAGE).set(counters.garbage as f64);
         gauge(names::QUOTA_ORPHAN_BYTES).set(counters.garbage_bytes as f64);
+        let occupancy = queries::occupancy(&view, id)?;
+        let limit = backends.quotas().limit(&row.name).unwrap_or(0);
+        gauge(names::QUOTA_BYTES_RESERVED).set(occupancy.reserved as f64);
+        gauge(names::QUOTA_BYTES_LIMIT).set(limit as f64);
+        gauge(names::QUOTA_BYTES_AVAILABLE)
+            .set(limit.saturating_sub(occupancy.used + occupancy.reserved) as f64);
         waiting += counters.garbage;
     }
     metrics::gauge!(names::CLEANUP_QUEUE_DEPTH).set(waiting as f64);

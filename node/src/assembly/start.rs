@@ -242,6 +242,8 @@ impl Started<'_> {
         let memory = BodyMemory::new(local.server.body_memory);
         let backends = Arc::new(Backends::default());
         backends.set_policy(StoragePolicy::of(settings));
+        // Nothing is granted under these until `Adopted` has found out the revision.
+        backends.quotas().adopt(0, settings.quotas());
         let attach = AttachParts {
             metadata: metadata.clone(),
             identity: identity.clone(),
@@ -272,6 +274,7 @@ impl Started<'_> {
             identity.cluster,
             identity.incarnation,
             epoch_limits(settings),
+            backends.quotas().clone(),
             discards.sender(),
         ));
         let (reader, suspicions) =
@@ -372,6 +375,7 @@ impl Started<'_> {
             identity,
             agreement,
             keys: Arc::clone(&keys),
+            backends: Arc::clone(&attach.backends),
             itself,
         });
         Ok((

@@ -1,5 +1,6 @@
 //! What every node of a cluster must agree on.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -109,6 +110,8 @@ pub struct BackendSettings {
     pub kind: BackendKind,
     /// Its failure domain, unless it is one of its own.
     pub domain: Option<String>,
+    /// Most bytes on it.
+    pub quota: Option<u64>,
 }
 
 impl BackendSettings {
@@ -249,7 +252,16 @@ impl ClusterSettings {
             || self.backends.iter().any(|backend| backend.domain.is_some());
         let mut features = Vec::new();
         features.extend(copies.then_some(Feature::Copies));
+        features.extend((!self.quotas().is_empty()).then_some(Feature::Quotas));
         features
+    }
+
+    /// The backends that have a quota, with it.
+    pub(crate) fn quotas(&self) -> BTreeMap<BackendName, u64> {
+        self.backends
+            .iter()
+            .filter_map(|backend| Some((backend.name.clone(), backend.quota?)))
+            .collect()
     }
 
     /// Tells two settings apart without telling what they are: `mac` over everything in them that is

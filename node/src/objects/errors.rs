@@ -9,7 +9,8 @@ use raft_types::limits::MIN_PART_SIZE;
 use raft_types::{BucketId, Outcome, Rejection};
 
 use crate::keys::KeysError;
-use crate::replicas::{PlaceError, ReadError, WriteError};
+use crate::replicas::{BeginError, EpochsError, PlaceError, ReadError, WriteError};
+use crate::telemetry::names;
 
 /// When a client is to try again after something that passes: longer than an election, short enough
 /// that a client does not give up.
@@ -73,17 +74,25 @@ pub(crate) fn keys_failed(bucket: BucketId, error: &KeysError) -> Error {
 pub(crate) fn place_failed(error: PlaceError) -> Error {
     match error {
         PlaceError::Fault(fault) => state_fault(fault),
-        PlaceError::NoRoom { .. } | PlaceError::TooFew { .. } => {
+        PlaceError::NoRoom { .. } => no_room(&error),
+        PlaceError::TooFew { .. } => {
             tracing::warn!(%error, "a write is refused");
             unavailable()
         }
     }
 }
 
+fn no_room(error: &dyn std::error::Error) -> Error {
+    metrics::counter!(names::EARLY_REJECTIONS).increment(1);
+    tracing::info!(%error, "a write is refused");
+    Error::QuotaExceeded
+}
+
 /// A body was not written.
 pub(crate) fn write_failed(error: WriteError) -> Error {
     match error {
         WriteError::Body(error) => Error::Body(error),
+        WriteError::Begin(BeginError::Epoch(EpochsError::NoRoom { .. })) => no_room(&error),
         WriteError::Begin(error) => {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,

@@ -14,6 +14,7 @@ use raft_types::address::PhysicalKey;
 use raft_types::ids::BackendId;
 
 use super::policy::StoragePolicy;
+use super::quotas::Quotas;
 use crate::telemetry::copies;
 
 /// A backend whose identity this node has read, with everything that is needed to address it.
@@ -98,6 +99,7 @@ impl AttachedBackend {
 pub(crate) struct Backends {
     by_id: ArcSwap<BTreeMap<BackendId, Arc<AttachedBackend>>>,
     policy: ArcSwap<StoragePolicy>,
+    quotas: Quotas,
     /// Held while circuits are given their settings, so that none is left with earlier ones.
     configuring: Mutex<()>,
     /// When each backend that is not attached here was first missed.
@@ -108,6 +110,11 @@ impl Backends {
     /// How they are used.
     pub(crate) fn policy(&self) -> Arc<StoragePolicy> {
         self.policy.load_full()
+    }
+
+    /// How much they may hold.
+    pub(crate) fn quotas(&self) -> &Quotas {
+        &self.quotas
     }
 
     /// Goes by this policy from now on. Writes under way keep theirs.

@@ -7,7 +7,7 @@ use raft_types::commands::{NewBlob, Written};
 use raft_types::{BlobId, Command, Outcome, Rejection};
 use tokio::time::timeout;
 
-use super::commit::{Decision, Sequel, commit_then};
+use super::commit::commit_then;
 use super::fanout::{Finished, PATIENCE};
 use super::put_task::PutTask;
 use super::ticket::Ticket;
@@ -69,38 +69,16 @@ impl Attempts {
     /// As [`commit`](super::commit::commit).
     pub(crate) async fn commit(self, metadata: &Metadata, command: Command) -> Result<Outcome, ExecuteError> {
         let Self { tickets, short } = self;
-        let sequel = (!short.is_empty()).then(|| sequel(short, metadata.clone()));
+        let sequel = (!short.is_empty()).then(|| conclude(short, metadata.clone()).boxed());
         commit_then(metadata, command, tickets, sequel).await
     }
 }
 
-fn sequel(short: Vec<ShortBlob>, metadata: Metadata) -> Sequel {
-    Box::new(move |decision| {
-        async move {
-            if decision == Decision::Applied {
-                join_all(short.into_iter().map(|blob| blob.conclude(&metadata))).await;
-                return;
-            }
-            for blob in short {
-                blob.abandon(decision).await;
-            }
-        }
-        .boxed()
-    })
+async fn conclude(short: Vec<ShortBlob>, metadata: Metadata) {
+    join_all(short.into_iter().map(|blob| blob.conclude(&metadata))).await;
 }
 
 impl ShortBlob {
-    /// The tickets keep the epoch open until the puts have ended, so its sweep finds what arrives after its deletion.
-    async fn abandon(self, decision: Decision) {
-        for put in self.running {
-            match put.await {
-                Some(Ok(copy)) => decision.let_go(copy.ticket),
-                Some(Err(failed)) => decision.let_go(failed.ticket),
-                None => {}
-            }
-        }
-    }
-
     async fn conclude(self, metadata: &Metadata) {
         let made = join_all(self.running.into_iter().map(|put| run_on(put, metadata))).await;
         let copies = self.verified + made.into_iter().filter(|made| *made).count();

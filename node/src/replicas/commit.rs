@@ -8,22 +8,6 @@ use tokio::sync::oneshot;
 use super::ticket::Ticket;
 use crate::metadata::Metadata;
 
-/// What became of a command, for the attempts that it names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Decision {
-    /// It took effect.
-    Applied,
-    /// It was rejected or cancelled: they are garbage.
-    Rejected,
-    /// It never reached the log.
-    NotProposed,
-    /// This node will not learn it.
-    Unknown,
-}
-
-/// What the task of a commit goes on with after it has answered.
-pub(super) type Sequel = Box<dyn FnOnce(Decision) -> BoxFuture<'static, ()> + Send>;
-
 /// Executes `command` in a task of its own, which goes on when the client goes away: a write whose
 /// outcome nobody waited for would leave its bytes' fate open (C4).
 ///
@@ -38,61 +22,47 @@ pub(crate) async fn commit(
     commit_then(metadata, command, tickets, None).await
 }
 
-/// As [`commit`]; `sequel` runs when nothing more is to be learnt of the command.
+/// As [`commit`]; the task goes on with `sequel` once the command is known to have taken effect, and else drops it.
 pub(super) async fn commit_then(
     metadata: &Metadata,
     command: Command,
     tickets: Vec<Ticket>,
-    sequel: Option<Sequel>,
+    sequel: Option<BoxFuture<'static, ()>>,
 ) -> Result<Outcome, ExecuteError> {
     let session = metadata.session();
     let (answer, answered) = oneshot::channel();
     tokio::spawn(async move {
         let named = Named(tickets);
         let result = session.execute(command).await;
-        let decision = if let Err(ExecuteError::Unknown { number }) = result {
+        let is_in_effect = if let Err(ExecuteError::Unknown { number }) = result {
             // The client hears at once that nothing is known. The tickets are kept until it is, so that
             // the end of their epoch does not come before.
             let _ = answer.send(result);
-            let settled = session.settled(number).await;
-            let decision = settled.map_or(Decision::Unknown, |outcome| Decision::of(&Ok(outcome)));
-            named.let_go(decision);
-            decision
+            let Some(outcome) = session.settled(number).await else {
+                return;
+            };
+            named.settle();
+            took_effect(&outcome)
         } else {
-            let decision = Decision::of(&result);
-            named.let_go(decision);
+            named.let_go(&result);
+            let is_in_effect = result.as_ref().is_ok_and(took_effect);
             // A client that has gone hears nothing.
             let _ = answer.send(result);
-            decision
+            is_in_effect
         };
-        if let Some(sequel) = sequel {
-            sequel(decision).await;
+        if is_in_effect && let Some(sequel) = sequel {
+            sequel.await;
         }
     });
     // The runtime is going down with the process: what became of the command is not known here.
     answered.await.unwrap_or(Err(ExecuteError::SessionSealed))
 }
 
-impl Decision {
-    fn of(result: &Result<Outcome, ExecuteError>) -> Self {
-        match result {
-            Err(ExecuteError::NotApplied(_)) => Self::NotProposed,
-            Ok(Outcome::Refused(_)) | Err(_) => Self::Unknown,
-            Ok(Outcome::Rejected(_) | Outcome::Cancelled) => Self::Rejected,
-            Ok(_) => Self::Applied,
-        }
-    }
-
-    /// Ends the ticket of an attempt that the command has decided.
-    pub(super) fn let_go(self, ticket: Ticket) {
-        match self {
-            // The state holds it, as replica or as garbage.
-            Self::Applied | Self::Rejected => ticket.settle(),
-            // Dropping the ticket hands the attempt over.
-            Self::NotProposed => drop(ticket),
-            Self::Unknown => ticket.leave_unknown(),
-        }
-    }
+fn took_effect(outcome: &Outcome) -> bool {
+    !matches!(
+        outcome,
+        Outcome::Rejected(_) | Outcome::Refused(_) | Outcome::Cancelled
+    )
 }
 
 /// The tickets of the attempts that a command names which may be applied. Until that is known nobody
@@ -100,8 +70,21 @@ impl Decision {
 struct Named(Vec<Ticket>);
 
 impl Named {
-    fn let_go(mut self, decision: Decision) {
-        self.0.drain(..).for_each(|ticket| decision.let_go(ticket));
+    fn let_go(mut self, result: &Result<Outcome, ExecuteError>) {
+        match result {
+            // It never reached the log. Dropping the tickets hands the attempts over.
+            Err(ExecuteError::NotApplied(_)) => self.0.clear(),
+            // Applied or rejected: either way the state holds what the command named, as replica or as
+            // garbage.
+            Ok(outcome) if !matches!(outcome, Outcome::Refused(_)) => self.settle(),
+            // Everything else leaves its outcome open.
+            Ok(_) | Err(_) => {}
+        }
+    }
+
+    /// The command was applied, rejected or cancelled.
+    fn settle(mut self) {
+        self.0.drain(..).for_each(Ticket::settle);
     }
 }
 

@@ -7,7 +7,7 @@ use node_backend::{BackendKey, Body, Error, ErrorKind, KeyError, Operation, PutO
 use raft::ExecuteError;
 use raft_types::checksum::Crc64;
 use raft_types::commands::{AddReplica, NewReplica};
-use raft_types::{AttemptAddress, BlobAttempt, BlobId, Command, Outcome};
+use raft_types::{AttemptAddress, BlobAttempt, BlobId, Command, Outcome, PhysicalKey};
 
 use super::attached::AttachedBackend;
 use super::commit::commit;
@@ -29,7 +29,7 @@ pub(crate) enum BeginError {
 impl BeginError {
     /// Whether another backend may fare better.
     pub(crate) fn is_of_the_backend(&self) -> bool {
-        matches!(self, Self::Key(_))
+        matches!(self, Self::Key(_) | Self::Epoch(EpochsError::NoRoom { .. }))
     }
 }
 
@@ -70,7 +70,17 @@ impl Destination {
         stored: u64,
     ) -> Result<Self, BeginError> {
         let (ticket, physical) = epochs.begin(blob, backend.id, stored).await?;
-        let key = backend.key(&physical)?;
+        Self::of(backend, ticket, &physical, stored)
+    }
+
+    /// The attempt that `ticket` stands for.
+    pub(super) fn of(
+        backend: Arc<AttachedBackend>,
+        ticket: Ticket,
+        physical: &PhysicalKey,
+        stored: u64,
+    ) -> Result<Self, BeginError> {
+        let (blob, key) = (physical.blob, backend.key(physical)?);
         let address = AttemptAddress {
             backend: backend.id,
             incarnation: physical.incarnation.counter,
@@ -89,6 +99,11 @@ impl Destination {
             ticket,
             key,
         })
+    }
+
+    /// Ends the attempt without a request, now or later.
+    pub(crate) fn withdraw(self) {
+        self.ticket.withdraw();
     }
 
     /// Stores `body`, whose CRC64-NVME is `checksum`.

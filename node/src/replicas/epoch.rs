@@ -8,13 +8,19 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use raft::ExecuteError;
+use raft_machine::Effect;
 use raft_types::address::{AttemptAddress, PhysicalKey};
 use raft_types::commands::{CloseEpoch, Command, OpenEpoch, SealEpoch};
 use raft_types::ids::{Attempt, BackendId, BlobId, ClusterId, EpochId, Incarnation, SessionId};
 use raft_types::{Outcome, Rejection};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::{Notify, broadcast, mpsc};
 
-use super::ticket::{Discarded, Ticket};
+use super::claim::Claim;
+use super::portion::{ReserveError, Trim};
+use super::portions::Portions;
+use super::quotas::Quotas;
+use super::ticket::{Discarded, InFlight, Ticket};
 use crate::metadata::{AnySession, Metadata, SessionPort};
 
 /// Attempts after which a session opens another epoch: bounds the listing of one sweep.
@@ -37,6 +43,20 @@ pub(crate) enum EpochsError {
     /// The task that opens one ended without an answer: the process is going down.
     #[error("no epoch was opened: the task that does it has ended")]
     Ended,
+    /// The quota of the backend is used up; another backend may have room.
+    #[error("the quota of backend {backend} leaves no room")]
+    NoRoom {
+        /// The backend.
+        backend: BackendId,
+    },
+    /// Whether its quota leaves room was not found out.
+    #[error("nothing was reserved on backend {backend}")]
+    Reserve {
+        /// The backend.
+        backend: BackendId,
+        /// Why.
+        source: ReserveError,
+    },
 }
 
 /// Why an epoch did not move on. It is tried again.
@@ -49,6 +69,14 @@ pub(crate) enum AdvanceError {
         epoch: EpochId,
         /// Why.
         source: ExecuteError,
+    },
+    /// What it holds of a quota was not given back.
+    #[error("epoch {epoch} keeps what it has reserved")]
+    Trim {
+        /// The epoch.
+        epoch: EpochId,
+        /// Why.
+        source: ReserveError,
     },
     /// A command was answered otherwise than expected.
     #[error("epoch {epoch}: {command} was answered with {outcome:?}")]
@@ -70,6 +98,8 @@ pub(crate) struct Epochs {
     cluster: ClusterId,
     incarnation: Incarnation,
     limits: EpochLimits,
+    quotas: Quotas,
+    effects: tokio::sync::Mutex<broadcast::Receiver<Effect>>,
     current: ArcSwapOption<EpochInUse>,
     opening: tokio::sync::Mutex<()>,
     closing: Mutex<Vec<Arc<EpochInUse>>>,
@@ -109,6 +139,7 @@ pub(crate) struct EpochInUse {
     /// Attempts whose fate only the settling of a number, or the end of the session, will decide.
     unknown: AtomicU64,
     usage: Mutex<Usage>,
+    portions: Portions,
     wake: Arc<Notify>,
 }
 
@@ -122,7 +153,7 @@ struct Usage {
 }
 
 impl EpochInUse {
-    fn new(id: EpochId, session: SessionId, wake: Arc<Notify>) -> Self {
+    fn new(id: EpochId, session: SessionId, quotas: &Quotas, wake: Arc<Notify>) -> Self {
         Self {
             id,
             session,
@@ -131,6 +162,7 @@ impl EpochInUse {
             in_flight: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
             usage: Mutex::default(),
+            portions: Portions::new(id, quotas),
             wake,
         }
     }
@@ -147,6 +179,12 @@ impl EpochInUse {
         if self.in_flight.fetch_sub(1, Ordering::AcqRel) == 1 && self.usage.lock().closed.is_some() {
             self.wake.notify_one();
         }
+    }
+
+    /// Frees the room that was claimed for an attempt of which nothing was sent.
+    pub(super) fn unclaim(&self, backend: BackendId, stored: u64) {
+        self.portions.unclaim(backend, stored);
+        self.wake.notify_one();
     }
 
     /// The number of the next attempt; `None` once the epoch is closed.
@@ -190,13 +228,16 @@ impl Epochs {
         cluster: ClusterId,
         incarnation: Incarnation,
         limits: EpochLimits,
+        quotas: Quotas,
         discards: mpsc::Sender<Discarded>,
     ) -> Self {
         Self {
+            effects: tokio::sync::Mutex::new(metadata.handle().effects()),
             metadata,
             cluster,
             incarnation,
             limits,
+            quotas,
             current: ArcSwapOption::empty(),
             opening: tokio::sync::Mutex::new(()),
             closing: Mutex::new(Vec::new()),
@@ -205,16 +246,26 @@ impl Epochs {
         }
     }
 
-    /// Begins an attempt to write `stored` bytes of `blob` to `backend`.
+    /// Begins an attempt to write `stored` bytes of `blob` to `backend`, reserved under its quota if it has one.
     ///
     /// # Errors
-    /// No epoch is open and none could be opened.
+    /// No epoch is open and none could be opened, or the bytes were not reserved.
     pub(crate) async fn begin(
         self: &Arc<Self>,
         blob: BlobId,
         backend: BackendId,
         stored: u64,
     ) -> Result<(Ticket, PhysicalKey), EpochsError> {
+        let mut claim = self.claim(backend, stored).await?;
+        self.begin_within(&mut claim, blob, stored).await
+    }
+
+    /// Sets room on a backend aside, for one attempt or several.
+    pub(super) async fn claim(
+        self: &Arc<Self>,
+        backend: BackendId,
+        bytes: u64,
+    ) -> Result<Claim, EpochsError> {
         loop {
             let epoch = match self.current.load_full() {
                 Some(epoch) if !self.is_used_up(&epoch) => epoch,
@@ -222,25 +273,64 @@ impl Epochs {
             };
             // Counted before the check of closing, so that an epoch never looks settled to the job
             // that seals it while an attempt is about to begin under it.
-            epoch.begin_attempt();
-            let taken = epoch
-                .take_number(backend)
-                .filter(|number| *number < self.limits.attempts);
-            let Some(number) = taken else {
-                epoch.end_attempt();
-                continue;
-            };
-            let address = AttemptAddress {
-                backend,
-                incarnation: self.incarnation.counter,
-                epoch: epoch.id,
-                attempt: Attempt(number),
-            };
-            let key = self.physical_key(blob, &address);
-            let ticket = Ticket::new(blob, address, stored, Arc::clone(&epoch), self.discards.clone());
-            epoch.end_attempt();
-            return Ok((ticket, key));
+            let in_flight = InFlight::of(epoch);
+            let claimed = in_flight
+                .epoch()
+                .portions
+                .claim(&self.metadata, backend, bytes)
+                .await;
+            match claimed {
+                Ok(()) => return Ok(Claim::new(in_flight, backend, bytes)),
+                Err(ReserveError::Full) => return Err(EpochsError::NoRoom { backend }),
+                Err(ReserveError::Outdated | ReserveError::Refused(_))
+                    if !self.is_current(in_flight.epoch()) => {}
+                Err(source) => return Err(EpochsError::Reserve { backend, source }),
+            }
         }
+    }
+
+    /// Begins an attempt of at most the bytes that are left of `claim`.
+    pub(super) async fn begin_within(
+        self: &Arc<Self>,
+        claim: &mut Claim,
+        blob: BlobId,
+        stored: u64,
+    ) -> Result<(Ticket, PhysicalKey), EpochsError> {
+        let backend = claim.backend();
+        let number = loop {
+            match claim.epoch().take_number(backend) {
+                Some(number) if number < self.limits.attempts => break number,
+                _ => Box::pin(self.carry_over(claim)).await?,
+            }
+        };
+        claim.take(stored);
+        let epoch = Arc::clone(claim.epoch());
+        let address = AttemptAddress {
+            backend,
+            incarnation: self.incarnation.counter,
+            epoch: epoch.id,
+            attempt: Attempt(number),
+        };
+        let key = self.physical_key(blob, &address);
+        Ok((
+            Ticket::new(blob, address, stored, epoch, self.discards.clone()),
+            key,
+        ))
+    }
+
+    /// Moves a claim out of an epoch that has ended. It is given back first: there may not be room for it twice.
+    async fn carry_over(self: &Arc<Self>, claim: &mut Claim) -> Result<(), EpochsError> {
+        let (backend, bytes) = (claim.backend(), claim.left());
+        claim.release();
+        let trimmed = claim.epoch().portions.trim(&self.metadata, Trim::Always).await;
+        trimmed.map_err(|source| EpochsError::Reserve { backend, source })?;
+        if claim.epoch().portions.is_held_on(backend) {
+            // Room is first looked for in this node's state, which on a follower may not have heard of that yet.
+            // Without a barrier no command would get through either.
+            let _ = self.metadata.view(self.metadata.barrier()).await;
+        }
+        *claim = self.claim(backend, bytes).await?;
+        Ok(())
     }
 
     /// The key of an attempt of this incarnation.
@@ -258,6 +348,12 @@ impl Epochs {
         epoch.opened.elapsed() >= self.limits.in_use
             || epoch.next_attempt.load(Ordering::Relaxed) >= self.limits.attempts
             || epoch.session != self.metadata.session().id()
+            || epoch.portions.are_outdated()
+    }
+
+    fn is_current(&self, epoch: &EpochInUse) -> bool {
+        let current = self.current.load();
+        current.as_ref().is_some_and(|current| current.id == epoch.id) && !self.is_used_up(epoch)
     }
 
     /// Opens the next epoch and lets the present one close. In a task of its own: a request that is
@@ -285,7 +381,12 @@ impl Epochs {
                 return Err(error.into());
             }
         };
-        let epoch = Arc::new(EpochInUse::new(id, session.id(), Arc::clone(&self.wake)));
+        let epoch = Arc::new(EpochInUse::new(
+            id,
+            session.id(),
+            &self.quotas,
+            Arc::clone(&self.wake),
+        ));
         if let Some(earlier) = self.current.swap(Some(Arc::clone(&epoch))) {
             self.let_close(earlier);
         }
@@ -298,7 +399,7 @@ impl Epochs {
         tokio::spawn(async move {
             if let Some(Outcome::EpochOpened(id)) = session.settled(number).await {
                 let wake = Arc::clone(&epochs.wake);
-                epochs.let_close(Arc::new(EpochInUse::new(id, session.id(), wake)));
+                epochs.let_close(Arc::new(EpochInUse::new(id, session.id(), &epochs.quotas, wake)));
             }
         });
     }
@@ -316,9 +417,24 @@ impl Epochs {
         epochs.map(|epoch| epoch.in_flight.load(Ordering::Acquire)).sum()
     }
 
-    /// Resolves when an epoch may have become ready to be closed or sealed.
+    /// Resolves when an epoch may have become ready to be closed or sealed, or is to give something back.
     pub(crate) async fn changed(&self) {
-        self.wake.notified().await;
+        tokio::select! {
+            () = self.wake.notified() => {}
+            () = self.recalled() => {}
+        }
+    }
+
+    /// A write on another node waits for the answer, so a recall is not left to the next turn.
+    async fn recalled(&self) {
+        let mut effects = self.effects.lock().await;
+        loop {
+            match effects.recv().await {
+                Ok(Effect::Recall) | Err(RecvError::Lagged(_)) => return,
+                Ok(_) => {}
+                Err(RecvError::Closed) => return std::future::pending().await,
+            }
+        }
     }
 
     /// Ends the use of the present epoch; the next attempt opens another.
@@ -330,7 +446,7 @@ impl Epochs {
 
     /// Moves closing epochs on: tells the state that they take no new attempts, and seals those whose
     /// attempts are all settled, or that waited too long. What fails is tried at the next call, and
-    /// holds up no other epoch.
+    /// holds up no other epoch. Gives back what they hold of quotas, and what is recalled from the present one.
     ///
     /// # Errors
     /// What kept the last epoch of those that failed.
@@ -343,7 +459,10 @@ impl Epochs {
         {
             self.rotate();
         }
-        let mut failed = None;
+        let mut failed = match self.current.load_full() {
+            Some(epoch) => self.trim(&epoch, Trim::IfWanted).await.err(),
+            None => None,
+        };
         let closing = self.closing.lock().clone();
         for epoch in closing {
             match self.advance_one(&epoch).await {
@@ -368,12 +487,23 @@ impl Epochs {
             self.execute(&*session, id, "CloseEpoch", close).await?;
             epoch.note_told();
         }
-        if !epoch.is_settled() && since.elapsed() < self.limits.force_seal_after {
+        // In this order: the last attempt may free room as it ends, and a sealed epoch gives nothing back.
+        let is_settled = epoch.is_settled();
+        self.trim(epoch, Trim::Always).await?;
+        if !is_settled && since.elapsed() < self.limits.force_seal_after {
             return Ok(Advanced::Waits);
         }
         let seal = Command::SealEpoch(SealEpoch { epoch: id });
         self.execute(&*session, id, "SealEpoch", seal).await?;
         Ok(Advanced::Ended)
+    }
+
+    async fn trim(&self, epoch: &EpochInUse, when: Trim) -> Result<(), AdvanceError> {
+        let trimmed = epoch.portions.trim(&self.metadata, when).await;
+        trimmed.map_err(|source| AdvanceError::Trim {
+            epoch: epoch.id,
+            source,
+        })
     }
 
     async fn execute(

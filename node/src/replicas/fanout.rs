@@ -228,7 +228,11 @@ impl<'a> FanOut<'a> {
                 break;
             };
             let id = backend.id;
-            match Destination::begin(self.epochs, backend, self.blob, self.stored).await {
+            match self
+                .route
+                .begin(self.epochs, backend, self.blob, self.stored)
+                .await
+            {
                 Ok(destination) => {
                     self.holders.push(id);
                     self.unstarted.push(destination);
@@ -243,6 +247,7 @@ impl<'a> FanOut<'a> {
         if self.route.accepts(&self.holders) {
             return Ok(());
         }
+        self.unstarted.drain(..).for_each(Destination::withdraw);
         Err(self.failure(refusal))
     }
 

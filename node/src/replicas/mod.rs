@@ -8,6 +8,7 @@
 
 mod attached;
 mod attempts;
+mod claim;
 mod commit;
 mod destination;
 mod epoch;
@@ -15,7 +16,10 @@ mod fanout;
 mod pieces;
 mod placing;
 mod policy;
+mod portion;
+mod portions;
 mod put_task;
+mod quotas;
 mod reader;
 mod reads;
 mod replay;
@@ -34,11 +38,12 @@ mod writer;
 pub(crate) use attached::{AttachedBackend, Backends};
 pub(crate) use commit::commit;
 pub(crate) use destination::{BeginError, Destination, FailedCopy, VerifiedCopy};
-pub(crate) use epoch::{AdvanceError, EpochLimits, Epochs};
+pub(crate) use epoch::{AdvanceError, EpochLimits, Epochs, EpochsError};
 pub(crate) use pieces::{KeyIds, PieceOpener, PieceRead};
 #[cfg(test)]
 pub(crate) use policy::ListedBackend;
 pub(crate) use policy::StoragePolicy;
+pub(crate) use quotas::Quotas;
 pub(crate) use reader::{BlobReader, PieceStream, ReadError, Suspicion};
 pub(crate) use reads::{ReadGuard, Reads};
 pub(crate) use route::{PlaceError, Route};

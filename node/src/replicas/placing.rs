@@ -81,7 +81,7 @@ impl Backends {
                 rank,
                 domain,
                 used: counters.stored_bytes.saturating_add(counters.garbage_bytes),
-                quota: None,
+                quota: self.quotas().limit(&row.name),
             });
         }
         Ok(candidates)

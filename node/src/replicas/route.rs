@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use node_planner::{Availability, Candidate, Placement, RoutingStrategy};
 use raft_machine::{Fault, ReadTables};
-use raft_types::BackendId;
 use raft_types::records::BackendState;
+use raft_types::{BackendId, BlobId};
 
 use super::attached::{AttachedBackend, Backends};
+use super::claim::Claim;
+use super::destination::{BeginError, Destination};
+use super::epoch::Epochs;
 use crate::config::{ReplicationSettings, Shortage};
 
 /// Why a body is refused before its first byte.
@@ -41,6 +44,10 @@ pub(crate) struct Route {
     strategy: RoutingStrategy,
     replication: ReplicationSettings,
     bytes: u64,
+    /// Stored bytes of the blobs after the present one.
+    to_come: u64,
+    /// Room for them on the backends that have a quota.
+    claims: Vec<Claim>,
 }
 
 impl Route {
@@ -61,6 +68,8 @@ impl Route {
             strategy: policy.routing,
             replication: policy.replication,
             bytes,
+            to_come: 0,
+            claims: Vec::new(),
         };
         let needed = route.fewest();
         let usable = route.usable();
@@ -125,9 +134,45 @@ impl Route {
         holders.is_empty().then(|| self.last_resort())?
     }
 
+    /// Says how many bytes are stored after the blob that begins now.
+    pub(super) fn set_to_come(&mut self, stored: u64) {
+        self.to_come = stored;
+    }
+
+    /// Begins an attempt. Under a quota it reserves for the blobs to come as well, so that a body which does not fit
+    /// is refused before its first byte.
+    pub(super) async fn begin(
+        &mut self,
+        epochs: &Arc<Epochs>,
+        backend: Arc<AttachedBackend>,
+        blob: BlobId,
+        stored: u64,
+    ) -> Result<Destination, BeginError> {
+        let id = backend.id;
+        let has_quota = self
+            .candidates
+            .iter()
+            .any(|candidate| candidate.backend == id && candidate.quota.is_some());
+        let bytes = if has_quota { stored + self.to_come } else { stored };
+        let held = self
+            .claims
+            .iter()
+            .position(|claim| claim.backend() == id && claim.left() >= bytes);
+        let mut claim = match held {
+            Some(place) => self.claims.swap_remove(place),
+            None => epochs.claim(id, bytes).await?,
+        };
+        let (ticket, physical) = epochs.begin_within(&mut claim, blob, stored).await?;
+        if claim.left() > 0 {
+            self.claims.push(claim);
+        }
+        Destination::of(backend, ticket, &physical, stored)
+    }
+
     /// Gives a backend nothing more of this body. So a body meets at most one failure per backend.
     pub(super) fn exclude(&mut self, backend: BackendId) {
         self.excluded.push(backend);
+        self.claims.retain(|claim| claim.backend() != backend);
     }
 
     /// Whether copies on `holders` would be worth an acknowledgement: `write_copies` of them, or all that can be had.

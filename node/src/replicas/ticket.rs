@@ -33,7 +33,7 @@ pub(crate) struct Discarded {
 
 /// Counts as an attempt in flight of its epoch.
 #[derive(Debug)]
-struct InFlight(Arc<EpochInUse>);
+pub(super) struct InFlight(Arc<EpochInUse>);
 
 /// Where dropped tickets go.
 #[derive(Debug)]
@@ -100,6 +100,13 @@ impl Ticket {
         self.attempt = None;
     }
 
+    /// No request was made for the attempt: there is nothing to delete, and its room is free at once.
+    pub(crate) fn withdraw(mut self) {
+        if let Some(attempt) = self.attempt.take() {
+            self.epoch.unclaim(attempt.address.backend, attempt.stored);
+        }
+    }
+
     /// Nobody knows the attempt's fate yet. Its bytes are not touched; the settling of the command's
     /// number decides about them, or the sweep of the epoch once its session is sealed.
     pub(crate) fn leave_unknown(mut self) {
@@ -118,16 +125,26 @@ impl Discarded {
 impl Drop for Ticket {
     fn drop(&mut self) {
         if let Some(attempt) = self.attempt.take() {
-            self.epoch.begin_attempt();
             let discarded = Discarded {
                 attempt,
-                epoch: InFlight(Arc::clone(&self.epoch)),
+                epoch: InFlight::of(Arc::clone(&self.epoch)),
             };
             if self.discards.try_send(discarded).is_err() {
                 metrics::counter!("s3o_attempts_left_to_sweep_total").increment(1);
             }
         }
         self.epoch.end_attempt();
+    }
+}
+
+impl InFlight {
+    pub(super) fn of(epoch: Arc<EpochInUse>) -> Self {
+        epoch.begin_attempt();
+        Self(epoch)
+    }
+
+    pub(super) fn epoch(&self) -> &Arc<EpochInUse> {
+        &self.0
     }
 }
 

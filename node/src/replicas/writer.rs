@@ -174,35 +174,19 @@ impl BlobWriter {
         let mut first = None;
         let mut rest = Bytes::new();
         for index in 0..count {
-            let offset = index * self.blob_bytes;
-            let size = (length - offset).min(self.blob_bytes);
             let blob = draw_blob()?;
             let crypto_blob = node_crypto::BlobId(blob.0);
-            let place = Place {
-                body: *first.get_or_insert(crypto_blob),
-                index: index as u32,
-                offset,
-            };
-            let expected = if index + 1 == count {
-                Expected::Last(&algorithms)
-            } else {
-                Expected::Inner
-            };
-            let plan = FooterPlan::new(
-                FooterFacts {
-                    place,
-                    ..facts.footer.clone()
-                },
-                expected,
-            )
-            .map_err(|error| internal(blob, &error))?;
+            let first = *first.get_or_insert(crypto_blob);
+            let shape = |index| self.shape(&facts.footer, &algorithms, first, length, index);
+            let Shape { size, stored, plan } = shape(index)?;
+            let to_come: Result<u64, _> = (index + 1..count)
+                .map(|later| shape(later).map(|later| later.stored))
+                .sum();
+            route.set_to_come(to_come?);
             let bucket = node_crypto::BucketId(facts.bucket.0);
             let sealer = encryption
                 .sealer(bucket, crypto_blob, self.chunk)
                 .inspect_err(|_| SealingOperation::Encrypt.failed(SealingFailure::NoKey))?;
-            let stored = Layout::new(self.chunk, size)
-                .map_err(|error| internal(blob, &error))?
-                .stored_len(plan.footer_len());
             let encoder = Encoder::new(sealer, size, plan).map_err(|error| internal(blob, &error))?;
             let mut fanout = FanOut::begin(&self.epochs, &mut route, &memory, blob, stored).await?;
             let whole = self.is_sealed_in_memory(length).then(BytesMut::new);
@@ -240,6 +224,47 @@ impl BlobWriter {
             what: "a body has no blob".to_owned(),
         })
     }
+
+    /// The blob at `index` of a body of `length` bytes whose first blob is `body`.
+    fn shape(
+        &self,
+        footer: &FooterFacts,
+        algorithms: &[FooterAlgorithm],
+        body: node_crypto::BlobId,
+        length: u64,
+        index: u64,
+    ) -> Result<Shape, WriteError> {
+        let offset = index * self.blob_bytes;
+        let size = (length - offset).min(self.blob_bytes);
+        let place = Place {
+            body,
+            index: index as u32,
+            offset,
+        };
+        let expected = if offset + size == length {
+            Expected::Last(algorithms)
+        } else {
+            Expected::Inner
+        };
+        let facts = FooterFacts {
+            place,
+            ..footer.clone()
+        };
+        let plan = FooterPlan::new(facts, expected).map_err(|error| internal(BlobId(body.0), &error))?;
+        let layout = Layout::new(self.chunk, size).map_err(|error| internal(BlobId(body.0), &error))?;
+        Ok(Shape {
+            size,
+            stored: layout.stored_len(plan.footer_len()),
+            plan,
+        })
+    }
+}
+
+/// What is known of a blob before its first byte.
+struct Shape {
+    size: u64,
+    stored: u64,
+    plan: FooterPlan,
 }
 
 /// A blob that is being written.

@@ -65,6 +65,10 @@ pub(crate) const SERVICE_CRASHES: &str = "s3o_service_crashes_total";
 pub(crate) const LOG_LINES_DROPPED: &str = "s3o_log_lines_dropped_total";
 pub(crate) const CONFIG_RELOADS: &str = "s3o_config_reloads_total";
 pub(crate) const QUOTA_BYTES_USED: &str = "s3o_quota_bytes_used";
+pub(crate) const QUOTA_BYTES_RESERVED: &str = "s3o_quota_bytes_reserved";
+pub(crate) const QUOTA_BYTES_LIMIT: &str = "s3o_quota_bytes_limit";
+pub(crate) const QUOTA_BYTES_AVAILABLE: &str = "s3o_quota_bytes_available";
+pub(crate) const EARLY_REJECTIONS: &str = "s3o_early_rejections_total";
 pub(crate) const QUOTA_ORPHAN_BYTES: &str = "s3o_quota_orphan_bytes";
 pub(crate) const BACKEND_REPLICAS: &str = "s3o_backend_replicas";
 pub(crate) const BACKEND_GARBAGE: &str = "s3o_backend_garbage";
@@ -322,6 +326,26 @@ pub const CATALOGUE: &[Metric] = &[
         "Attempts on a backend that wait for their deletion.",
     ),
     gauge(QUOTA_ORPHAN_BYTES, &["backend"], "Bytes that these may occupy."),
+    gauge(
+        QUOTA_BYTES_RESERVED,
+        &["backend"],
+        "Bytes of a quota that are held for writes, or after a crash until the second sweep.",
+    ),
+    gauge(
+        QUOTA_BYTES_LIMIT,
+        &["backend"],
+        "The quota of a backend; 0 without one.",
+    ),
+    gauge(
+        QUOTA_BYTES_AVAILABLE,
+        &["backend"],
+        "The quota less what is stored, waits for its deletion or is reserved; 0 without a quota.",
+    ),
+    counter(
+        EARLY_REJECTIONS,
+        &[],
+        "Writes refused with 507 because quotas leave no room.",
+    ),
     gauge(
         CLEANUP_QUEUE_DEPTH,
         &[],

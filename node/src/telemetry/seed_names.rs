@@ -62,8 +62,8 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
         Instead("`s3o_request_duration_seconds`"),
     ),
     ("quota_bytes_used", &["backend"], Same),
-    ("quota_bytes_limit", &["backend"], Later(QUOTAS)),
-    ("quota_bytes_available", &["backend"], Later(QUOTAS)),
+    ("quota_bytes_limit", &["backend"], Same),
+    ("quota_bytes_available", &["backend"], Same),
     ("quota_orphan_bytes", &["backend"], Same),
     (
         "objects_count",
@@ -87,7 +87,7 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     ("admission_rejections_total", &[], Later(LIMITS)),
     ("worker_admission_rejections_total", &["worker"], Later(LIMITS)),
     ("load_shed_total", &[], Later(LIMITS)),
-    ("early_rejections_total", &[], Later(QUOTAS)),
+    ("early_rejections_total", &[], Same),
     (
         "rebalance_objects_moved_total",
         &["strategy", "status"],

@@ -275,6 +275,7 @@ impl World {
             identity.cluster,
             identity.incarnation,
             options.epochs,
+            attached.quotas().clone(),
             discards.sender(),
         ));
         let lives = (1..=identity.incarnation.counter.0).filter_map(|counter| {

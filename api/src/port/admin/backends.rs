@@ -36,6 +36,10 @@ pub struct Backend {
     pub garbage: u64,
     /// Bytes that these may occupy.
     pub garbage_bytes: u64,
+    /// Bytes that are held for writes under its quota.
+    pub reserved_bytes: u64,
+    /// Most that stored, garbage and reserved bytes may add up to; 0 without a quota.
+    pub quota_bytes: u64,
     /// Nodes that can write to it.
     pub usable_from: Vec<String>,
     /// Nodes that are heard of and cannot.

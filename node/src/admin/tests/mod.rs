@@ -34,6 +34,7 @@ fn office(world: &World) -> Office {
             },
         }),
         keys: Arc::clone(&world.keys),
+        backends: Arc::clone(&world.attached),
         itself: Arc::clone(&world.itself),
         backup: Backup::new(world.metadata.clone(), Arc::clone(&secret)),
     }

@@ -128,6 +128,8 @@ pub(super) fn backends(backends: &[Backend]) -> String {
         ">BYTES",
         ">TO DELETE",
         ">BYTES",
+        ">RESERVED",
+        ">QUOTA",
         "USABLE FROM",
         "NOT FROM",
     ]);
@@ -151,11 +153,22 @@ pub(super) fn backends(backends: &[Backend]) -> String {
             bytes(backend.stored_bytes),
             backend.garbage.to_string(),
             bytes(backend.garbage_bytes),
+            bytes(backend.reserved_bytes),
+            quota(backend),
             names(&backend.usable_from),
             names(&backend.unusable_from),
         ]);
     }
     text(&table)
+}
+
+fn quota(backend: &Backend) -> String {
+    let counted = backend.stored_bytes + backend.garbage_bytes + backend.reserved_bytes;
+    match backend.quota_bytes {
+        0 => "none".to_owned(),
+        limit if counted > limit => format!("{} (over)", bytes(limit)),
+        limit => bytes(limit),
+    }
 }
 
 pub(super) fn settings(settings: &Settings) -> String {

@@ -42,11 +42,17 @@ pub(super) fn backends(
             continue;
         };
         let domain = section.text("domain").map(str::to_owned);
+        let quota = section.size("quota_bytes").filter(|bytes| *bytes > 0);
         match BackendName::new(name) {
             Ok(name) if built.iter().any(|other| other.name == name) => {
                 findings.problem(section.path_of("name"), "is the name of another backend already");
             }
-            Ok(name) => built.extend(kind.map(|kind| BackendSettings { name, kind, domain })),
+            Ok(name) => built.extend(kind.map(|kind| BackendSettings {
+                name,
+                kind,
+                domain,
+                quota,
+            })),
             Err(invalid) => findings.problem(section.path_of("name"), invalid_name(&invalid)),
         }
     }

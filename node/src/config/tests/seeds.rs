@@ -13,7 +13,6 @@ fn the_orchestrators_systemd_example_is_refused_for_exactly_what_is_missing() {
     assert_eq!(
         problems(SYSTEMD),
         [
-            "backends[0].quota_bytes: is not built yet: quotas and budgets are not enforced yet",
             "backends[0].api_request_limit: is not built yet: quotas and budgets are not enforced yet",
             "backends[0].egress_byte_limit: is not built yet: quotas and budgets are not enforced yet",
             "rate_limit.enabled: is not built yet: requests are not limited yet",
@@ -33,10 +32,8 @@ fn the_orchestrators_nomad_template_is_refused_for_exactly_what_is_missing() {
     assert_eq!(
         paths,
         [
-            "backends[0].quota_bytes",
             "backends[0].api_request_limit",
             "backends[0].egress_byte_limit",
-            "backends[1].quota_bytes",
             "backends[1].api_request_limit",
             "encryption.vault",
             "rate_limit.enabled",

@@ -1,4 +1,5 @@
 //! Attempts, their tickets and their epochs, on a real state.
 
 mod epochs;
+mod quotas;
 mod tickets;
