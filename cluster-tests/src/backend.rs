@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 /// The folder of the keyrings.
 const KEYRINGS: &str = "keyring";
+/// The folder of what a probe of a provider writes.
+const PROBES: &str = "probe";
 
 /// A file under a backend's `.holdfast` folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,7 +20,7 @@ pub struct StoredFile {
 pub fn attempts(root: &Path) -> Vec<StoredFile> {
     let mut found = Vec::new();
     for entry in read(&root.join(".holdfast")) {
-        if entry.is_dir() && name(&entry) != KEYRINGS {
+        if entry.is_dir() && ![KEYRINGS, PROBES].contains(&name(&entry).as_str()) {
             walk(&entry, &mut found);
         }
     }

@@ -1,4 +1,4 @@
-//! A cluster: real nodes over one backend, each reaching each other through a link of its own.
+//! A cluster: real nodes over the same backends, each reaching each other through a link of its own.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -10,6 +10,7 @@ use crate::node::{Node, NodeConfig, binary};
 use crate::port::Port;
 use crate::proxy::Mesh;
 use crate::s3::Client;
+use crate::store::Store;
 use crate::wait;
 
 /// How long a change of leadership may take, and a start of all. Debug builds on a busy machine are slow.
@@ -44,6 +45,8 @@ pub struct Cluster {
     mesh: Mesh,
     peer_ports: Vec<Port>,
     admin_ports: Vec<Port>,
+    /// The folders of the backends that the files name.
+    backends: Vec<PathBuf>,
     shared: Folder,
 }
 
@@ -53,6 +56,35 @@ impl Cluster {
         let mut cluster = Self::prepare(3, "").await;
         cluster.run_all().await;
         cluster
+    }
+
+    /// Nodes over these backends that are ready. `extra` is added to the configuration of each.
+    pub async fn start_over(count: usize, stores: &[&Store], extra: &str) -> Self {
+        let mut cluster = Self::prepare_over(count, stores, extra).await;
+        cluster.run_all().await;
+        cluster
+    }
+
+    /// The same, not started.
+    pub async fn prepare_over(count: usize, stores: &[&Store], extra: &str) -> Self {
+        let mut cluster = Self::prepare(count, extra).await;
+        cluster.set_stores(stores);
+        cluster
+    }
+
+    /// Names these backends in the file of each node, for its next start or [`reload`](Self::reload).
+    pub fn set_stores(&mut self, stores: &[&Store]) {
+        for node in &self.nodes {
+            node.set_stores(stores);
+        }
+        self.backends = stores.iter().map(|store| store.folder().to_owned()).collect();
+    }
+
+    /// Has each node that runs read its file again.
+    pub async fn reload(&self) {
+        for node in self.nodes.iter().filter(|node| node.is_started()) {
+            node.reread().await;
+        }
     }
 
     /// Starts all nodes and waits until they are ready.
@@ -141,6 +173,7 @@ impl Cluster {
             mesh,
             peer_ports: ports,
             admin_ports,
+            backends: vec![backend],
             shared,
         }
     }
@@ -184,6 +217,7 @@ impl Cluster {
             mesh: Mesh::open(&[]).await,
             peer_ports: ports,
             admin_ports: Vec::new(),
+            backends: vec![backend],
             shared,
         }
     }
@@ -316,10 +350,11 @@ impl Cluster {
         );
     }
 
-    /// Asserts that nothing lies on the backend that no row refers to.
+    /// Asserts that nothing lies on a backend that no row refers to.
     pub async fn assert_no_orphans(&self) {
         let leader = self.leader().await;
-        self.nodes[leader].assert_no_orphans().await;
+        let folders: Vec<&Path> = self.backends.iter().map(PathBuf::as_path).collect();
+        self.nodes[leader].assert_no_orphans_in(&folders).await;
     }
 }
 

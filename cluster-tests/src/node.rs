@@ -16,6 +16,7 @@ use crate::backend;
 use crate::evidence::{self, Folder};
 use crate::port::Port;
 use crate::s3::Client;
+use crate::store::Store;
 use crate::wait;
 
 /// How long a node may take to serve, or to end in order. Debug builds on a busy machine are slow.
@@ -222,6 +223,24 @@ impl Node {
         let yaml = fs::read_to_string(&path).expect("the configuration");
         let (base, _) = yaml.split_once(EXTRA).expect("the mark before the added lines");
         write_private(&path, format!("{base}{EXTRA}{extra}").as_bytes());
+        self.reread().await;
+    }
+
+    /// Names these backends in its configuration, and no others.
+    pub fn set_stores(&self, stores: &[&Store]) {
+        let path = self.folder.path().join("holdfast.yaml");
+        let yaml = fs::read_to_string(&path).expect("the configuration");
+        let (before, rest) = yaml.split_once("\nbackends:\n").expect("a list of backends");
+        let after: String = rest
+            .split_inclusive('\n')
+            .skip_while(|line| line.starts_with(' '))
+            .collect();
+        let items: String = stores.iter().map(|store| store.yaml()).collect();
+        write_private(&path, format!("{before}\nbackends:\n{items}{after}").as_bytes());
+    }
+
+    /// Has it read its configuration again. Returns when it has.
+    pub async fn reread(&self) {
         let reloads = || async { self.metric("s3o_config_reloads_total").await.unwrap_or(0.0) };
         let before = reloads().await;
         self.signal("HUP");
