@@ -30,6 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::stream;
 use raft_types::{
     Attempt, BackendName, BlobId, ClusterId, EpochId, Incarnation, IncarnationCounter, PhysicalKey,
@@ -267,8 +268,11 @@ pub fn backend_name() -> BackendName {
 /// [`Fixture`](crate::conformance::Fixture).
 #[macro_export]
 macro_rules! conformance_suite {
-    ($fixture:expr) => {
-        $crate::conformance_suite! { $fixture =>
+    (@table $($check:ident),* $(,)?) => {
+        &[$((stringify!($check), |fixture| Box::pin($check(fixture)))),*]
+    };
+    (@all $($form:tt)*) => {
+        $crate::conformance_suite! { $($form)*
             put_then_get_gives_the_same_bytes,
             a_streamed_put_stores_what_a_whole_one_does,
             a_put_gives_evidence_of_what_it_stored,
@@ -286,6 +290,7 @@ macro_rules! conformance_suite {
             a_range_gives_exactly_its_bytes_at_every_boundary,
             a_range_that_ends_beyond_the_body_is_an_error,
             what_is_not_there_is_not_found,
+            what_others_lie_under_is_not_found,
             a_head_gives_the_size,
             a_get_that_is_dropped_midway_harms_nothing,
             a_body_can_be_read_by_many_at_once,
@@ -306,6 +311,9 @@ macro_rules! conformance_suite {
             what_stays_is_listed_once_while_other_keys_come_and_go,
         }
     };
+    ($fixture:expr) => {
+        $crate::conformance_suite! { @all $fixture => }
+    };
     ($fixture:expr => $($check:ident),* $(,)?) => {
         $(
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -315,6 +323,12 @@ macro_rules! conformance_suite {
         )*
     };
 }
+
+/// A check and its name.
+pub type Check = (&'static str, fn(Fixture) -> BoxFuture<'static, ()>);
+
+/// Every check, for who wants to know which of them a server fails.
+pub const CHECKS: &[Check] = conformance_suite!(@all @table);
 
 #[cfg(test)]
 mod tests;

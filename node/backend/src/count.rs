@@ -12,6 +12,7 @@ use crate::body::Body;
 use crate::capabilities::Capabilities;
 use crate::download::Download;
 use crate::error::{Operation, Result};
+use crate::findings::Findings;
 use crate::key::{BackendKey, KeyKind, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
@@ -155,6 +156,10 @@ impl<B: Backend> Backend for Count<B> {
     fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page> {
         self.count(Operation::List, KeyKind::Other);
         self.inner.list(request)
+    }
+
+    fn probe(&self) -> Reply<'_, Option<Findings>> {
+        self.inner.probe()
     }
 
     fn tidy<'a>(&'a self, prefix: &'a KeyPrefix) -> Reply<'a, ()> {

@@ -22,6 +22,7 @@ use crate::body::{Body, BodyError};
 use crate::capabilities::Capabilities;
 use crate::download::{ByteStream, Download, ReadBody};
 use crate::error::{Error, ErrorKind, Operation, Result};
+use crate::findings::Findings;
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, Evidence, GetOptions, Head, PutOptions, Reply, Stored};
@@ -310,6 +311,10 @@ impl<B: Backend> Backend for Faulty<B> {
 
     fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page> {
         Box::pin(self.faulty_list(request))
+    }
+
+    fn probe(&self) -> Reply<'_, Option<Findings>> {
+        self.inner.probe()
     }
 
     fn tidy<'a>(&'a self, prefix: &'a KeyPrefix) -> Reply<'a, ()> {

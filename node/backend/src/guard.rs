@@ -10,6 +10,7 @@ use crate::body::Body;
 use crate::capabilities::Capabilities;
 use crate::download::Download;
 use crate::error::{Error, ErrorKind, Operation, Result};
+use crate::findings::Findings;
 use crate::identity::{Identity, Verdict, read_identity};
 use crate::key::{BackendKey, KeyError, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
@@ -17,7 +18,7 @@ use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
 /// Reads the identity before the first request and again before every delete.
 ///
-/// | last verdict | get, head, list | put, tidy | delete |
+/// | last verdict | get, head, list | put, probe, tidy | delete |
 /// |---|---|---|---|
 /// | none yet | reads first | reads first | reads first |
 /// | [`Ours`](Verdict::Ours) | pass | pass | reads first |
@@ -176,6 +177,13 @@ impl<B: Backend> Backend for Guard<B> {
         Box::pin(async move {
             self.may_read(Operation::List).await?;
             self.inner.list(request).await
+        })
+    }
+
+    fn probe(&self) -> Reply<'_, Option<Findings>> {
+        Box::pin(async {
+            self.may_write(Operation::Put).await?;
+            self.inner.probe().await
         })
     }
 

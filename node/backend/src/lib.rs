@@ -4,7 +4,7 @@
 //! - the port: [`Backend`], one trait with few methods, its contract in its documentation, its
 //!   argument types ([`BackendKey`], [`Body`], [`GetOptions`], [`ListRequest`], [`Target`]) and one
 //!   closed [`Error`] that says what a caller can do;
-//! - the implementations: [`fs`] (a directory) and [`memory`] (for tests);
+//! - the implementations: [`s3`] (a bucket at a provider), [`fs`] (a directory) and [`memory`] (for tests);
 //! - [`identity`]: what a backend says about whose it is;
 //! - [`budget`]: the memory of all bodies under way;
 //! - the decorators, each a [`Backend`] around a [`Backend`]: [`guard`] (nothing destructive without a
@@ -38,6 +38,7 @@ pub mod count;
 pub mod download;
 pub mod error;
 pub mod fault;
+pub mod findings;
 pub mod fs;
 pub mod guard;
 pub mod identity;
@@ -47,6 +48,7 @@ pub mod listing;
 pub mod memory;
 pub mod observe;
 pub mod port;
+pub mod s3;
 pub mod timeout;
 
 pub use body::{Body, BodyError, BodyWriter};
@@ -54,6 +56,7 @@ pub use budget::{BodyMemory, Taken};
 pub use capabilities::Capabilities;
 pub use download::{ByteRange, Download, ReadBody};
 pub use error::{Class, Error, ErrorKind, Operation, Result};
+pub use findings::Findings;
 pub use guard::Guard;
 pub use identity::{Identity, Verdict};
 pub use key::{BackendKey, KeyError, KeyKind, KeyPrefix};

@@ -15,6 +15,7 @@ use crate::body::Body;
 use crate::capabilities::Capabilities;
 use crate::download::{ByteStream, Download};
 use crate::error::{Error, ErrorKind, Operation, Result};
+use crate::findings::Findings;
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
@@ -171,6 +172,10 @@ impl<B: Backend> Backend for Limit<B> {
             let _slot = self.slot(Operation::List).await?;
             self.inner.list(request).await
         })
+    }
+
+    fn probe(&self) -> Reply<'_, Option<Findings>> {
+        self.inner.probe()
     }
 
     fn tidy<'a>(&'a self, prefix: &'a KeyPrefix) -> Reply<'a, ()> {

@@ -14,6 +14,7 @@ use crate::body::Body;
 use crate::capabilities::Capabilities;
 use crate::download::{ByteStream, Download};
 use crate::error::{Class, ErrorKind, Operation, Result};
+use crate::findings::Findings;
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
@@ -290,6 +291,10 @@ impl<B: Backend> Backend for Observe<B> {
 
     fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page> {
         Box::pin(self.whole(Operation::List, self.inner.list(request)))
+    }
+
+    fn probe(&self) -> Reply<'_, Option<Findings>> {
+        self.inner.probe()
     }
 
     fn tidy<'a>(&'a self, prefix: &'a KeyPrefix) -> Reply<'a, ()> {

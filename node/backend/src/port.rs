@@ -11,6 +11,7 @@ use crate::body::Body;
 use crate::capabilities::Capabilities;
 use crate::download::{ByteRange, Download};
 use crate::error::Result;
+use crate::findings::Findings;
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Page, ProviderVersion, Target};
 
@@ -41,7 +42,7 @@ pub type Reply<'a, T> = BoxFuture<'a, Result<T>>;
 ///    each such entry comes once. What changes meanwhile may come or not. Entries of any shape are
 ///    listed, none is touched.
 /// 8. **One call is at most one try** of each thing it does: no retries inside, no request that the
-///    caller did not ask for.
+///    caller did not ask for, but for one [`probe`](Self::probe) at first use.
 /// 9. **Dropping a future ends its work** at the next chance; nothing goes on without bound.
 /// 10. **Memory is flat**: what a call holds does not grow with the size of a body, unless that body
 ///     was handed in whole.
@@ -94,6 +95,15 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// # Errors
     /// What every call can fail with.
     fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page>;
+
+    /// Finds out anew what a provider can do, by writing and deleting a few system objects; `None` from a
+    /// backend whose capabilities are fixed. Decorators pass it on.
+    ///
+    /// # Errors
+    /// What a put can fail with.
+    fn probe(&self) -> Reply<'_, Option<Findings>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
 
     /// Says that nothing lies under `prefix` any more and nothing will: an epoch was swept. A backend
     /// that keeps folders removes the empty ones and leaves those that are not.
@@ -226,6 +236,10 @@ impl<B: Backend + ?Sized> Backend for Arc<B> {
 
     fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page> {
         (**self).list(request)
+    }
+
+    fn probe(&self) -> Reply<'_, Option<Findings>> {
+        (**self).probe()
     }
 
     fn tidy<'a>(&'a self, prefix: &'a KeyPrefix) -> Reply<'a, ()> {

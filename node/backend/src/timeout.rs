@@ -15,6 +15,7 @@ use crate::body::{Body, Progress};
 use crate::capabilities::Capabilities;
 use crate::download::{ByteStream, Download};
 use crate::error::{Error, ErrorKind, Operation, Result};
+use crate::findings::Findings;
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
@@ -182,6 +183,10 @@ impl<B: Backend> Backend for Timeout<B> {
 
     fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page> {
         Box::pin(self.within(self.limit, Operation::List, self.inner.list(request)))
+    }
+
+    fn probe(&self) -> Reply<'_, Option<Findings>> {
+        Box::pin(self.within(self.limit, Operation::Put, self.inner.probe()))
     }
 
     fn tidy<'a>(&'a self, prefix: &'a KeyPrefix) -> Reply<'a, ()> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{Fixture, pattern};
 use crate::download::ByteRange;
 use crate::error::{Class, ErrorKind};
+use crate::key::BackendKey;
 use crate::port::GetOptions;
 
 pub async fn a_range_gives_exactly_its_bytes_at_every_boundary(fixture: Fixture) {
@@ -61,21 +62,29 @@ pub async fn a_range_that_ends_beyond_the_body_is_an_error(fixture: Fixture) {
 
 pub async fn what_is_not_there_is_not_found(fixture: Fixture) {
     fixture.put(&fixture.attempt(1, 1), pattern(1, 10)).await;
-    let range = GetOptions::range(ByteRange::new(0, 1).unwrap());
     let absent = [
         fixture.attempt(1, 2),
         fixture.attempt(2, 1),
         fixture.system("identity"),
         fixture.other("nothing"),
         fixture.other("no/such/folder/at/all"),
-        // What others lie under is not there itself.
-        crate::BackendKey::parse(fixture.epoch(1).folder_path()).unwrap(),
     ];
+    assert_not_found(&fixture, &absent).await;
+}
+
+pub async fn what_others_lie_under_is_not_found(fixture: Fixture) {
+    fixture.put(&fixture.attempt(1, 1), pattern(1, 10)).await;
+    let folder = BackendKey::parse(fixture.epoch(1).folder_path()).unwrap();
+    assert_not_found(&fixture, &[folder]).await;
+}
+
+async fn assert_not_found(fixture: &Fixture, absent: &[BackendKey]) {
+    let range = GetOptions::range(ByteRange::new(0, 1).unwrap());
     for key in absent {
-        assert!(fixture.is_absent(&key).await, "{key}");
-        let error = fixture.backend.get(&key, range).await.unwrap_err();
+        assert!(fixture.is_absent(key).await, "{key}");
+        let error = fixture.backend.get(key, range).await.unwrap_err();
         assert!(error.is_not_found(), "{error:?}");
-        assert_eq!(error.key(), Some(&key));
+        assert_eq!(error.key(), Some(key));
         assert_eq!(error.backend(), fixture.backend.name());
     }
 }

@@ -1,0 +1,185 @@
+//! A bucket at an S3-compatible provider.
+//!
+//! A put, a get, a head and a page of a listing are one request each, and so is a batch of deletes where the provider
+//! takes batches. Nothing is retried, no redirect is followed, and no multipart upload is ever begun.
+//!
+//! What a provider can do is asked once, in two steps. How it treats versions is asked before the first listing,
+//! delete or put, without a write, so that a bucket which is full can still be emptied. The rest of the
+//! [`Findings`] is tried out before the first put.
+
+mod access_key;
+mod client;
+mod connector;
+mod failure;
+mod list;
+mod options;
+mod probe;
+mod read;
+mod remove;
+mod store;
+#[cfg(test)]
+mod tests;
+mod upload;
+mod versions;
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use raft_types::BackendName;
+use rustls::RootCertStore;
+use tokio::sync::Mutex as AsyncMutex;
+
+pub use access_key::{AccessKey, KeySource};
+pub use options::{Addressing, Checksums, Endpoint, InvalidEndpoint, Payload, S3Options, SdkHeaders};
+
+use crate::body::Body;
+use crate::capabilities::{Capabilities, CreateSupport, EvidenceSupport, ListOrder, VersionSupport};
+use crate::download::Download;
+use crate::error::{Error, ErrorKind, Operation, Result};
+use crate::findings::{ChecksumSupport, Findings, Versioning};
+use crate::key::BackendKey;
+use crate::listing::{ListRequest, Page, Target};
+use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
+
+/// The longest body of one PutObject at Amazon S3, which others follow.
+const MAX_PUT: u64 = 5 << 30;
+
+/// A bucket at a provider, with connections of its own.
+///
+/// It bounds the time to connect; [`Timeout`](crate::timeout::Timeout) around it bounds time without progress.
+pub struct S3Backend {
+    name: Arc<BackendName>,
+    options: S3Options,
+    client: aws_sdk_s3::Client,
+    timeout: Duration,
+    versioning: Mutex<Option<Versioning>>,
+    findings: Mutex<Option<Findings>>,
+    /// Held during a probe, so that many first puts cost one.
+    probing: AsyncMutex<()>,
+    /// Set once the provider has said that it knows no DeleteObjects.
+    deletes_singly: AtomicBool,
+}
+
+impl S3Backend {
+    /// Makes ready to use a bucket; sends no request. A connection that takes nothing for `timeout` is closed.
+    ///
+    /// # Errors
+    /// The endpoint speaks TLS, and this machine trusts no authority.
+    pub async fn open(
+        name: BackendName,
+        options: S3Options,
+        keys: KeySource,
+        timeout: Duration,
+    ) -> Result<Self> {
+        let name = Arc::new(name);
+        let roots = if options.endpoint.is_plain() {
+            Arc::new(RootCertStore::empty())
+        } else {
+            let roots = connector::system_roots().await;
+            roots.map_err(|cause| {
+                Error::new(ErrorKind::Unavailable, Operation::Open, &name).with_source(cause)
+            })?
+        };
+        Self::trusting(roots, name, options, keys, timeout)
+    }
+
+    fn trusting(
+        roots: Arc<RootCertStore>,
+        name: Arc<BackendName>,
+        options: S3Options,
+        keys: KeySource,
+        timeout: Duration,
+    ) -> Result<Self> {
+        let connector = connector::Connector::new(&options.endpoint, roots, timeout)
+            .map_err(|cause| Error::new(ErrorKind::Unavailable, Operation::Open, &name).with_source(cause))?;
+        Ok(Self {
+            client: client::build(&name, &options, keys, connector),
+            name,
+            options,
+            timeout,
+            versioning: Mutex::default(),
+            findings: Mutex::default(),
+            probing: AsyncMutex::default(),
+            deletes_singly: AtomicBool::default(),
+        })
+    }
+
+    fn error(&self, kind: ErrorKind, operation: Operation) -> Error {
+        Error::new(kind, operation, &self.name)
+    }
+}
+
+impl Backend for S3Backend {
+    fn name(&self) -> &Arc<BackendName> {
+        &self.name
+    }
+
+    /// What has not been asked yet is answered with what is safe to assume.
+    fn capabilities(&self) -> Capabilities {
+        let findings = *self.findings.lock();
+        let is_verified =
+            findings.is_some_and(|found| found.etag_is_md5 || found.checksums == ChecksumSupport::Trailer);
+        Capabilities {
+            create: findings.map_or(CreateSupport::Unchecked, |found| found.create),
+            evidence: if is_verified {
+                EvidenceSupport::Crc64
+            } else {
+                EvidenceSupport::None
+            },
+            versions: match *self.versioning.lock() {
+                None | Some(Versioning::On) => VersionSupport::Versioned,
+                Some(_) => VersionSupport::Unversioned,
+            },
+            order: findings.map_or(ListOrder::Unordered, |found| found.order),
+            max_put: findings.and_then(|found| found.largest_put).unwrap_or(MAX_PUT),
+        }
+    }
+
+    fn put<'a>(&'a self, key: &'a BackendKey, body: Body, options: PutOptions) -> Reply<'a, Stored> {
+        Box::pin(async move {
+            self.store(key, body, options)
+                .await
+                .map_err(|error| error.with_key(key))
+        })
+    }
+
+    fn get<'a>(&'a self, key: &'a BackendKey, options: GetOptions) -> Reply<'a, Download> {
+        Box::pin(async move {
+            self.read(key, options.range)
+                .await
+                .map_err(|error| error.with_key(key))
+        })
+    }
+
+    fn head<'a>(&'a self, key: &'a BackendKey) -> Reply<'a, Head> {
+        Box::pin(async move { self.read_head(key).await.map_err(|error| error.with_key(key)) })
+    }
+
+    fn delete<'a>(&'a self, targets: &'a [Target]) -> Reply<'a, Vec<Result<()>>> {
+        Box::pin(self.remove(targets))
+    }
+
+    fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page> {
+        Box::pin(self.page(request))
+    }
+
+    fn probe(&self) -> Reply<'_, Option<Findings>> {
+        Box::pin(async {
+            let _alone = self.probing.lock().await;
+            self.ask_versioning().await?;
+            self.try_out().await.map(Some)
+        })
+    }
+}
+
+impl fmt::Debug for S3Backend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("S3Backend")
+            .field("name", &self.name)
+            .field("options", &self.options)
+            .finish_non_exhaustive()
+    }
+}

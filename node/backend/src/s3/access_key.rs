@@ -1,0 +1,48 @@
+//! What requests are signed with.
+
+use std::fmt;
+
+use aws_credential_types::provider::future;
+use aws_sdk_s3::config::{Credentials, ProvideCredentials};
+
+/// An access key with its secret, which is never shown and is wiped with the last clone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AccessKey(Credentials);
+
+impl AccessKey {
+    /// Takes a key of a provider.
+    pub fn new(id: &str, secret: &str) -> Self {
+        Self(Credentials::new(id, secret, None, None, "configuration"))
+    }
+}
+
+/// Asked for each request, so that a key can be changed while its backend is in use.
+pub struct KeySource(Box<dyn Fn() -> AccessKey + Send + Sync>);
+
+impl KeySource {
+    /// Signs with what `current` gives, which must not block.
+    pub fn new(current: impl Fn() -> AccessKey + Send + Sync + 'static) -> Self {
+        Self(Box::new(current))
+    }
+}
+
+impl From<AccessKey> for KeySource {
+    fn from(key: AccessKey) -> Self {
+        Self::new(move || key.clone())
+    }
+}
+
+impl ProvideCredentials for KeySource {
+    fn provide_credentials<'a>(&'a self) -> future::ProvideCredentials<'a>
+    where
+        Self: 'a,
+    {
+        future::ProvideCredentials::ready(Ok((self.0)().0))
+    }
+}
+
+impl fmt::Debug for KeySource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("KeySource(..)")
+    }
+}

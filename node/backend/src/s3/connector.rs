@@ -1,0 +1,149 @@
+//! The connections of one backend: HTTP/1.1, pooled, over TLS unless the endpoint says otherwise.
+//!
+//! HTTP/2 is not offered: all bodies would share one connection and its window.
+
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, SystemTime};
+
+use aws_sdk_s3::config::http::{HttpRequest, HttpResponse};
+use aws_sdk_s3::error::{BoxError, ConnectorError};
+use aws_smithy_runtime_api::client::http::{HttpConnector, HttpConnectorFuture};
+use aws_smithy_types::body::SdkBody;
+use http::uri::Scheme;
+use http::{Method, Request, StatusCode, Uri};
+use http_body_util::Limited;
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector as TcpConnector;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::sync::{Notify, OnceCell};
+
+use super::options::Endpoint;
+
+/// Time for two lost SYNs; after that another backend is the better bet.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Below the 20 s after which Amazon S3 closes an idle connection: a request that meets the close is lost.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Idle connections that are kept; each holds a descriptor and its buffers.
+const MAX_IDLE: usize = 128;
+/// What a connection buffers in each direction: four chunks of the usual size per system call.
+const MAX_BUFFER: usize = 256 << 10;
+/// The longest answer that is no object; the SDK holds those whole. A page of the longest keys has a third of it.
+const MAX_DOCUMENT: usize = 16 << 20;
+
+/// Sends what the SDK has built and signed.
+#[derive(Debug)]
+pub(super) struct Connector {
+    pool: Client<HttpsConnector<TcpConnector>, SdkBody>,
+    scheme: Scheme,
+}
+
+/// What the SDK does not tell of an exchange; filled in where a request carries it as an extension.
+#[derive(Debug, Default)]
+pub(super) struct Tap {
+    /// The provider has answered `100 Continue`.
+    pub(super) continued: Notify,
+    /// The `Date` of its answer.
+    pub(super) date: OnceLock<SystemTime>,
+}
+
+impl Connector {
+    pub(super) fn new(
+        endpoint: &Endpoint,
+        roots: Arc<RootCertStore>,
+        timeout: Duration,
+    ) -> Result<Self, rustls::Error> {
+        let mut tcp = TcpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        tcp.set_keepalive(Some(IDLE_TIMEOUT));
+        // The connection of a put that was given up would else wait for ever to be rid of its buffer.
+        tcp.set_tcp_user_timeout(Some(timeout.max(CONNECT_TIMEOUT)));
+        let tls =
+            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+                .with_safe_default_protocol_versions()?
+                .with_root_certificates(roots)
+                .with_no_client_auth();
+        let schemes = HttpsConnectorBuilder::new().with_tls_config(tls);
+        let schemes = if endpoint.is_plain() {
+            schemes.https_or_http()
+        } else {
+            schemes.https_only()
+        };
+        let pool = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(MAX_IDLE)
+            .http1_max_buf_size(MAX_BUFFER)
+            .build(schemes.enable_http1().wrap_connector(tcp));
+        Ok(Self {
+            pool,
+            scheme: endpoint.scheme().clone(),
+        })
+    }
+
+    fn addressed(&self, request: HttpRequest) -> Result<Request<SdkBody>, BoxError> {
+        let mut request = request.try_into_http1x()?;
+        let mut uri = std::mem::take(request.uri_mut()).into_parts();
+        uri.scheme = Some(self.scheme.clone());
+        *request.uri_mut() = Uri::from_parts(uri)?;
+        Ok(request)
+    }
+}
+
+impl HttpConnector for Connector {
+    fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
+        let tap = request.extension::<Arc<Tap>>().cloned();
+        let mut request = match self.addressed(request) {
+            Ok(request) => request,
+            Err(cause) => return HttpConnectorFuture::ready(Err(ConnectorError::user(cause))),
+        };
+        if let Some(tap) = tap.clone() {
+            hyper::ext::on_informational(&mut request, move |response| {
+                if response.status() == StatusCode::CONTINUE {
+                    tap.continued.notify_one();
+                }
+            });
+        }
+        let wants_object =
+            request.method() == Method::GET && matches!(request.uri().query(), None | Some("x-id=GetObject"));
+        let response = self.pool.request(request);
+        HttpConnectorFuture::new(async move {
+            let response = response.await.map_err(|cause| ConnectorError::io(cause.into()))?;
+            let response = if wants_object && response.status().is_success() {
+                response.map(SdkBody::from_body_1_x)
+            } else {
+                response.map(|body| SdkBody::from_body_1_x(Limited::new(body, MAX_DOCUMENT)))
+            };
+            let response =
+                HttpResponse::try_from(response).map_err(|cause| ConnectorError::io(cause.into()))?;
+            if let Some(tap) = tap
+                && let Some(Ok(date)) = response.headers().get("date").map(httpdate::parse_http_date)
+            {
+                tap.date.get_or_init(|| date);
+            }
+            Ok(response)
+        })
+    }
+}
+
+/// The authorities that this machine trusts, or those that `SSL_CERT_FILE` and `SSL_CERT_DIR` name. Read once.
+pub(super) async fn system_roots() -> Result<Arc<RootCertStore>, BoxError> {
+    static ROOTS: OnceCell<Arc<RootCertStore>> = OnceCell::const_new();
+    ROOTS.get_or_try_init(read_roots).await.cloned()
+}
+
+async fn read_roots() -> Result<Arc<RootCertStore>, BoxError> {
+    let found = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await?;
+    for error in &found.errors {
+        tracing::warn!(%error, "certificates of authorities could not be read");
+    }
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(found.certs);
+    if roots.is_empty() {
+        return Err("this machine trusts no authority: install ca-certificates, or set SSL_CERT_FILE".into());
+    }
+    Ok(Arc::new(roots))
+}

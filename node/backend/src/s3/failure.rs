@@ -1,0 +1,134 @@
+//! From what a provider answers to what a caller can do.
+
+use std::error::Error as StdError;
+use std::fmt;
+use std::time::Duration;
+
+use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
+
+use super::S3Backend;
+use crate::error::{Error, ErrorKind, Operation};
+
+/// Characters of a provider's words that go into an error, and so into logs.
+const MAX_WORDS: usize = 200;
+/// The longest wait that a provider is granted: a wrong header must not put a backend aside for days.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
+
+/// An answer that says no. The rest of its body is left out: it may repeat the signed request.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    pub(super) status: u16,
+    pub(super) code: String,
+    message: String,
+    retry_after: Option<Duration>,
+}
+
+impl Refusal {
+    pub(super) fn new(status: u16, code: Option<&str>, message: Option<&str>) -> Self {
+        let short = |words: Option<&str>| {
+            words
+                .unwrap_or_default()
+                .chars()
+                .filter(|c| !c.is_control())
+                .take(MAX_WORDS)
+                .collect()
+        };
+        Self {
+            status,
+            code: short(code),
+            message: short(message),
+            retry_after: None,
+        }
+    }
+
+    /// The answer behind an error, where there was one.
+    pub(super) fn of(error: &Error) -> Option<&Self> {
+        error.source()?.downcast_ref()
+    }
+
+    /// Whether the provider does not know the operation.
+    pub(super) fn is_unsupported(&self) -> bool {
+        matches!(self.status, 405 | 501) || self.code == "NotImplemented"
+    }
+
+    fn kind(&self, operation: Operation) -> ErrorKind {
+        use Operation::{Delete, Get, Head, Put};
+        match (operation, self.status, self.code.as_str()) {
+            // Not every 404: that of a missing bucket, or of a proxy, says nothing about a key. The answer to a
+            // HEAD has no body to tell them apart by.
+            (Get | Delete, _, "NoSuchKey" | "NoSuchVersion") | (Head, 404, _) => ErrorKind::NotFound,
+            (Get, 416, _) => ErrorKind::corrupt("fewer bytes are stored than the range wants"),
+            (Put, 412, _) => ErrorKind::AlreadyExists,
+            (
+                Put,
+                _,
+                "BadDigest" | "InvalidDigest" | "XAmzContentSHA256Mismatch" | "XAmzContentChecksumMismatch",
+            ) => ErrorKind::corrupt("the provider has received other bytes than were sent"),
+            (_, 429, _) | (_, _, "SlowDown") => ErrorKind::Throttled {
+                retry_after: self.retry_after,
+            },
+            (_, 507, _) | (_, _, "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded") => ErrorKind::Full,
+            (_, 408 | 409, _) | (_, _, "RequestTimeout" | "IncompleteBody") => ErrorKind::Unavailable,
+            // Whatever this provider has against a request, another may take it.
+            (_, 300..500 | 501, _) | (_, _, "AccessDenied") => ErrorKind::Denied,
+            _ => ErrorKind::Unavailable,
+        }
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the provider answered {}", self.status)?;
+        let mut words = [&self.code, &self.message]
+            .into_iter()
+            .filter(|words| !words.is_empty());
+        words.try_for_each(|words| write!(f, ", {words}"))
+    }
+}
+
+impl StdError for Refusal {}
+
+impl S3Backend {
+    /// Waits for the answer to a request. The SDK's futures are kilobytes long; the box keeps them out of the callers'.
+    pub(super) fn answer<T, E>(
+        &self,
+        operation: Operation,
+        request: impl Future<Output = Result<T, SdkError<E>>>,
+    ) -> impl Future<Output = Result<T, Error>>
+    where
+        E: ProvideErrorMetadata + StdError + Send + Sync + 'static,
+    {
+        let request = Box::pin(request);
+        async move { request.await.map_err(|failure| self.failed(operation, failure)) }
+    }
+
+    fn failed<E>(&self, operation: Operation, failure: SdkError<E>) -> Error
+    where
+        E: ProvideErrorMetadata + StdError + Send + Sync + 'static,
+    {
+        let SdkError::ServiceError(answer) = &failure else {
+            return self.error(ErrorKind::Unavailable, operation).with_source(failure);
+        };
+        let (response, said) = (answer.raw(), answer.err());
+        let mut refusal = Refusal::new(response.status().as_u16(), said.code(), said.message());
+        if response.status().is_success() && refusal.code.is_empty() {
+            "but not as S3 does".clone_into(&mut refusal.message);
+        }
+        let seconds = response
+            .headers()
+            .get("retry-after")
+            .and_then(|text| text.parse().ok());
+        refusal.retry_after = seconds.map(|seconds| Duration::from_secs(seconds).min(MAX_RETRY_AFTER));
+        self.refused(operation, refusal)
+    }
+
+    pub(super) fn refused(&self, operation: Operation, refusal: Refusal) -> Error {
+        self.error(refusal.kind(operation), operation)
+            .with_source(refusal)
+    }
+
+    /// An answer that says yes and cannot be used: the provider's fault, and no evidence against what it stores.
+    pub(super) fn garbled(&self, operation: Operation, what: &'static str) -> Error {
+        self.error(ErrorKind::Unavailable, operation).with_source(what)
+    }
+}

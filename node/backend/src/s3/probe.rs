@@ -1,0 +1,318 @@
+//! Tries out what a provider can do, on a few small objects under `.holdfast/probe/`.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use futures_util::stream;
+use md5::{Digest, Md5};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use raft_types::checksum::Crc64;
+
+use super::connector::Tap;
+use super::failure::Refusal;
+use super::options::Checksums;
+use super::store::{Content, Proof, is_etag_of};
+use super::upload::{Hasher, Upload};
+use super::{MAX_PUT, S3Backend};
+use crate::body::Body;
+use crate::capabilities::{CreateSupport, ListOrder};
+use crate::error::{Class, Error, ErrorKind, Operation, Result};
+use crate::findings::{ChecksumSupport, Findings};
+use crate::key::{BackendKey, KeyError, KeyPrefix};
+use crate::listing::{ListRequest, Listing, Target};
+use crate::port::{Evidence, Reply};
+
+const TEXT: &[u8] = b"Holdfast tries out what this provider can do. This object may be deleted.\n";
+/// Room for the longest blob with its frame.
+const LONGEST_BLOB: u64 = (1 << 30) + (8 << 20);
+/// Lengths that are announced until one is welcome. The short ones are usual limits of proxies.
+const LENGTHS: [u64; 4] = [MAX_PUT, LONGEST_BLOB, 100_000_000, 1 << 20];
+/// How long `100 Continue` is waited for, as HTTP clients do.
+const CONTINUE_WAIT: Duration = Duration::from_secs(1);
+/// Seconds after which the objects of another probe count as left behind; four times what signatures let clocks differ.
+const ABANDONED_AFTER: i64 = 3_600;
+/// What is escaped in the source of a copy.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_');
+
+impl S3Backend {
+    /// What is known, or else what a probe finds.
+    pub(super) async fn findings(&self) -> Result<Findings> {
+        let known = || *self.findings.lock();
+        if let Some(findings) = known() {
+            return Ok(findings);
+        }
+        let _alone = self.probing.lock().await;
+        match known() {
+            Some(findings) => Ok(findings),
+            None => self.try_out().await,
+        }
+    }
+
+    /// Probes, and goes by the result from now on. A probe that fails changes nothing.
+    pub(super) fn try_out(&self) -> Reply<'_, Findings> {
+        Box::pin(async {
+            let probe = Probe::new(self)?;
+            let found = probe.run().await;
+            // After a failure, too: a put that fails may have stored its body.
+            let cleared = probe.clear().await;
+            let findings = found?;
+            if let Err(error) = cleared {
+                tracing::warn!(backend = %self.name, %error, "the objects of a probe stay until a later one");
+            }
+            tracing::info!(backend = %self.name, ?findings, "a provider was probed");
+            if findings.largest_put.is_some_and(|largest| largest < LONGEST_BLOB) {
+                tracing::warn!(backend = %self.name, "the provider refuses puts of 1 GiB: long objects cannot go there");
+            }
+            *self.findings.lock() = Some(findings);
+            Ok(findings)
+        })
+    }
+}
+
+/// One probe. Its keys are `<seconds>-<nonce>-<step>`, since several nodes may probe at once.
+struct Probe<'a> {
+    backend: &'a S3Backend,
+    folder: KeyPrefix,
+    begun: i64,
+    nonce: u64,
+}
+
+impl<'a> Probe<'a> {
+    fn new(backend: &'a S3Backend) -> Result<Self> {
+        let folder = KeyPrefix::parse(&format!("{}probe", backend.options.prefix.home()));
+        let nonce = getrandom::u64().map_err(|cause| {
+            backend
+                .error(ErrorKind::Unavailable, Operation::Put)
+                .with_source(cause.to_string())
+        })?;
+        Ok(Self {
+            backend,
+            folder: folder.map_err(|cause| no_room(backend, cause))?,
+            begun: seconds(SystemTime::now()),
+            nonce,
+        })
+    }
+
+    fn key(&self, step: &str) -> Result<BackendKey> {
+        let Self {
+            backend,
+            folder,
+            begun,
+            nonce,
+        } = self;
+        BackendKey::parse(&format!("{folder}{begun}-{nonce:016x}-{step}"))
+            .map_err(|cause| no_room(backend, cause))
+    }
+
+    async fn run(&self) -> Result<Findings> {
+        let backend = self.backend;
+        backend.versioning().await?;
+        // A plain put first: after its success, a refusal is one of the feature that is tried.
+        let plain = self.key("plain")?;
+        let tap = Arc::new(Tap::default());
+        let tapped = Arc::clone(&tap);
+        let request = backend.put_request(&plain).body(text().into()).customize();
+        let request = request.mutate_request(move |request| request.add_extension(Arc::clone(&tapped)));
+        let answer = backend.answer(Operation::Put, request.send()).await?;
+        let clock_offset = tap
+            .date
+            .get()
+            .map(|date| seconds(*date) - seconds(SystemTime::now()));
+        // Where the bucket would not say that it keeps versions, this shows it.
+        backend.version(answer.version_id());
+
+        let (create, checksums, copies, largest_put) = tokio::join!(
+            Box::pin(self.create()),
+            Box::pin(self.checksums()),
+            Box::pin(self.copies(&plain)),
+            Box::pin(self.largest_put()),
+        );
+        Ok(Findings {
+            create: create?,
+            checksums: checksums?,
+            etag_is_md5: answer
+                .e_tag()
+                .is_some_and(|etag| is_etag_of(etag, &Md5::digest(TEXT))),
+            copies: copies?,
+            order: self.order().await,
+            largest_put: largest_put?,
+            versioning: backend.versioning().await?,
+            clock_offset,
+        })
+    }
+
+    async fn create(&self) -> Result<CreateSupport> {
+        // By bytes it comes before the other steps; by the alphabet and by time it does not.
+        let key = self.key("Taken")?;
+        let create = || {
+            let request = self
+                .backend
+                .put_request(&key)
+                .if_none_match("*")
+                .body(text().into());
+            self.backend.send_put(request, Proof::None, None)
+        };
+        if refusal(create().await)?.is_some() {
+            return Ok(CreateSupport::Unchecked);
+        }
+        Ok(match refusal(create().await)? {
+            Some(error) if matches!(error.kind(), ErrorKind::AlreadyExists) => CreateSupport::Refused,
+            _ => CreateSupport::Unchecked,
+        })
+    }
+
+    /// Any failure counts as a no: providers answer what they do not know here with a 500 or by hanging up, and a no
+    /// that is wrong costs only a pass of MD5.
+    async fn checksums(&self) -> Result<ChecksumSupport> {
+        let backend = self.backend;
+        if backend.options.checksums == Checksums::Disabled
+            || !self
+                .is_proved(&self.key("header")?, Content::Whole(text()), Proof::Header)
+                .await
+        {
+            return Ok(ChecksumSupport::None);
+        }
+        // Some say back whatever they were told.
+        let wrong = Crc64(!crc_fast::crc64_nvme(TEXT));
+        let request = backend.put_request(&self.key("wrong")?).body(text().into());
+        if !matches!(
+            refusal(backend.send_put(request, Proof::Header, Some(wrong)).await),
+            Ok(Some(_))
+        ) {
+            return Ok(ChecksumSupport::None);
+        }
+        let (key, length) = (self.key("trailer")?, TEXT.len() as u64);
+        let body = Body::from_stream(length, stream::iter([Ok(text())]));
+        // Some store the framing of the chunks with the body.
+        let takes_trailers = self
+            .is_proved(&key, Content::Streamed(body), Proof::Trailer)
+            .await
+            && backend
+                .read_head(&key)
+                .await
+                .is_ok_and(|head| head.size == length);
+        Ok(if takes_trailers {
+            ChecksumSupport::Trailer
+        } else {
+            ChecksumSupport::Header
+        })
+    }
+
+    async fn is_proved(&self, key: &BackendKey, content: Content, proof: Proof) -> bool {
+        let stored = self
+            .backend
+            .put_proved(self.backend.put_request(key), content, proof, None)
+            .await;
+        stored.is_ok_and(|stored| stored.evidence != Evidence::None)
+    }
+
+    async fn copies(&self, source: &BackendKey) -> Result<bool> {
+        let bucket = &self.backend.options.bucket;
+        let source = format!("{bucket}/{}", utf8_percent_encode(source.as_str(), ESCAPED));
+        let request = self
+            .backend
+            .client
+            .copy_object()
+            .bucket(bucket)
+            .key(self.key("copy")?.as_str());
+        let answer = self
+            .backend
+            .answer(Operation::Put, request.copy_source(source).send())
+            .await;
+        Ok(answer.is_ok_and(|answer| answer.copy_object_result.is_some()))
+    }
+
+    /// Announces bodies and sends none: gigabytes at each start would cost more than the answer is worth.
+    async fn largest_put(&self) -> Result<Option<u64>> {
+        let backend = self.backend;
+        let key = self.key("long")?;
+        for length in LENGTHS {
+            let body = Body::from_stream(length, stream::pending());
+            let (_upload, pieces) = Upload::begin(body, Hasher::new(None, None));
+            let tap = Arc::new(Tap::default());
+            let tapped = Arc::clone(&tap);
+            let request = backend
+                .put_request(&key)
+                .content_length(length.cast_signed())
+                .body(pieces);
+            let request = request.customize().mutate_request(move |request| {
+                request.headers_mut().insert("expect", "100-continue");
+                request.add_extension(Arc::clone(&tapped));
+            });
+            let answer = tokio::select! {
+                biased;
+                answer = backend.answer(Operation::Put, request.send()) => answer,
+                () = tap.continued.notified() => return Ok(Some(length)),
+                // The put that waits for the probe has its own limit running.
+                () = tokio::time::sleep(CONTINUE_WAIT.min(backend.timeout / 4)) => return Ok(None),
+            };
+            let refusal = answer.as_ref().err().and_then(Refusal::of);
+            if !refusal.is_some_and(|refusal| refusal.status == 413 || refusal.code == "EntityTooLarge") {
+                return Ok(None);
+            }
+        }
+        Ok(Some(TEXT.len() as u64))
+    }
+
+    async fn order(&self) -> ListOrder {
+        let request = ListRequest::first(Listing::Objects, self.folder.clone());
+        // Nothing is assumed of a listing that fails, and no put has to fail for it.
+        let page = self.backend.page(&request).await;
+        let is_sorted = page.is_ok_and(|page| page.entries.is_sorted_by(|left, right| left.key <= right.key));
+        if is_sorted {
+            ListOrder::ByKey
+        } else {
+            ListOrder::Unordered
+        }
+    }
+
+    /// Deletes every version of its own objects, and of those of probes that were cut short.
+    async fn clear(&self) -> Result<()> {
+        let page = self
+            .backend
+            .page(&ListRequest::first(Listing::Versions, self.folder.clone()))
+            .await?;
+        let targets = page.entries.iter().filter_map(|entry| entry.target().ok());
+        let targets: Vec<Target> = targets
+            .filter(|target| self.may_delete(&target.key) == Some(true))
+            .collect();
+        self.backend.remove(&targets).await?.into_iter().collect()
+    }
+
+    /// `None` for what no probe has written.
+    fn may_delete(&self, key: &BackendKey) -> Option<bool> {
+        let (begun, rest) = key.name().split_once('-')?;
+        let nonce = u64::from_str_radix(rest.split_once('-')?.0, 16).ok()?;
+        Some(nonce == self.nonce || begun.parse::<i64>().ok()? < self.begun - ABANDONED_AFTER)
+    }
+}
+
+/// The no of a provider, told apart from a failure that says nothing.
+fn refusal<T>(answer: Result<T>) -> Result<Option<Error>> {
+    match answer {
+        Err(error) if error.class() == Class::Retry => Err(error),
+        answer => Ok(answer.err()),
+    }
+}
+
+fn no_room(backend: &S3Backend, cause: KeyError) -> Error {
+    backend
+        .error(ErrorKind::invalid("the prefix is too long"), Operation::Put)
+        .with_source(cause)
+}
+
+fn text() -> Bytes {
+    Bytes::from_static(TEXT)
+}
+
+fn seconds(time: SystemTime) -> i64 {
+    time.duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_secs()
+        .cast_signed()
+}

@@ -1,0 +1,155 @@
+//! Deletes: a batch in one request where the provider takes that.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::Ordering;
+
+use aws_sdk_s3::config::http::HttpRequest;
+use aws_sdk_s3::error::BuildError;
+use aws_sdk_s3::types::{Delete, ObjectIdentifier};
+use futures_util::future::join_all;
+use md5::{Digest, Md5};
+
+use super::S3Backend;
+use super::failure::Refusal;
+use crate::error::{Error, ErrorKind, Operation, Result};
+use crate::findings::Versioning;
+use crate::listing::{Target, TargetKind};
+
+/// Single deletes under way at once: hides the distance to a provider, and leaves connections to clients.
+const SINGLES_AT_ONCE: usize = 16;
+
+impl S3Backend {
+    pub(super) async fn remove(&self, targets: &[Target]) -> Result<Vec<Result<()>>> {
+        Target::check_batch(targets, &self.name)?;
+        let versioning = self.versioning().await?;
+        // A provider without versions would overlook the one that is named, and delete what is there.
+        let can_be_named = |target: &Target| match target.kind {
+            TargetKind::Current => true,
+            TargetKind::Version(_) => versioning != Versioning::Unsupported,
+            TargetKind::Incomplete(_) => false,
+        };
+        let named: Vec<&Target> = targets.iter().filter(|target| can_be_named(target)).collect();
+        let mut outcomes = self.remove_named(&named).await?.into_iter();
+        let outcome = |target: &Target| {
+            let outcome = if can_be_named(target) {
+                outcomes.next()
+            } else {
+                None
+            };
+            let impossible = ErrorKind::invalid("the provider keeps no such version or upload");
+            let outcome = outcome.unwrap_or_else(|| Err(self.error(impossible, Operation::Delete)));
+            outcome.map_err(|error| error.with_key(&target.key))
+        };
+        Ok(targets.iter().map(outcome).collect())
+    }
+
+    async fn remove_named(&self, targets: &[&Target]) -> Result<Vec<Result<()>>> {
+        if let [target] = targets {
+            // As the failure of a batch: a circuit breaker looks no deeper.
+            self.remove_one(target).await?;
+            return Ok(vec![Ok(())]);
+        }
+        if !targets.is_empty() && !self.deletes_singly.load(Ordering::Relaxed) {
+            match self.remove_batch(targets).await {
+                Err(error) if Refusal::of(&error).is_some_and(Refusal::is_unsupported) => {
+                    self.deletes_singly.store(true, Ordering::Relaxed);
+                }
+                outcomes => return outcomes,
+            }
+        }
+        let mut outcomes = Vec::with_capacity(targets.len());
+        for some in targets.chunks(SINGLES_AT_ONCE) {
+            let deletes: Vec<_> = some.iter().map(|target| self.remove_one(target)).collect();
+            outcomes.extend(join_all(deletes).await);
+        }
+        Ok(outcomes)
+    }
+
+    async fn remove_one(&self, target: &Target) -> Result<()> {
+        let request = self
+            .client
+            .delete_object()
+            .bucket(&self.options.bucket)
+            .key(target.key.as_str());
+        let request = request.set_version_id(version(target).map(str::to_owned));
+        let answer = self.answer(Operation::Delete, request.send()).await;
+        answer
+            .map(drop)
+            .or_else(unless_absent)
+            .map_err(|error| error.with_key(&target.key))
+    }
+
+    async fn remove_batch(&self, targets: &[&Target]) -> Result<Vec<Result<()>>> {
+        let batch = batch(targets).map_err(|cause| {
+            self.error(
+                ErrorKind::invalid("the batch cannot be written"),
+                Operation::Delete,
+            )
+            .with_source(cause)
+        })?;
+        let request = self
+            .client
+            .delete_objects()
+            .bucket(&self.options.bucket)
+            .delete(batch);
+        let answer = self
+            .answer(
+                Operation::Delete,
+                request.customize().mutate_request(use_content_md5).send(),
+            )
+            .await?;
+        let deleted: HashSet<_> = answer.deleted().iter().map(|deleted| deleted.key()).collect();
+        let errors: HashMap<_, _> = answer
+            .errors()
+            .iter()
+            .map(|error| ((error.key(), error.version_id()), error))
+            .collect();
+        let outcome = |target: &&Target| {
+            let key = Some(target.key.as_str());
+            match errors
+                .get(&(key, version(target)))
+                .or_else(|| errors.get(&(key, None)))
+            {
+                Some(error) => unless_absent(self.refused(
+                    Operation::Delete,
+                    Refusal::new(200, error.code(), error.message()),
+                )),
+                None if deleted.contains(&key) => Ok(()),
+                None => Err(self.garbled(Operation::Delete, "the answer says nothing of this key")),
+            }
+        };
+        Ok(targets.iter().map(outcome).collect())
+    }
+}
+
+fn unless_absent(error: Error) -> Result<()> {
+    if error.is_not_found() { Ok(()) } else { Err(error) }
+}
+
+fn version(target: &Target) -> Option<&str> {
+    match &target.kind {
+        TargetKind::Version(version) => Some(version.as_str()),
+        TargetKind::Current | TargetKind::Incomplete(_) => None,
+    }
+}
+
+fn batch(targets: &[&Target]) -> Result<Delete, BuildError> {
+    let objects = targets.iter().map(|target| {
+        ObjectIdentifier::builder()
+            .key(target.key.as_str())
+            .set_version_id(version(target).map(str::to_owned))
+            .build()
+    });
+    Delete::builder()
+        .set_objects(Some(objects.collect::<Result<_, _>>()?))
+        .build()
+}
+
+/// A batch needs a checksum. The SDK's is a CRC32, which older providers do not know; all know `Content-MD5`.
+fn use_content_md5(request: &mut HttpRequest) {
+    let md5 = Md5::digest(request.body().bytes().unwrap_or_default());
+    let headers = request.headers_mut();
+    headers.remove("x-amz-checksum-crc32");
+    headers.remove("x-amz-sdk-checksum-algorithm");
+    headers.insert("content-md5", aws_smithy_types::base64::encode(md5));
+}

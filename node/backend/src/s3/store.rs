@@ -1,0 +1,176 @@
+//! Puts, each verified by its own answer.
+
+use aws_sdk_s3::operation::put_object::PutObjectOutput;
+use aws_sdk_s3::operation::put_object::builders::PutObjectFluentBuilder as PutRequest;
+use aws_sdk_s3::types::ChecksumAlgorithm;
+use bytes::Bytes;
+use md5::Md5;
+use raft_types::checksum::Crc64;
+
+use super::options::Payload;
+use super::upload::{Digests, Hasher, Upload};
+use super::{MAX_PUT, S3Backend};
+use crate::body::Body;
+use crate::capabilities::CreateSupport;
+use crate::error::{ErrorKind, Operation, Result};
+use crate::findings::{ChecksumSupport, Findings};
+use crate::key::{BackendKey, KeyKind};
+use crate::port::{Evidence, PutMode, PutOptions, Stored};
+
+/// How a provider is made to show what it has stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Proof {
+    /// By a checksum before the body.
+    Header,
+    /// By a checksum after it.
+    Trailer,
+    /// By its ETag, at the price of a pass of MD5.
+    ETag,
+    /// It cannot be.
+    None,
+}
+
+/// The body of a put.
+pub(super) enum Content {
+    Whole(Bytes),
+    Streamed(Body),
+}
+
+impl S3Backend {
+    pub(super) async fn store(&self, key: &BackendKey, body: Body, options: PutOptions) -> Result<Stored> {
+        let failed = |kind| self.error(kind, Operation::Put);
+        if options.mode == PutMode::Replace && key.kind() == KeyKind::Attempt {
+            return Err(failed(ErrorKind::invalid("an attempt is never replaced")));
+        }
+        if body.length() > MAX_PUT {
+            return Err(failed(ErrorKind::invalid(
+                "the body is longer than one put can be",
+            )));
+        }
+        let findings = self.findings().await?;
+        let content = match body.into_memory() {
+            Ok(bytes) => Content::Whole(bytes),
+            // There is no last byte to hold back, so the request itself waits for the end.
+            Err(mut body) if body.length() == 0 => {
+                body.next()
+                    .await
+                    .transpose()
+                    .map_err(|cause| failed(ErrorKind::Body(cause)))?;
+                Content::Whole(Bytes::new())
+            }
+            Err(body) => Content::Streamed(body),
+        };
+        let is_conditional = options.mode == PutMode::Create && findings.create == CreateSupport::Refused;
+        let request = self
+            .put_request(key)
+            .set_if_none_match(is_conditional.then(|| "*".to_owned()));
+        let proof = self.proof(&findings, &content, options.checksum);
+        self.put_proved(request, content, proof, options.checksum).await
+    }
+
+    /// The cheapest proof there is.
+    fn proof(&self, findings: &Findings, content: &Content, announced: Option<Crc64>) -> Proof {
+        let is_whole = matches!(content, Content::Whole(_));
+        let is_known = is_whole || announced.is_some();
+        let signs_chunks = !is_whole && self.options.payload == Payload::Signed;
+        match findings.checksums {
+            ChecksumSupport::Trailer if signs_chunks || !is_known => Proof::Trailer,
+            ChecksumSupport::Trailer | ChecksumSupport::Header if is_known => Proof::Header,
+            _ if findings.etag_is_md5 => Proof::ETag,
+            _ => Proof::None,
+        }
+    }
+
+    pub(super) fn put_request(&self, key: &BackendKey) -> PutRequest {
+        self.client
+            .put_object()
+            .bucket(&self.options.bucket)
+            .key(key.as_str())
+    }
+
+    pub(super) async fn put_proved(
+        &self,
+        request: PutRequest,
+        content: Content,
+        proof: Proof,
+        announced: Option<Crc64>,
+    ) -> Result<Stored> {
+        let failed = |kind| self.error(kind, Operation::Put);
+        let mut hasher = Hasher::new(announced, (proof == Proof::ETag).then(Md5::default));
+        let (size, sent, answer) = match content {
+            Content::Whole(bytes) => {
+                hasher.update(&bytes);
+                let (size, sent) = (bytes.len() as u64, hasher.finish().map_err(failed)?);
+                let answer = self
+                    .send_put(request.body(bytes.into()), proof, Some(sent.crc))
+                    .await?;
+                (size, sent, answer)
+            }
+            Content::Streamed(body) => {
+                let size = body.length();
+                let (upload, pieces) = Upload::begin(body, hasher);
+                let answer = self
+                    .send_put(
+                        request.content_length(size.cast_signed()).body(pieces),
+                        proof,
+                        announced,
+                    )
+                    .await;
+                // A body that fails breaks the connection, which is not the provider's fault.
+                let sent = upload.end().transpose().map_err(failed)?;
+                let answer = answer?;
+                let sent = sent.ok_or_else(|| {
+                    self.garbled(Operation::Put, "success was answered before the last byte")
+                })?;
+                (size, sent, answer)
+            }
+        };
+        Ok(Stored {
+            size,
+            evidence: evidence(&answer, sent).map_err(failed)?,
+            version: self.version(answer.version_id()),
+        })
+    }
+
+    pub(super) fn send_put(
+        &self,
+        request: PutRequest,
+        proof: Proof,
+        checksum: Option<Crc64>,
+    ) -> impl Future<Output = Result<PutObjectOutput>> {
+        let request = match proof {
+            Proof::Header => request.set_checksum_crc64_nvme(checksum.map(encoded)),
+            Proof::Trailer => request.checksum_algorithm(ChecksumAlgorithm::Crc64Nvme),
+            Proof::ETag | Proof::None => request,
+        };
+        let request = match self.options.payload {
+            Payload::Signed => request.customize(),
+            Payload::Unsigned => request.customize().disable_payload_signing(),
+        };
+        self.answer(Operation::Put, request.send())
+    }
+}
+
+/// Where the answer shows that the provider has what was sent, the checksum of that is the checksum of what it has.
+fn evidence(answer: &PutObjectOutput, sent: Digests) -> Result<Evidence, ErrorKind> {
+    let agrees = match (sent.md5, answer.e_tag(), answer.checksum_crc64_nvme()) {
+        (Some(md5), Some(etag), _) => is_etag_of(etag, &md5),
+        (_, _, Some(echoed)) => echoed == encoded(sent.crc),
+        _ => return Ok(Evidence::None),
+    };
+    if !agrees {
+        return Err(ErrorKind::corrupt(
+            "the provider names another checksum than that of what was sent",
+        ));
+    }
+    Ok(Evidence::Crc64(sent.crc))
+}
+
+pub(super) fn is_etag_of(etag: &str, md5: &[u8]) -> bool {
+    let mut named = [0; 16];
+    hex::decode_to_slice(etag.trim_matches('"'), &mut named).is_ok() && named == md5
+}
+
+fn encoded(checksum: Crc64) -> String {
+    aws_smithy_types::base64::encode(checksum.0.to_be_bytes())
+}

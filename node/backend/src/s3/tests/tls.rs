@@ -1,0 +1,58 @@
+//! Whom a backend trusts.
+
+use rustls::ServerConfig;
+use rustls::pki_types::PrivateKeyDer;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
+
+use super::*;
+
+#[tokio::test]
+async fn an_https_endpoint_is_used_only_with_a_trusted_certificate_of_its_name() {
+    let rig = Rig::new().await;
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let private = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![made.cert.der().clone()], private)
+        .unwrap();
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (port, plain) = (listener.local_addr().unwrap().port(), rig.provider.address());
+    tokio::spawn(async move {
+        let mut connections = JoinSet::new();
+        while let Ok((stream, _)) = listener.accept().await {
+            let handshake = acceptor.accept(stream);
+            connections.spawn(async move {
+                tokio::io::copy_bidirectional(&mut handshake.await?, &mut TcpStream::connect(plain).await?)
+                    .await
+            });
+        }
+    });
+    let mut trusted = RootCertStore::empty();
+    trusted.add(made.cert.der().clone()).unwrap();
+
+    for (place, roots, expected) in [
+        (format!("localhost:{port}"), &trusted, "ok"),
+        (
+            format!("localhost:{port}"),
+            &RootCertStore::empty(),
+            "unavailable",
+        ),
+        (format!("127.0.0.1:{port}"), &trusted, "unavailable"),
+        (plain.to_string(), &trusted, "unavailable"),
+    ] {
+        let (roots, options) = (Arc::new(roots.clone()), options(&format!("https://{place}")));
+        let backend =
+            S3Backend::trusting(roots, Arc::new(backend_name()), options, keys(), PATIENCE).unwrap();
+        assert_eq!(
+            label(backend.put(&key("a"), streamed(), PutOptions::default()).await),
+            expected,
+            "{place}"
+        );
+        assert_eq!(rig.seen().is_empty(), expected != "ok", "{place}");
+    }
+}

@@ -1,0 +1,75 @@
+//! Buckets that keep versions, and providers that only seem to.
+
+use super::*;
+use crate::listing::{EntryKind, ProviderVersion};
+
+#[tokio::test]
+async fn a_delete_names_the_version_of_the_put_wherever_there_may_be_versions() {
+    for (listing, before, after) in [
+        (
+            document("ListVersionsResult", ""),
+            Versioning::Off,
+            Versioning::On,
+        ),
+        (
+            Treatment::error(403, "AccessDenied"),
+            Versioning::Undisclosed,
+            Versioning::Undisclosed,
+        ),
+        (
+            Treatment::error(501, "NotImplemented"),
+            Versioning::Unsupported,
+            Versioning::Unsupported,
+        ),
+        (
+            document("ListBucketResult", ""),
+            Versioning::Unsupported,
+            Versioning::Unsupported,
+        ),
+    ] {
+        let rig = Rig::new().await;
+        rig.on("ListObjectVersions", listing);
+        assert_eq!(rig.probe().await.versioning, before);
+        rig.header("x-amz-version-id", Some("v7"));
+        let stored = rig.put("a", whole()).await.unwrap();
+        assert_eq!(rig.backend.versioning().await.unwrap(), after);
+
+        let outcomes = rig
+            .backend
+            .delete(&[Target::stored(key("a"), stored.version)])
+            .await;
+        outcomes.unwrap().remove(0).unwrap();
+        let delete = rig.seen()[1].uri.to_string();
+        assert_eq!(
+            delete.contains("versionId=v7"),
+            after != Versioning::Unsupported,
+            "{delete}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn versions_and_markers_are_listed_so_that_each_can_be_freed() {
+    let rig = Rig::new().await;
+    rig.on("ListObjectVersions", document("ListVersionsResult", ""));
+    rig.on(
+        "GetBucketVersioning",
+        document("VersioningConfiguration", "<Status>Suspended</Status>"),
+    );
+    assert_eq!(rig.probe().await.versioning, Versioning::On);
+
+    let page = "<IsTruncated>true</IsTruncated><NextKeyMarker>b</NextKeyMarker><NextVersionIdMarker>null</NextVersionIdMarker>\
+                <DeleteMarker><Key>a</Key><VersionId>m</VersionId></DeleteMarker>\
+                <Version><Key>b</Key><VersionId>null</VersionId><Size>5</Size></Version>";
+    rig.on("ListObjectVersions", document("ListVersionsResult", page));
+    let Page { entries, next } = rig.list(Listing::Versions).await.unwrap();
+    assert_eq!(
+        entries[0].kind,
+        EntryKind::DeleteMarker(ProviderVersion::new("m"))
+    );
+    assert_eq!(
+        entries[1].kind,
+        EntryKind::Object(Some(ProviderVersion::new("null")))
+    );
+    assert_eq!(next, Some(entries[1].position()));
+}

@@ -1,0 +1,160 @@
+//! A streamed body on its way into a connection.
+//!
+//! A provider stores whatever reaches the announced length. So the last piece is held back until the source has ended
+//! well and the checksum is right: a body that fails is always one that the provider finds short.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
+
+use aws_sdk_s3::primitives::ByteStream;
+use bytes::Bytes;
+use crc_fast::CrcAlgorithm;
+use futures_util::StreamExt;
+use http_body::{Frame, SizeHint};
+use md5::{Digest, Md5};
+use parking_lot::Mutex;
+use raft_types::checksum::Crc64;
+
+use crate::body::Body;
+use crate::error::ErrorKind;
+
+/// The digests of a body.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Digests {
+    pub(super) crc: Crc64,
+    pub(super) md5: Option<[u8; 16]>,
+}
+
+/// Computes [`Digests`], and holds the body to the checksum that was announced.
+pub(super) struct Hasher {
+    crc: crc_fast::Digest,
+    md5: Option<Md5>,
+    announced: Option<Crc64>,
+}
+
+impl Hasher {
+    pub(super) fn new(announced: Option<Crc64>, md5: Option<Md5>) -> Self {
+        Self {
+            crc: crc_fast::Digest::new(CrcAlgorithm::Crc64Nvme),
+            md5,
+            announced,
+        }
+    }
+
+    pub(super) fn update(&mut self, piece: &[u8]) {
+        self.crc.update(piece);
+        if let Some(md5) = &mut self.md5 {
+            md5.update(piece);
+        }
+    }
+
+    pub(super) fn finish(&mut self) -> Result<Digests, ErrorKind> {
+        let crc = Crc64(self.crc.finalize());
+        if self.announced.is_some_and(|announced| announced != crc) {
+            return Err(ErrorKind::corrupt(
+                "the body has another checksum than was announced",
+            ));
+        }
+        Ok(Digests {
+            crc,
+            md5: self.md5.take().map(|md5| md5.finalize().into()),
+        })
+    }
+}
+
+/// The put's hold on a body that the task of a connection reads. Dropping it takes the body away from that task.
+pub(super) struct Upload(Arc<Mutex<State>>);
+
+struct State {
+    /// `None` once it has ended, failed or been taken away.
+    body: Option<Body>,
+    /// Bytes that the connection has not been given.
+    remaining: u64,
+    last: Bytes,
+    hasher: Hasher,
+    outcome: Option<Result<Digests, ErrorKind>>,
+    connection: Waker,
+}
+
+/// The connection's end.
+struct Pieces(Arc<Mutex<State>>);
+
+#[derive(Debug, thiserror::Error)]
+#[error("the body was given up")]
+struct GivenUp;
+
+impl Upload {
+    /// `body` is not empty.
+    pub(super) fn begin(body: Body, hasher: Hasher) -> (Self, ByteStream) {
+        let state = Arc::new(Mutex::new(State {
+            remaining: body.length(),
+            body: Some(body),
+            last: Bytes::new(),
+            hasher,
+            outcome: None,
+            connection: Waker::noop().clone(),
+        }));
+        (Self(Arc::clone(&state)), ByteStream::from_body_1_x(Pieces(state)))
+    }
+
+    /// What became of the body; `None` where the connection did not read it to its end.
+    pub(super) fn end(self) -> Option<Result<Digests, ErrorKind>> {
+        self.0.lock().outcome.take()
+    }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        let mut state = self.0.lock();
+        if state.body.take().is_some() {
+            state.connection.wake_by_ref();
+        }
+    }
+}
+
+impl State {
+    fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, GivenUp>> {
+        self.connection.clone_from(cx.waker());
+        let Some(body) = &mut self.body else {
+            return Poll::Ready(Err(GivenUp));
+        };
+        let outcome = loop {
+            let piece = match ready!(body.poll_next_unpin(cx)) {
+                Some(Ok(piece)) => piece,
+                Some(Err(cause)) => break Err(ErrorKind::Body(cause)),
+                None => break self.hasher.finish(),
+            };
+            self.hasher.update(&piece);
+            if (piece.len() as u64) < self.remaining {
+                return Poll::Ready(Ok(piece));
+            }
+            self.last = piece;
+        };
+        self.body = None;
+        let last = std::mem::take(&mut self.last);
+        Poll::Ready(match self.outcome.insert(outcome) {
+            Ok(_) => Ok(last),
+            Err(_) => Err(GivenUp),
+        })
+    }
+}
+
+impl http_body::Body for Pieces {
+    type Data = Bytes;
+    type Error = GivenUp;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, GivenUp>>> {
+        let mut state = self.0.lock();
+        if state.remaining == 0 {
+            return Poll::Ready(None);
+        }
+        let piece = ready!(state.poll_piece(cx))?;
+        state.remaining -= piece.len() as u64;
+        Poll::Ready(Some(Ok(Frame::data(piece))))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.0.lock().remaining)
+    }
+}

@@ -1,0 +1,77 @@
+//! Whether a bucket keeps versions, found out without a write.
+
+use super::S3Backend;
+use super::failure::Refusal;
+use crate::error::{ErrorKind, Operation, Result};
+use crate::findings::Versioning;
+use crate::listing::{ListRequest, Listing, ProviderVersion};
+
+/// The version of what was stored while a bucket kept none.
+pub(super) const NULL: &str = "null";
+
+impl S3Backend {
+    /// What is known, or else what the provider says.
+    pub(super) async fn versioning(&self) -> Result<Versioning> {
+        let known = *self.versioning.lock();
+        match known {
+            Some(known) => Ok(known),
+            None => Box::pin(self.ask_versioning()).await,
+        }
+    }
+
+    pub(super) async fn ask_versioning(&self) -> Result<Versioning> {
+        let one = ListRequest {
+            limit: 1,
+            ..ListRequest::first(Listing::Versions, self.options.prefix.home())
+        };
+        let found = match self.page_of_versions(&one, Versioning::Off).await {
+            Ok(page) if page.entries.iter().any(|entry| entry.position().id.is_some()) => Versioning::On,
+            Ok(_) => self.bucket_versioning().await?,
+            Err(error) => {
+                let found = match (Refusal::of(&error), error.kind()) {
+                    (Some(refusal), _) if refusal.is_unsupported() => Versioning::Unsupported,
+                    // It has overlooked the parameter, and listed objects.
+                    (Some(refusal), _) if refusal.status == 200 && refusal.code.is_empty() => {
+                        Versioning::Unsupported
+                    }
+                    (_, ErrorKind::Denied) => Versioning::Undisclosed,
+                    _ => return Err(error),
+                };
+                // Who refuses everything has said nothing about versions.
+                self.page_of_objects(&one).await?;
+                found
+            }
+        };
+        if found == Versioning::Undisclosed {
+            tracing::warn!(
+                backend = %self.name,
+                "the key may not list versions: if the bucket keeps any, sweeps cannot free them"
+            );
+        }
+        *self.versioning.lock() = Some(found);
+        Ok(found)
+    }
+
+    async fn bucket_versioning(&self) -> Result<Versioning> {
+        let request = self.client.get_bucket_versioning().bucket(&self.options.bucket);
+        match self.answer(Operation::List, request.send()).await {
+            Ok(answer) if answer.status.is_some() => Ok(Versioning::On),
+            Err(error) if !matches!(error.kind(), ErrorKind::Denied) => Err(error),
+            // If this is wrong, the first version that an answer names corrects it.
+            _ => Ok(Versioning::Off),
+        }
+    }
+
+    /// The version that an answer names, where a delete may name it too.
+    pub(super) fn version(&self, id: Option<&str>) -> Option<ProviderVersion> {
+        let id = id.filter(|id| !id.is_empty() && *id != NULL)?;
+        let mut versioning = self.versioning.lock();
+        match (*versioning)? {
+            Versioning::Unsupported => return None,
+            // It was switched on since we asked.
+            Versioning::Off => *versioning = Some(Versioning::On),
+            Versioning::Undisclosed | Versioning::On => {}
+        }
+        Some(ProviderVersion::new(id))
+    }
+}
