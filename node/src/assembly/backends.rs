@@ -11,6 +11,7 @@ use node_backend::identity::{
 };
 use node_backend::memory::MemoryBackend;
 use node_backend::observe::Observe;
+use node_backend::s3::{S3Backend, S3Options};
 use node_backend::timeout::Timeout;
 use node_backend::{Backend, BodyMemory, ErrorKind, KeyPrefix, Operation};
 use raft::ExecuteError;
@@ -23,7 +24,7 @@ use raft_types::{
 };
 use tokio::time::timeout;
 
-use crate::config::{BackendKind, BackendSettings};
+use crate::config::{BackendKind, BackendSecrets, BackendSettings};
 use crate::lifecycle::chain;
 use crate::metadata::Metadata;
 use crate::replicas::{AttachedBackend, Backends};
@@ -31,6 +32,9 @@ use crate::telemetry::names::BACKEND_METRICS;
 
 /// How long a start waits for one backend where it can do without: one that hangs is attached when it answers.
 const LONGEST_ATTACH: Duration = Duration::from_secs(5);
+
+/// How long a provider may take to say whose a bucket is. Unlike a disk, it can be left without leaving a thread.
+const LONGEST_LOOK: Duration = Duration::from_secs(30);
 
 /// Why a backend cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +64,14 @@ pub(crate) enum AttachError {
         attached: String,
         /// Its kind in the configuration.
         configured: &'static str,
+    },
+    /// The name stands for a backend with another prefix.
+    #[error("backend {name} was attached with the prefix {attached:?}, which cannot be changed")]
+    OtherPrefix {
+        /// Its name.
+        name: BackendName,
+        /// Its prefix in the state.
+        attached: String,
     },
     /// A command did not get through.
     #[error("backend {name}: a command did not get through")]
@@ -108,6 +120,7 @@ pub(crate) struct Attacher<'a> {
     pub(crate) metadata: &'a Metadata,
     pub(crate) identity: &'a Identity,
     pub(crate) backends: &'a Backends,
+    pub(crate) secrets: &'a BackendSecrets,
     /// Longest time that a request to a backend may go without progress.
     pub(crate) timeout: Duration,
     /// The memory of all bodies under way.
@@ -167,21 +180,32 @@ impl Attacher<'_> {
     /// # Errors
     /// It cannot be used. Where it only lacks its identity, what lies there can be read from now on.
     pub(super) async fn attach(&self, settings: &BackendSettings) -> Result<(), AttachError> {
-        let adapter = open(settings, self.timeout, self.memory).await?;
-        self.attach_adapter(&settings.name, kind(&settings.kind), adapter)
+        let adapter = open(settings, self.timeout, self.memory, self.secrets).await?;
+        self.attach_under(&settings.name, kind(&settings.kind), settings.prefix(), adapter)
             .await
     }
 
     /// As [`attach`](Self::attach), of a backend of this kind that is open.
+    #[cfg(test)]
     pub(crate) async fn attach_adapter(
         &self,
         name: &BackendName,
         kind: &'static str,
         adapter: Arc<dyn Backend>,
     ) -> Result<(), AttachError> {
+        self.attach_under(name, kind, KeyPrefix::root(), adapter).await
+    }
+
+    async fn attach_under(
+        &self,
+        name: &BackendName,
+        kind: &'static str,
+        prefix: KeyPrefix,
+        adapter: Arc<dyn Backend>,
+    ) -> Result<(), AttachError> {
         let (id, row) = match queries::backend_by_name(&self.metadata.local(), name)? {
             Some(found) => found,
-            None => self.enter(name, kind).await?,
+            None => self.enter(name, kind, &prefix).await?,
         };
         if row.kind != kind {
             return Err(AttachError::OtherKind {
@@ -190,10 +214,12 @@ impl Attacher<'_> {
                 configured: kind,
             });
         }
-        let prefix = KeyPrefix::parse(&row.prefix).map_err(|source| AttachError::Prefix {
-            name: name.clone(),
-            source,
-        })?;
+        if row.prefix != prefix.folder_path() {
+            return Err(AttachError::OtherPrefix {
+                name: name.clone(),
+                attached: row.prefix,
+            });
+        }
         let expected = self.expected(id, row.nonce);
         // Nobody but the leader changes an identity; the others find it changed when they look again.
         if expected.incarnation.counter > IncarnationCounter::FIRST && self.metadata.leads_once_known().await
@@ -290,6 +316,7 @@ impl Attacher<'_> {
         &self,
         name: &BackendName,
         kind: &'static str,
+        prefix: &KeyPrefix,
     ) -> Result<(BackendId, BackendRecord), AttachError> {
         let mut nonce = [0; 16];
         getrandom::fill(&mut nonce).map_err(AttachError::Random)?;
@@ -297,7 +324,7 @@ impl Attacher<'_> {
             name: name.clone(),
             kind: kind.to_owned(),
             spec: Bytes::new(),
-            prefix: String::new(),
+            prefix: prefix.folder_path().to_owned(),
             nonce: BackendNonce(nonce),
         });
         let outcome = self.execute(name, attach).await?;
@@ -368,6 +395,7 @@ async fn take_over_earlier(
 fn kind(kind: &BackendKind) -> &'static str {
     match kind {
         BackendKind::Fs { .. } => "fs",
+        BackendKind::S3(_) => "s3",
         BackendKind::Memory => "memory",
     }
 }
@@ -376,9 +404,14 @@ async fn open(
     settings: &BackendSettings,
     limit: Duration,
     memory: &BodyMemory,
+    secrets: &BackendSecrets,
 ) -> Result<Arc<dyn Backend>, AttachError> {
     match &settings.kind {
         BackendKind::Memory => Ok(decorated(MemoryBackend::new(settings.name.clone()), limit)),
+        BackendKind::S3(options) => Ok(decorated(
+            open_bucket(&settings.name, options, secrets, limit).await?,
+            limit,
+        )),
         BackendKind::Fs { path, .. } => {
             let opening = timeout(limit, open_folder(&settings.name, path)).await;
             let opened = opening.unwrap_or_else(|elapsed| {
@@ -394,6 +427,26 @@ async fn open(
     }
 }
 
+async fn open_bucket(
+    name: &BackendName,
+    options: &S3Options,
+    secrets: &BackendSecrets,
+    limit: Duration,
+) -> Result<S3Backend, AttachError> {
+    let opened = match secrets.source(name) {
+        Some(keys) => S3Backend::open(name.clone(), options.clone(), keys, limit).await,
+        None => {
+            let error = node_backend::Error::new(ErrorKind::Denied, Operation::Open, &Arc::new(name.clone()));
+            Err(error
+                .with_source("the file of this node has no key for it: add the backend there, and reload"))
+        }
+    };
+    opened.map_err(|source| AttachError::Backend {
+        name: name.clone(),
+        source,
+    })
+}
+
 async fn open_folder(name: &BackendName, path: &Path) -> Result<FsBackend, AttachError> {
     let options = FsOptions {
         path: path.to_owned(),
@@ -406,17 +459,24 @@ async fn open_folder(name: &BackendName, path: &Path) -> Result<FsBackend, Attac
     })
 }
 
-/// What a backend says of whose it is, before anything is known of it. Waits for as long as it takes.
+/// What a backend says of whose it is, before anything is known of it. Waits for a disk as long as it takes.
 ///
 /// # Errors
 /// It answers that it cannot tell.
-pub(super) async fn found_on(settings: &BackendSettings) -> Result<Found, AttachError> {
-    let BackendKind::Fs { path, .. } = &settings.kind else {
+pub(super) async fn found_on(
+    settings: &BackendSettings,
+    secrets: &BackendSecrets,
+) -> Result<Found, AttachError> {
+    let (name, prefix) = (&settings.name, settings.prefix());
+    let found = match &settings.kind {
         // The memory of a process that starts is empty.
-        return Ok(Found::Missing);
+        BackendKind::Memory => Ok(Found::Missing),
+        BackendKind::Fs { path, .. } => read_identity(&open_folder(name, path).await?, &prefix).await,
+        BackendKind::S3(options) => {
+            let bucket = open_bucket(name, options, secrets, LONGEST_LOOK).await?;
+            read_identity(&*decorated(bucket, LONGEST_LOOK), &prefix).await
+        }
     };
-    let folder = open_folder(&settings.name, path).await?;
-    let found = read_identity(&folder, &KeyPrefix::root()).await;
     found.map_err(|source| AttachError::Backend {
         name: settings.name.clone(),
         source,
@@ -424,8 +484,12 @@ pub(super) async fn found_on(settings: &BackendSettings) -> Result<Found, Attach
 }
 
 /// The life of `cluster` that uses a backend now; `None` where it cannot be told from here.
-pub(super) async fn life_on(settings: &BackendSettings, cluster: ClusterId) -> Option<Incarnation> {
-    match found_on(settings).await {
+pub(super) async fn life_on(
+    settings: &BackendSettings,
+    secrets: &BackendSecrets,
+    cluster: ClusterId,
+) -> Option<Incarnation> {
+    match found_on(settings, secrets).await {
         Ok(Found::Identity(found)) if found.cluster == cluster => Some(found.incarnation),
         _ => None,
     }
@@ -450,14 +514,22 @@ mod tests {
     async fn every_kind_of_backend_is_bounded_by_the_timeout_of_the_settings() {
         let folder = tempfile::tempdir().unwrap();
         let yaml = format!(
-            "server: {{backend_timeout: 7s}}\nbackends: [{{name: a, type: memory}}, {{name: b, path: {}}}]",
+            "server: {{backend_timeout: 7s}}\nbackends: [{{name: a, type: memory}}, {{name: b, path: {}}}, \
+             {{name: c, endpoint: 'http://localhost', bucket: c, access_key_id: c, secret_access_key: c}}]",
             folder.path().display()
         );
         let loaded = Loader::new().text("test.yaml", &yaml).load().unwrap();
         let settings = loaded.config.cluster;
         let memory = BodyMemory::unbounded();
         for backend in &settings.backends {
-            let opened = open(backend, settings.backend_timeout, &memory).await.unwrap();
+            let opened = open(
+                backend,
+                settings.backend_timeout,
+                &memory,
+                &loaded.config.node.backend_secrets,
+            )
+            .await
+            .unwrap();
             let stack = format!("{opened:?}");
             assert!(
                 stack.contains("Timeout") && stack.contains("limit: 7s"),

@@ -11,7 +11,7 @@ use raft_types::records::Identity;
 use tokio::task::JoinSet;
 
 use super::backends::{AttachError, Attacher, found_on};
-use crate::config::BackendSettings;
+use crate::config::{BackendSecrets, BackendSettings};
 use crate::lifecycle::chain;
 use crate::metadata::Metadata;
 use crate::replicas::Backends;
@@ -26,6 +26,7 @@ pub(super) struct AttachParts {
     pub(super) metadata: Metadata,
     pub(super) identity: Identity,
     pub(super) backends: Arc<Backends>,
+    pub(super) secrets: BackendSecrets,
     /// Longest time that a request to a backend may go without progress.
     pub(super) timeout: Duration,
     /// What bodies under way may hold together.
@@ -38,6 +39,7 @@ impl AttachParts {
             metadata: &self.metadata,
             identity: &self.identity,
             backends: &self.backends,
+            secrets: &self.secrets,
             timeout: self.timeout,
             memory: &self.memory,
         }
@@ -82,6 +84,6 @@ async fn keep(parts: AttachParts, settings: BackendSettings) {
 
 async fn attach(parts: &AttachParts, settings: &BackendSettings) -> Result<(), AttachError> {
     // Without a limit: a disk that hangs costs this one thread, and not another each time.
-    found_on(settings).await?;
+    found_on(settings, &parts.secrets).await?;
     parts.attacher().attach(settings).await
 }

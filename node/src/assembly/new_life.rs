@@ -16,7 +16,7 @@ use super::backends::life_on;
 use super::others::Others;
 use super::secret;
 use crate::backup::SealedReader;
-use crate::config::{BackendSettings, ClusterConfig, Config, NodeConfig};
+use crate::config::{BackendSecrets, BackendSettings, ClusterConfig, Config, NodeConfig};
 use crate::lifecycle::AssembleError;
 
 /// Read from the backup at once.
@@ -117,7 +117,7 @@ impl Recovery {
         let store = open(local).await?;
         let survey = store.survey()?;
         let others = Others::find(&store, local, Vec::new(), dead).await?;
-        let newest = newest_life(&cluster.backends, survey.cluster).await;
+        let newest = newest_life(&cluster.backends, &local.backend_secrets, survey.cluster).await;
         Ok(Self {
             store,
             beginning: beginning(local, newest.as_ref()),
@@ -183,7 +183,7 @@ impl Restore {
         // Those of its time, whatever the file of this node says of them.
         let others = Others::find(&store, local, self.about.members, dead).await?;
         others.are_gone(self.about.cluster)?;
-        let newest = newest_life(&cluster.backends, self.about.cluster).await;
+        let newest = newest_life(&cluster.backends, &local.backend_secrets, self.about.cluster).await;
         let beginning = beginning(local, newest.as_ref());
         let restored = tokio::task::spawn_blocking(move || {
             read(&self.file, &self.secret, |copy| {
@@ -228,10 +228,14 @@ async fn open(local: &NodeConfig) -> Result<Store, NewLifeError> {
 }
 
 /// The newest life of the cluster that any backend tells of, and which one does.
-async fn newest_life(backends: &[BackendSettings], cluster: ClusterId) -> Option<(BackendName, Incarnation)> {
+async fn newest_life(
+    backends: &[BackendSettings],
+    secrets: &BackendSecrets,
+    cluster: ClusterId,
+) -> Option<(BackendName, Incarnation)> {
     let mut newest: Option<(BackendName, Incarnation)> = None;
     for settings in backends {
-        if let Some(life) = life_on(settings, cluster).await
+        if let Some(life) = life_on(settings, secrets, cluster).await
             && newest
                 .as_ref()
                 .is_none_or(|(_, known)| known.counter < life.counter)

@@ -248,6 +248,7 @@ impl Started<'_> {
             metadata: metadata.clone(),
             identity: identity.clone(),
             backends: Arc::clone(&backends),
+            secrets: local.backend_secrets.clone(),
             timeout: settings.backend_timeout,
             memory: memory.clone(),
         };
@@ -493,7 +494,7 @@ async fn enter_cluster(
     peers: Option<Peering>,
 ) -> Result<raft::Node, AssembleError> {
     let local = &config.node;
-    let traces = Traces::on_backends_of(&config.cluster);
+    let traces = Traces::on_backends_of(config);
     let running = NodeOptions {
         compaction: compaction(&local.metadata),
         leader_wait: local

@@ -16,7 +16,7 @@ use raft::Witness;
 use tokio::time::{sleep, timeout};
 
 use super::backends::{AttachError, found_on};
-use crate::config::{BackendSettings, ClusterSettings};
+use crate::config::{BackendSecrets, BackendSettings, Config};
 use crate::lifecycle::chain;
 
 /// How long the others are waited for once one backend is known to be free: one that hangs keeps no new cluster from
@@ -27,6 +27,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Traces {
     backends: Vec<BackendSettings>,
+    secrets: BackendSecrets,
     /// How long each may take.
     limit: Duration,
 }
@@ -42,15 +43,19 @@ enum Word {
 }
 
 impl Traces {
-    pub(super) fn on_backends_of(settings: &ClusterSettings) -> Self {
+    pub(super) fn on_backends_of(config: &Config) -> Self {
         Self {
-            backends: settings.backends.clone(),
-            limit: settings.backend_timeout,
+            backends: config.cluster.backends.clone(),
+            secrets: config.node.backend_secrets.clone(),
+            limit: config.cluster.backend_timeout,
         }
     }
 
     async fn look(&self) -> Option<String> {
-        let asked = self.backends.iter().map(|backend| ask(backend, self.limit));
+        let asked = self
+            .backends
+            .iter()
+            .map(|backend| ask(backend, &self.secrets, self.limit));
         let mut words: FuturesUnordered<_> = asked.collect();
         let mut patience = pin!(sleep(PATIENCE));
         let mut is_one_free = false;
@@ -79,9 +84,9 @@ impl Witness for Traces {
     }
 }
 
-async fn ask(backend: &BackendSettings, limit: Duration) -> Word {
+async fn ask(backend: &BackendSettings, secrets: &BackendSecrets, limit: Duration) -> Word {
     let name = &backend.name;
-    let Ok(found) = timeout(limit, found_on(backend)).await else {
+    let Ok(found) = timeout(limit, found_on(backend, secrets)).await else {
         return Word::Silence(format!("backend {name} does not answer"));
     };
     match found {

@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_backend::KeyPrefix;
 use node_backend::breaker::BreakerSettings;
+use node_backend::s3::S3Options;
 use node_planner::RoutingStrategy;
 use raft_types::{BackendName, BucketName, Feature, PrincipalName};
 use zeroize::Zeroizing;
@@ -120,7 +122,17 @@ impl BackendSettings {
     pub fn is_shared(&self) -> bool {
         match &self.kind {
             BackendKind::Fs { sharing, .. } => *sharing == Sharing::Shared,
+            BackendKind::S3(_) => true,
             BackendKind::Memory => false,
+        }
+    }
+
+    /// What stands before every key of ours there.
+    #[must_use]
+    pub fn prefix(&self) -> KeyPrefix {
+        match &self.kind {
+            BackendKind::S3(options) => options.prefix.clone(),
+            BackendKind::Fs { .. } | BackendKind::Memory => KeyPrefix::root(),
         }
     }
 }
@@ -135,6 +147,8 @@ pub enum BackendKind {
         /// Who sees it.
         sharing: Sharing,
     },
+    /// A bucket at a provider.
+    S3(Box<S3Options>),
     /// Memory of the process; for tests.
     Memory,
 }
@@ -253,6 +267,8 @@ impl ClusterSettings {
         let mut features = Vec::new();
         features.extend(copies.then_some(Feature::Copies));
         features.extend((!self.quotas().is_empty()).then_some(Feature::Quotas));
+        let is_s3 = |backend: &BackendSettings| matches!(backend.kind, BackendKind::S3(_));
+        features.extend(self.backends.iter().any(is_s3).then_some(Feature::S3Backends));
         features
     }
 

@@ -15,6 +15,7 @@
 //! the whole cluster must agree on; [`reference_page`] is the table behind
 //! `docs/reference/configuration.md`.
 
+mod backend_secrets;
 mod build;
 mod check;
 mod cluster;
@@ -42,6 +43,7 @@ use std::path::Path;
 
 use figment::Figment;
 
+pub use backend_secrets::BackendSecrets;
 pub use cluster::{
     AllowedBuckets, BackendKind, BackendSettings, BucketCreation, BucketSettings, ClusterSettings,
     CredentialSettings, EncryptionMode, EncryptionSettings, Fingerprint, GarbageSettings, OPERATOR,

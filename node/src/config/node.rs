@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use raft_types::NodeName;
 
+use super::backend_secrets::BackendSecrets;
 use super::forms::ListenAddr;
 use super::master_key::MasterKeySource;
 use super::peers::ClusterConfig;
@@ -26,6 +27,8 @@ pub struct NodeConfig {
     pub logging: LoggingConfig,
     /// Where the master key comes from; always there when encryption is on.
     pub master_key: Option<MasterKeySource>,
+    /// What it signs requests to providers with.
+    pub backend_secrets: BackendSecrets,
     /// Its peers; `None` for a cluster of one that listens to no other.
     pub cluster: Option<ClusterConfig>,
 }

@@ -151,6 +151,7 @@ pub(crate) async fn run_with<A: Assemble>(
 
     let running = Running {
         started_with: loaded.effective,
+        backend_secrets: node.backend_secrets.clone(),
         lifecycle,
         reload,
         tls,

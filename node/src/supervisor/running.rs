@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 use super::Reload;
 use super::announce::Announcer;
 use super::signals::{Signal, Signals};
-use crate::config::{Effective, Loaded, TakesEffect};
+use crate::config::{BackendSecrets, Effective, Loaded, TakesEffect};
 use crate::http::tls::ReloadableTls;
 use crate::lifecycle::{Failure, Lifecycle};
 use crate::telemetry::{Logs, names};
@@ -23,6 +23,8 @@ pub(super) const STOP_LIMIT: Duration = Duration::from_secs(30);
 /// A node that serves.
 pub(super) struct Running<'a> {
     pub(super) started_with: Effective,
+    /// Shared with the node that was assembled.
+    pub(super) backend_secrets: BackendSecrets,
     pub(super) lifecycle: Arc<dyn Lifecycle>,
     pub(super) reload: Reload,
     pub(super) tls: Option<Arc<ReloadableTls>>,
@@ -81,6 +83,8 @@ impl Running<'_> {
             }
         };
         self.report(&loaded);
+        // First: the settings may name a backend that needs one.
+        self.backend_secrets.update(&loaded.config.node.backend_secrets);
         if let Err(error) = self.lifecycle.reconfigure(&loaded.config.cluster).await {
             tracing::error!(%error, "the settings stay as they were");
             return false;

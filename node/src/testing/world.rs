@@ -449,6 +449,7 @@ async fn attach(
             identity,
             backends: attached,
             timeout: Duration::from_secs(30),
+            secrets: &crate::config::BackendSecrets::default(),
             memory: &BodyMemory::unbounded(),
         };
         attacher.attach_adapter(&name, "memory", adapter).await.unwrap();

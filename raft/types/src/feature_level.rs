@@ -10,7 +10,7 @@
 //! | 1 | nothing: the first data directories |
 //! | 2 | [`Feature::NodeAddresses`] |
 //! | 3 | [`Feature::WholeLifeSweeps`] |
-//! | 4 | [`Feature::Copies`], [`Feature::Quotas`] |
+//! | 4 | [`Feature::Copies`], [`Feature::Quotas`], [`Feature::S3Backends`] |
 //!
 //! To add one: a variant of [`Feature`] with the next level, [`FeatureLevel::NEWEST`], this table, and that of
 //! `docs/guides/upgrade.md`. What a level has switched on stays as it is: logs are applied anew.
@@ -35,6 +35,8 @@ pub enum Feature {
     Copies,
     /// Backends may have quotas, under which epochs hold reservations.
     Quotas,
+    /// The settings may name backends of type `s3`.
+    S3Backends,
 }
 
 /// The cluster is at a level with which this release cannot work.
@@ -90,6 +92,7 @@ impl Feature {
         Self::WholeLifeSweeps,
         Self::Copies,
         Self::Quotas,
+        Self::S3Backends,
     ];
 
     /// The level that switches it on.
@@ -98,7 +101,7 @@ impl Feature {
         match self {
             Self::NodeAddresses => FeatureLevel(2),
             Self::WholeLifeSweeps => FeatureLevel(3),
-            Self::Copies | Self::Quotas => FeatureLevel(4),
+            Self::Copies | Self::Quotas | Self::S3Backends => FeatureLevel(4),
         }
     }
 
@@ -112,6 +115,7 @@ impl Feature {
             Self::WholeLifeSweeps => "`holdfast admin quarantine end`",
             Self::Quotas => "`quota_bytes`",
             Self::Copies => "several copies, failure domains and `routing_strategy: spread`",
+            Self::S3Backends => "backends of type `s3`",
         }
     }
 }

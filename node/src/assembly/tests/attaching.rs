@@ -53,6 +53,7 @@ impl Disk {
             identity: &world.identity,
             backends,
             timeout: Duration::from_secs(30),
+            secrets: &crate::config::BackendSecrets::default(),
             memory: &BodyMemory::unbounded(),
         };
         attacher.attach_adapter(&self.name, kind, adapter).await

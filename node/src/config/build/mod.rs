@@ -8,6 +8,7 @@ mod access;
 mod copies;
 mod node;
 mod peers;
+mod s3;
 mod storage;
 
 pub(super) use node::reserved_names;

@@ -48,6 +48,7 @@ pub(super) fn build(root: &Section, findings: &mut Findings) -> Option<NodeConfi
         listeners: listeners(root, &server, metrics.as_ref()),
     };
     let cluster = peers::build(root, &itself, findings);
+    let backend_secrets = super::s3::secrets(root, findings);
     Some(NodeConfig {
         name: name?,
         data_dir,
@@ -56,6 +57,7 @@ pub(super) fn build(root: &Section, findings: &mut Findings) -> Option<NodeConfi
         metrics,
         logging: logging(&root.section("logging")),
         master_key,
+        backend_secrets,
         cluster,
     })
 }

@@ -136,7 +136,8 @@ pub(super) fn sharing(root: &Section, backends: &[BackendSettings], findings: &m
             BackendKind::Fs {
                 sharing: Sharing::Shared,
                 ..
-            } => continue,
+            }
+            | BackendKind::S3(_) => continue,
             BackendKind::Fs { .. } => format!(
                 "backend {name} is a folder that this node alone sees; with several nodes it must be one that all of \
                  them see under this path, and say shared: true"

@@ -76,11 +76,9 @@ fn kind(
         }
     };
     if kind == "s3" {
-        findings.problem(
-            &section.path,
-            "is a backend of type s3, which is not built yet; type fs is",
-        );
-        return None;
+        return super::s3::options(section, findings)
+            .map(Box::new)
+            .map(BackendKind::S3);
     }
     for key in S3_KEYS.iter().filter(|key| section.gives(key)) {
         findings.problem(section.path_of(key), "belongs to a backend of type s3");

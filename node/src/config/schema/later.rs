@@ -189,7 +189,10 @@ pub(super) const MASTER_CREDENTIALS: Key = Key::new(
     Form::Any,
     "A provider account behind the gateway, all its buckets under their own names.",
 )
-.not_built(&[], "backends at S3 providers are not built yet");
+.not_built(
+    &[],
+    "accounts are not passed through yet; name a bucket under backends",
+);
 
 pub(super) const BACKUP: Key = Key::new("backup", Form::Any, "Backups of the metadata.").not_built(
     &[],

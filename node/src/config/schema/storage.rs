@@ -3,24 +3,24 @@
 use super::{ANY_COUNT, ANY_SIZE, Form, Key, POSITIVE_TIME};
 
 const QUOTAS: &str = "quotas and budgets are not enforced yet";
-const S3_ONLY: &str = "belongs to a backend of type s3, which is refused until it is built";
+const S3_ONLY: &str = "belongs to a backend of type s3";
 
 pub(super) const BACKEND: &[Key] = &[
     Key::new("name", Form::Text, "Name of the backend, unique; objects remember it, so it never changes.").required(),
-    Key::new("type", Form::Choice(&["fs", "s3", "memory"]), "`fs` is a directory. `memory` keeps nothing beyond the process, for tests. `s3` is refused until it is built. A backend with an `endpoint` is `s3`, one with a `path` is `fs`."),
+    Key::new("type", Form::Choice(&["fs", "s3", "memory"]), "`fs` is a directory. `memory` keeps nothing beyond the process, for tests. `s3` is a bucket at a provider. A backend with an `endpoint` is `s3`, one with a `path` is `fs`."),
     Key::new("path", Form::Path, "The directory of an `fs` backend. It is not made: one that is missing may be a disk that is not mounted. While it is, the node does without this backend; without any it does not start."),
     Key::new("shared", Form::Flag, "Whether every node sees the same directory under `path`. Only a cluster of one may use one that is not.")
         .default("false"),
-    Key::new("endpoint", Form::Text, "URL of the provider.").goes_with(S3_ONLY),
-    Key::new("region", Form::Text, "Region of the provider.").goes_with(S3_ONLY),
-    Key::new("bucket", Form::Text, "Bucket at the provider.").goes_with(S3_ONLY),
-    Key::new("access_key_id", Form::Text, "Access key at the provider.").goes_with(S3_ONLY),
+    Key::new("endpoint", Form::Text, "URL of the provider, with its scheme; only `http://` makes it plain HTTP.").goes_with(S3_ONLY),
+    Key::new("region", Form::Text, "Region that signatures name; `us-east-1` unless given.").goes_with(S3_ONLY),
+    Key::new("bucket", Form::Text, "Bucket at the provider, which must exist.").goes_with(S3_ONLY),
+    Key::new("access_key_id", Form::Text, "Access key at the provider. Each node has its own, and takes a new one over at a reload.").local().goes_with(S3_ONLY),
     Key::new("secret_access_key", Form::Secret, "Secret at the provider.").local().goes_with(S3_ONLY),
-    Key::new("force_path_style", Form::Flag, "Path-style requests to the provider.").goes_with(S3_ONLY),
-    Key::new("unsigned_payload", Form::Flag, "Bodies to the provider are not hashed.").goes_with(S3_ONLY),
-    Key::new("disable_checksum", Form::Flag, "No checksum headers to the provider.").goes_with(S3_ONLY),
-    Key::new("strip_sdk_headers", Form::Flag, "No SDK headers to the provider.").goes_with(S3_ONLY),
-    Key::new("prefix", Form::Text, "Prefix of every key on the backend.").goes_with(S3_ONLY),
+    Key::new("force_path_style", Form::Flag, "Name the bucket in the path instead of the host.").goes_with(S3_ONLY),
+    Key::new("unsigned_payload", Form::Flag, "Signatures do not cover bodies. Unless given, true over TLS and false without.").goes_with(S3_ONLY),
+    Key::new("disable_checksum", Form::Flag, "Send no `x-amz-checksum-*`; writes are verified by their ETag.").goes_with(S3_ONLY),
+    Key::new("strip_sdk_headers", Form::Flag, "Send neither the headers nor the parameter by which the AWS SDK speaks of itself.").goes_with(S3_ONLY),
+    Key::new("prefix", Form::Text, "Prefix of every key on the backend; fixed once it is attached.").goes_with(S3_ONLY),
     Key::new("domain", Form::Text, "Failure domain: backends that may be lost together bear the same name. Copies share a domain only where there is no other. Without one the backend is a domain of its own.").live(),
     Key::new("quota_bytes", ANY_SIZE, "Most bytes on the backend, 0 for no limit. Counts what is stored, waits for its deletion or is reserved for writes."),
     Key::new("api_request_limit", ANY_COUNT, "Most requests in a month, 0 for no limit.").not_built(&["0"], QUOTAS),

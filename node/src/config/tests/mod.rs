@@ -14,6 +14,7 @@ mod files;
 mod peers;
 mod print;
 mod problems;
+mod s3;
 mod seeds;
 mod settings;
 

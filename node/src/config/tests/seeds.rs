@@ -17,7 +17,6 @@ fn the_orchestrators_systemd_example_is_refused_for_exactly_what_is_missing() {
             "backends[0].egress_byte_limit: is not built yet: quotas and budgets are not enforced yet",
             "rate_limit.enabled: is not built yet: requests are not limited yet",
             "database: Holdfast needs no database: it keeps its metadata itself, in data_dir. Remove this section",
-            "backends[0]: is a backend of type s3, which is not built yet; type fs is",
         ]
     );
 }
@@ -38,8 +37,6 @@ fn the_orchestrators_nomad_template_is_refused_for_exactly_what_is_missing() {
             "encryption.vault",
             "rate_limit.enabled",
             "database",
-            "backends[0]",
-            "backends[1]",
         ],
         "{found:#?}"
     );
@@ -51,7 +48,7 @@ fn the_iam_proxy_is_refused_for_its_provider_account_and_its_missing_backends() 
         problems(IAM),
         [
             "backends: is required",
-            "master_credentials: is not built yet: backends at S3 providers are not built yet",
+            "master_credentials: is not built yet: accounts are not passed through yet; name a bucket under backends",
         ]
     );
 }

@@ -1,0 +1,10 @@
+//! Clusters over several backends, directories and providers: one file per property.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking"
+)]
+
+mod provider;
