@@ -203,6 +203,7 @@ mod tests {
             attached_index: 1,
             attached: MillisUtc(0),
             state_index: 1,
+            drain: None,
         };
         put(
             tables,

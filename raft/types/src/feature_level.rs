@@ -10,7 +10,7 @@
 //! | 1 | nothing: the first data directories |
 //! | 2 | [`Feature::NodeAddresses`] |
 //! | 3 | [`Feature::WholeLifeSweeps`] |
-//! | 4 | [`Feature::Copies`], [`Feature::Quotas`], [`Feature::S3Backends`] |
+//! | 4 | [`Feature::Copies`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Drains`], [`Feature::JobControl`] |
 //!
 //! To add one: a variant of [`Feature`] with the next level, [`FeatureLevel::NEWEST`], this table, and that of
 //! `docs/guides/upgrade.md`. What a level has switched on stays as it is: logs are applied anew.
@@ -33,6 +33,10 @@ pub enum Feature {
     WholeLifeSweeps,
     /// The settings may ask for several copies, name failure domains, and spread objects over backends.
     Copies,
+    /// Backends are drained, removed and given up.
+    Drains,
+    /// Pauses and cursors of jobs stand in the state.
+    JobControl,
     /// Backends may have quotas, under which epochs hold reservations.
     Quotas,
     /// The settings may name backends of type `s3`.
@@ -93,6 +97,8 @@ impl Feature {
         Self::Copies,
         Self::Quotas,
         Self::S3Backends,
+        Self::Drains,
+        Self::JobControl,
     ];
 
     /// The level that switches it on.
@@ -101,7 +107,9 @@ impl Feature {
         match self {
             Self::NodeAddresses => FeatureLevel(2),
             Self::WholeLifeSweeps => FeatureLevel(3),
-            Self::Copies | Self::Quotas | Self::S3Backends => FeatureLevel(4),
+            Self::Copies | Self::Quotas | Self::S3Backends | Self::Drains | Self::JobControl => {
+                FeatureLevel(4)
+            }
         }
     }
 
@@ -114,6 +122,8 @@ impl Feature {
             }
             Self::WholeLifeSweeps => "`holdfast admin quarantine end`",
             Self::Quotas => "`quota_bytes`",
+            Self::Drains => "`holdfast admin backends attach`, `drain` and `remove`",
+            Self::JobControl => "`holdfast admin jobs pause` and `run`",
             Self::Copies => "several copies, failure domains and `routing_strategy: spread`",
             Self::S3Backends => "backends of type `s3`",
         }

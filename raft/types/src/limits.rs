@@ -38,6 +38,12 @@ pub const ATTEMPTS: usize = 256;
 /// Garbage rows that one ConfirmDeleted may name: each may change a blob row too.
 pub const CONFIRM_ROWS: usize = 250;
 
+/// Blobs that one AbandonReplicas may name: each changes its own row and up to three of `work`.
+pub const ABANDONED_BLOBS: usize = 200;
+
+/// Bytes of a job's name, reason for a pause, or cursor: its row is read at every turn.
+pub const JOB_FIELD: usize = 1024;
+
 /// Length of the record of an object in bytes: HEAD and LIST read it whole.
 pub const OBJECT_RECORD: usize = 16 * 1024;
 

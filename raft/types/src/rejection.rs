@@ -93,6 +93,8 @@ choice! {
         61 => BackendExists(BackendId),
         /// Something refers to the backend.
         62 => BackendInUse,
+        /// Too few other backends are active.
+        110 => TooFewBackends,
         /// This session is open and has not done its part.
         63 => SessionMissing(SessionId),
         /// The keyring does not hold the key version yet.

@@ -92,6 +92,7 @@ fn status(change: impl FnOnce(&mut Facts<'_>)) -> ClusterStatus {
         attached_index: 1,
         attached: MillisUtc(1),
         state_index: 1,
+        drain: None,
     };
     let mut facts = Facts {
         identity: &identity,

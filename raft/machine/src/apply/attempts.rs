@@ -207,6 +207,7 @@ pub(super) fn end_work<T: ReadTables>(
     blob: BlobId,
     record: &mut BlobRecord,
 ) {
+    end_loss(context, blob, record);
     if record.short {
         record.short = false;
         context.delete(&WorkKey {
@@ -217,6 +218,16 @@ pub(super) fn end_work<T: ReadTables>(
     if has_suspect(record) {
         context.delete(&WorkKey {
             kind: WorkKind::Suspect,
+            blob,
+        });
+    }
+}
+
+/// A live blob is about to get a copy, or to die: if it was lost, it is not any more.
+pub(super) fn end_loss<T: ReadTables>(context: &mut Context<'_, '_, T>, blob: BlobId, record: &BlobRecord) {
+    if !record.has_copy() {
+        context.delete(&WorkKey {
+            kind: WorkKind::Lost,
             blob,
         });
     }

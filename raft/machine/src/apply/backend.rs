@@ -44,6 +44,7 @@ pub(super) fn attach<T: ReadTables>(
         attached_index: context.index,
         attached: context.now,
         state_index: context.index,
+        drain: None,
     };
     context.put(&BackendKey { backend }, &record);
     context.changed(Table::Backends);
@@ -79,6 +80,7 @@ fn set<T: ReadTables>(
     state: BackendState,
 ) {
     record.state = state;
+    record.drain = None;
     record.state_index = context.index;
     context.put(key, &record);
     context.changed(Table::Backends);
@@ -97,6 +99,12 @@ pub(super) fn set_state<T: ReadTables>(
         return Err(Rejection::Changed.into());
     }
     match (command.from, command.to) {
+        // Bytes that no row knows of any more lie there.
+        (_, BackendState::Active) if record.is_abandoned() => {
+            return Err(Rejection::BackendClosed(command.backend).into());
+        }
+        // It takes no replica of any epoch, and cannot be swept.
+        (_, BackendState::Removed) if record.is_abandoned() => check_empty(context, command.backend)?,
         (BackendState::Active, BackendState::Draining) | (BackendState::Draining, BackendState::Active) => {}
         (BackendState::Draining, BackendState::Removed) => check_unused(context, command.backend, &record)?,
         // No replica was ever added, but attempts may have been given up.

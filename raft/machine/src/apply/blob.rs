@@ -52,6 +52,7 @@ pub(super) fn add_replica<T: ReadTables>(
     }
     let added = written::present(&replica);
     attempts::count_added(context, &added, stored);
+    attempts::end_loss(context, blob, &record);
     record.replicas.push(added);
     if record.short {
         attempts::forget_pending(context, blob, &replica.address())?;
@@ -172,7 +173,11 @@ pub(super) fn clear_suspect<T: ReadTables>(
     Ok(Outcome::Done)
 }
 
-fn end_suspicion<T: ReadTables>(context: &mut Context<'_, '_, T>, blob: BlobId, record: &BlobRecord) {
+pub(super) fn end_suspicion<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    blob: BlobId,
+    record: &BlobRecord,
+) {
     if !has_suspect(record) {
         context.delete(&WorkKey {
             kind: WorkKind::Suspect,

@@ -1,7 +1,9 @@
 use raft_types::keys::{CountersKey, IncidentKey, RevisionKey, RowKey, Table};
 use raft_types::limits::ROWS_SCANNED;
 use raft_types::records::{CountersRecord, IncidentRecord, RevisionRecord};
-use raft_types::{IncarnationCounter, MillisUtc, Record, Rejection, RowId, SessionId, VersionId, limits};
+use raft_types::{
+    Feature, IncarnationCounter, MillisUtc, Record, Rejection, RowId, SessionId, VersionId, limits,
+};
 
 use super::counters::Deltas;
 use super::references::References;
@@ -132,6 +134,17 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
         };
         self.row_ordinal += 1;
         row
+    }
+
+    /// Refuses a command that the feature level has not switched on.
+    pub(super) fn require(&self, feature: Feature) -> Result<(), Stop> {
+        if crate::queries::has_feature(&*self.tx, feature)? {
+            return Ok(());
+        }
+        Err(Stop::malformed(format!(
+            "the command needs feature level {}",
+            feature.since()
+        )))
     }
 
     pub(super) fn counters(&self) -> Result<CountersRecord, Fault> {

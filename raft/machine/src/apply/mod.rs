@@ -17,6 +17,8 @@ mod context;
 mod copy;
 mod counters;
 mod delete;
+mod drain;
+mod job;
 mod key;
 mod life;
 mod member;

@@ -10,7 +10,7 @@ use super::context::{Context, Moment};
 use super::stop::Stop;
 use super::{
     Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, copy, delete,
-    keep_time, key, life, member, release, reservation, session, upload,
+    drain, job, keep_time, key, life, member, release, reservation, session, upload,
 };
 use crate::effect::Applied;
 use crate::fault::Fault;
@@ -186,6 +186,9 @@ fn dispatch<T: ReadTables>(
         Command::AttachBackend(command) => backend::attach(context, command),
         Command::ActivateBackend(command) => backend::activate(context, &command),
         Command::SetBackendState(command) => backend::set_state(context, &command),
+        Command::DrainBackend(command) => drain::begin(context, command),
+        Command::AbandonReplicas(command) => drain::abandon_replicas(context, &command),
+        Command::ControlJob(command) => job::control(context, command),
         Command::PutBucketKey(command) => key::put(context, command),
         Command::ProveKey(command) => key::prove(context, &command),
         Command::ActivateKey(command) => key::activate(context, &command),

@@ -186,7 +186,9 @@ pub(super) fn check_replica<T: ReadTables>(
     )?;
     match backend.state {
         BackendState::Active => Ok(()),
-        BackendState::Draining if epoch.opened_index < backend.state_index => Ok(()),
+        BackendState::Draining if epoch.opened_index < backend.state_index && !backend.is_abandoned() => {
+            Ok(())
+        }
         _ => Err(closed.into()),
     }
 }

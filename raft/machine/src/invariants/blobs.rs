@@ -317,7 +317,16 @@ pub(super) fn i14_replicas(world: &World) -> Vec<String> {
                 found.push(format!("blob {blob}: {} stands twice", replica.address()));
             }
         }
-        if record.is_live() && live == 0 {
+        let is_lost = world.work.contains_key(&WorkKey {
+            kind: WorkKind::Lost,
+            blob,
+        });
+        if is_lost && (live > 0 || !record.is_live()) {
+            found.push(format!(
+                "blob {blob} is noted as lost, and is dead or has a replica"
+            ));
+        }
+        if record.is_live() && live == 0 && !is_lost {
             found.push(format!("blob {blob} is live and has no replica"));
         }
         if !record.is_live() && (live > 0 || record.replicas.is_empty()) {

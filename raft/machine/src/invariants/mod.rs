@@ -104,7 +104,7 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         id: "I14",
-        sentence: "a live blob has a replica, and at most one present replica per backend",
+        sentence: "a live blob has a replica unless it is noted as lost, and at most one present replica per backend",
         check: blobs::i14_replicas,
     },
     Invariant {

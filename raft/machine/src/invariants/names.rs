@@ -41,6 +41,12 @@ pub(super) fn i11_names_and_ids(world: &World) -> Vec<String> {
     }
     let mut named = 0;
     for (key, record) in &world.backends {
+        if record.drain.is_some() && record.state != BackendState::Draining {
+            found.push(format!(
+                "backend {} has a drain and is {:?}",
+                key.backend, record.state
+            ));
+        }
         let name = world.backend_names.get(&BackendNameKey {
             name: record.name.clone(),
         });

@@ -28,6 +28,7 @@ impl Model {
             attached_index: self.moment.index,
             attached: self.now,
             state_index: self.moment.index,
+            drain: None,
         };
         self.backends.insert(id, record);
         Ok(Outcome::BackendAttached(id))
@@ -62,12 +63,16 @@ impl Model {
         if backend.state != from {
             return Err(Rejection::Changed.into());
         }
+        if backend.is_abandoned() && to == BackendState::Active {
+            return Err(Rejection::BackendClosed(id).into());
+        }
         let in_use = match (from, to) {
             (BackendState::Active, BackendState::Draining)
             | (BackendState::Draining, BackendState::Active) => false,
             (BackendState::Attaching, BackendState::Removed) => self.holds_anything(id),
             (BackendState::Draining, BackendState::Removed) => {
-                self.holds_anything(id) || self.may_be_written(id, backend.state_index)
+                self.holds_anything(id)
+                    || (!backend.is_abandoned() && self.may_be_written(id, backend.state_index))
             }
             _ => return malformed("a backend does not go from there to there"),
         };
@@ -81,6 +86,7 @@ impl Model {
     fn turn_backend(&mut self, id: BackendId, state: BackendState) {
         if let Some(backend) = self.backends.get_mut(&id) {
             backend.state = state;
+            backend.drain = None;
             backend.state_index = self.moment.index;
         }
     }

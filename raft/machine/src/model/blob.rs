@@ -16,6 +16,7 @@ pub(super) struct Blob {
     /// The urgent work on it.
     pub(super) missing: Option<WorkRecord>,
     pub(super) suspected: Option<WorkRecord>,
+    pub(super) lost: Option<WorkRecord>,
 }
 
 /// One attempt that is known.

@@ -22,6 +22,8 @@ mod blob;
 mod bucket;
 mod cluster;
 mod death;
+mod drain;
+mod job;
 mod key;
 mod life;
 mod listing;
@@ -43,8 +45,8 @@ use raft_types::commands::{Command, Numbered, Proposal, Settle};
 use raft_types::keys::Table;
 use raft_types::records::{
     BackendRecord, BackupsRecord, BucketRecord, CompletionRecord, Content, CountersRecord, DeathCause,
-    EpochRecord, Identity, IncarnationRecord, IncidentKind, KeyRecord, KeyringRecord, NodeRecord, PartRecord,
-    ReleaseRecord, ReservationRecord, SettingsRecord, TokenRecord, UploadRecord, VersionEntry,
+    EpochRecord, Identity, IncarnationRecord, IncidentKind, JobRecord, KeyRecord, KeyringRecord, NodeRecord,
+    PartRecord, ReleaseRecord, ReservationRecord, SettingsRecord, TokenRecord, UploadRecord, VersionEntry,
 };
 use raft_types::{
     AttemptAddress, BackendId, BlobAttempt, BlobId, BucketId, Envelope, EpochId, IncarnationCounter,
@@ -87,6 +89,7 @@ pub struct Model {
     blobs: BTreeMap<BlobId, Blob>,
     releases: BTreeMap<RowId, ReleaseRecord>,
     incidents: BTreeMap<RowId, Incident>,
+    jobs: BTreeMap<String, JobRecord>,
     /// What a part has at least, unless it is the last.
     min_part_size: u64,
     moment: Moment,
@@ -170,6 +173,7 @@ impl Model {
             blobs: BTreeMap::new(),
             releases: BTreeMap::new(),
             incidents: BTreeMap::new(),
+            jobs: BTreeMap::new(),
             min_part_size: limits::MIN_PART_SIZE,
             moment: Moment::default(),
         }
@@ -391,6 +395,9 @@ impl Model {
             Command::AttachBackend(command) => self.attach_backend(command),
             Command::ActivateBackend(command) => self.activate_backend(command),
             Command::SetBackendState(command) => self.set_backend_state(command),
+            Command::DrainBackend(command) => self.drain_backend(*command),
+            Command::AbandonReplicas(command) => self.abandon_replicas(command),
+            Command::ControlJob(command) => self.control_job(command),
             Command::PutBucketKey(command) => self.put_bucket_key(command),
             Command::ProveKey(command) => self.prove_key(command),
             Command::ActivateKey(command) => self.activate_key(command),

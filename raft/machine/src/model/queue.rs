@@ -91,7 +91,7 @@ impl Model {
         let work = |blob: &Blob| match kind {
             WorkKind::Missing => blob.missing.clone(),
             WorkKind::Suspect => blob.suspected.clone(),
-            WorkKind::Lost => None,
+            WorkKind::Lost => blob.lost.clone(),
         };
         let later = self.blobs.iter().filter(|(id, _)| Some(**id) > after);
         later

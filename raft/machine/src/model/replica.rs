@@ -100,6 +100,7 @@ impl Model {
         }
         blob.replicas.push(replica_of(replica, Fate::Present));
         self.spend(&address, *stored);
+        blob.lost = None;
         blob.forget_pending(&address);
         blob.end_work();
         self.blobs.insert(*id, blob);
@@ -192,6 +193,7 @@ impl Model {
         }
         blob.missing = None;
         blob.suspected = None;
+        blob.lost = None;
         self.blobs.insert(id, blob);
     }
 

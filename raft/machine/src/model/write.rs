@@ -102,7 +102,9 @@ impl Model {
         let backend = self.backends.get(&replica.backend).ok_or(closed.clone())?;
         match backend.state {
             BackendState::Active => Ok(()),
-            BackendState::Draining if epoch.opened_index < backend.state_index => Ok(()),
+            BackendState::Draining if epoch.opened_index < backend.state_index && !backend.is_abandoned() => {
+                Ok(())
+            }
             _ => Err(closed.into()),
         }
     }

@@ -8,7 +8,7 @@ use raft_types::records::{
     BackupsRecord, CountersRecord, Identity, IncarnationRecord, IncidentRecord, NodeRecord, SettingsRecord,
     TokenRecord,
 };
-use raft_types::{IncarnationCounter, MillisUtc, NodeId, NodeName, RowId, TokenId};
+use raft_types::{Feature, IncarnationCounter, MillisUtc, NodeId, NodeName, RowId, TokenId};
 
 use crate::fault::Fault;
 use crate::port::ReadTables;
@@ -108,4 +108,9 @@ pub fn incidents(
         limit,
     )?;
     Ok(rows.into_iter().map(|(key, record)| (key.row, record)).collect())
+}
+
+/// Whether the feature level has switched something on.
+pub fn has_feature(tables: &impl ReadTables, feature: Feature) -> Result<bool, Fault> {
+    Ok(identity(tables)?.is_some_and(|identity| identity.feature_level.has(feature)))
 }

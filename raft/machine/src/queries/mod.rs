@@ -13,6 +13,7 @@ mod digest;
 mod encryption;
 mod epochs;
 mod listing;
+mod losses;
 mod manifest_part;
 mod objects;
 mod queues;
@@ -25,8 +26,8 @@ pub use backends::{backend, backend_by_name, backend_counters, backends};
 pub use blobs::{AttemptState, attempt_state, blob, blobs_after, manifest};
 pub use buckets::{bucket, bucket_by_name, bucket_counters, buckets_after};
 pub use cluster::{
-    backups, clock, counters, identity, incarnation, incarnations, incidents, node, node_by_name, nodes,
-    revision, settings, tokens,
+    backups, clock, counters, has_feature, identity, incarnation, incarnations, incidents, node,
+    node_by_name, nodes, revision, settings, tokens,
 };
 pub use content::{PieceSpan, resolve};
 pub use digest::{StateDigest, state_digest};
@@ -34,9 +35,10 @@ pub use encryption::{bucket_keys, key_version, keyring, wrapped_blobs};
 pub use epochs::{EpochState, epoch, epoch_state, epochs, has_epochs, sweep_targets};
 pub(crate) use epochs::{epochs_opened_until, whole_life_epochs};
 pub use listing::{ListEntry, ListPage, ListQuery, ListStart, list_objects};
+pub use losses::{Loss, LossPage, LostContent, losses};
 pub use manifest_part::{ManifestPart, has_due_completion, manifest_part};
 pub use objects::{Lookup, current, lookup};
-pub use queues::{garbage, release, release_row, work};
+pub use queues::{garbage, job, release, release_row, work};
 pub use reservations::{Occupancy, Room, occupancy, reservation};
 pub use sessions::{outcome, session, sessions};
 pub use uploads::{

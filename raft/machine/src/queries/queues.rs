@@ -1,7 +1,7 @@
-//! What is to be done: work, garbage, release.
+//! What is to be done: work, garbage, release, and the jobs that do it.
 
-use raft_types::keys::{GarbageKey, KeyPart, KeyRange, ReleaseKey, Table, WorkKey};
-use raft_types::records::{GarbageRecord, ReleaseRecord, WorkKind, WorkRecord};
+use raft_types::keys::{GarbageKey, JobKey, KeyPart, KeyRange, ReleaseKey, Table, WorkKey};
+use raft_types::records::{GarbageRecord, JobRecord, ReleaseRecord, WorkKind, WorkRecord};
 use raft_types::{BackendId, BlobId, RowId};
 
 use crate::fault::Fault;
@@ -63,4 +63,15 @@ pub fn work(
         limit,
     )?;
     Ok(rows.into_iter().map(|(key, record)| (key.blob, record)).collect())
+}
+
+/// The row of a background job; the default where nothing was ever said of it.
+pub fn job(tables: &impl ReadTables, name: &str) -> Result<JobRecord, Fault> {
+    Ok(rows::get(
+        tables,
+        &JobKey {
+            name: name.to_owned(),
+        },
+    )?
+    .unwrap_or_default())
 }

@@ -1,9 +1,9 @@
 use bytes::Bytes;
 
 use crate::codec::record;
-use crate::ids::{BackendId, BackendNonce, SessionId};
+use crate::ids::{BackendId, BackendNonce, BlobId, SessionId};
 use crate::names::BackendName;
-use crate::records::BackendState;
+use crate::records::{BackendState, DrainGoal};
 
 record! {
     /// Enters a backend. It takes nothing until it is activated.
@@ -40,5 +40,30 @@ record! {
         2 => from: BackendState,
         /// The new state. Removed is refused unless nothing refers to the backend any more.
         3 => to: BackendState,
+    }
+}
+
+record! {
+    /// Begins to drain an active backend, or lets a drain go further. A goal is never lowered.
+    #[derive(Copy)]
+    pub struct DrainBackend {
+        /// The backend.
+        1 => backend: BackendId,
+        /// Where the drain leads.
+        2 => goal: DrainGoal,
+        /// Refused unless this many other backends are active; at least one. Decided in apply, so that two drains
+        /// begun at once do not count on each other.
+        3 => keep: u32,
+    }
+}
+
+record! {
+    /// Forgets the copies of blobs on an abandoned backend, last ones too. No bytes are deleted.
+    pub struct AbandonReplicas {
+        /// The backend.
+        1 => backend: BackendId,
+        /// At most [`limits::ABANDONED_BLOBS`](crate::limits::ABANDONED_BLOBS); those without a copy there are
+        /// passed over.
+        2 => blobs: Vec<BlobId>,
     }
 }

@@ -10,6 +10,7 @@ mod blob;
 mod bucket;
 mod cluster;
 mod envelope;
+mod job;
 mod key;
 mod life;
 mod member;
@@ -18,7 +19,7 @@ mod reservation;
 mod session;
 mod upload;
 
-pub use backend::{ActivateBackend, AttachBackend, SetBackendState};
+pub use backend::{AbandonReplicas, ActivateBackend, AttachBackend, DrainBackend, SetBackendState};
 pub use backup::{BeginBackup, CompleteBackup};
 pub use blob::{
     AddReplica, ClearSuspect, ConfirmDeleted, GarbageRow, GiveUpAttempts, MarkSuspect, NewBlob, NewReplica,
@@ -30,6 +31,7 @@ pub use cluster::{
     SettingsProposal,
 };
 pub use envelope::{Envelope, Numbered, Proposal};
+pub use job::{ControlJob, JobChange, MoveCursor};
 pub use key::{ActivateKey, ProveKey, PutBucketKey, RecordKeyring};
 pub use life::{BeginLife, EndQuarantine};
 pub use member::{IssueToken, JoinCluster, MemberChange, ReplaceNode, RetireNode, RevokeToken, SetNodeVote};
@@ -131,6 +133,13 @@ choice! {
         61 => ActivateBackend(ActivateBackend),
         /// Drains a backend, takes that back, or removes it.
         62 => SetBackendState(SetBackendState),
+        /// Begins a drain, or lets it go further.
+        110 => DrainBackend(DrainBackend),
+        /// Forgets copies on an abandoned backend.
+        111 => AbandonReplicas(AbandonReplicas),
+
+        /// Pauses, resumes or wakes a job, or moves its cursor.
+        112 => ControlJob(ControlJob),
 
         /// Enters a version of a bucket key.
         70 => PutBucketKey(PutBucketKey),
@@ -201,6 +210,9 @@ impl Command {
             Command::AttachBackend(_) => "AttachBackend",
             Command::ActivateBackend(_) => "ActivateBackend",
             Command::SetBackendState(_) => "SetBackendState",
+            Command::DrainBackend(_) => "DrainBackend",
+            Command::AbandonReplicas(_) => "AbandonReplicas",
+            Command::ControlJob(_) => "ControlJob",
             Command::PutBucketKey(_) => "PutBucketKey",
             Command::ProveKey(_) => "ProveKey",
             Command::ActivateKey(_) => "ActivateKey",

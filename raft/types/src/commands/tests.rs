@@ -311,6 +311,35 @@ fn the_encoding_of_reservations_is_the_one_that_was_released() {
     }
 }
 
+#[test]
+fn the_encoding_of_drains_and_job_controls_is_the_one_that_was_released() {
+    let backend = BackendId(1);
+    let drain = DrainBackend {
+        backend,
+        goal: crate::records::DrainGoal::Abandon,
+        keep: 2,
+    };
+    let abandon = AbandonReplicas {
+        backend,
+        blobs: vec![BlobId([7; 16])],
+    };
+    let pause = ControlJob {
+        job: "a".to_owned(),
+        change: JobChange::Pause("b".to_owned()),
+    };
+    for (command, encoded) in [
+        (Command::DrainBackend(drain), "f20606080110031802"),
+        (
+            Command::AbandonReplicas(abandon),
+            "fa06140801121007070707070707070707070707070707",
+        ),
+        (Command::ControlJob(pause), "8207080a016112030a0162"),
+    ] {
+        assert_eq!(hex::encode(command.encode()), encoded);
+        assert_eq!(Command::decode(command.encode()).unwrap(), command);
+    }
+}
+
 proptest! {
     #[test]
     fn a_damaged_envelope_is_read_or_refused(

@@ -42,7 +42,7 @@
 //! | `principals` | name | with users |
 //! | `settings` | nothing | [`SettingsRecord`](crate::records::SettingsRecord) |
 //! | `tokens` | token | [`TokenRecord`](crate::records::TokenRecord) |
-//! | `jobs` | name | with walks |
+//! | `jobs` | name | [`JobRecord`](crate::records::JobRecord) |
 //! | `incidents` | index u64, position u32, ordinal u32 | [`IncidentRecord`](crate::records::IncidentRecord) |
 //!
 //! A layout never changes once released; a new meaning gets a new table.

@@ -10,9 +10,9 @@ use crate::outcome::Outcome;
 use crate::records::{
     BackendCounters, BackendNameRecord, BackendRecord, BackupsRecord, BlobRecord, BucketCounters,
     BucketNameRecord, BucketRecord, ClockRecord, CompletionDueRecord, CompletionRecord, CountersRecord,
-    EpochRecord, GarbageRecord, Identity, IncarnationRecord, IncidentRecord, KeyRecord, KeyringRecord,
-    ManifestRecord, NodeNameRecord, NodeRecord, PartRecord, ReleaseRecord, ReservationRecord, RevisionRecord,
-    SessionRecord, SettingsRecord, TokenRecord, WorkKind, WorkRecord, WrapRecord,
+    EpochRecord, GarbageRecord, Identity, IncarnationRecord, IncidentRecord, JobRecord, KeyRecord,
+    KeyringRecord, ManifestRecord, NodeNameRecord, NodeRecord, PartRecord, ReleaseRecord, ReservationRecord,
+    RevisionRecord, SessionRecord, SettingsRecord, TokenRecord, WorkKind, WorkRecord, WrapRecord,
 };
 use crate::time::MillisUtc;
 
@@ -364,11 +364,12 @@ row_key! {
     holds TokenRecord
 }
 row_key! {
-    /// The cursor of a walk.
+    /// What is replicated of a background job.
     JobKey in Jobs {
         /// Name of the job.
         name: String,
     }
+    holds JobRecord
 }
 row_key! {
     /// A broken invariant that was found.

@@ -47,6 +47,52 @@ record! {
         8 => attached: MillisUtc,
         /// Index of the entry that changed the state last.
         9 => state_index: u64,
+        /// What an operator has asked for; only while it is draining.
+        10 => drain: Option<Drain>,
+    }
+}
+
+impl BackendRecord {
+    /// Where its drain leads, if an operator has begun one.
+    pub fn drain_goal(&self) -> Option<DrainGoal> {
+        self.drain.map(|drain| drain.goal)
+    }
+
+    /// Whether it is removed at the end of its drain.
+    pub fn is_to_be_removed(&self) -> bool {
+        self.drain_goal() >= Some(DrainGoal::Remove)
+    }
+
+    /// Whether it was given up with all that lies there, and is not removed yet.
+    pub fn is_abandoned(&self) -> bool {
+        self.drain_goal() == Some(DrainGoal::Abandon)
+    }
+}
+
+numbered! {
+    /// Where a drain leads. Each goes further than the one before.
+    pub enum DrainGoal {
+        /// Its copies move elsewhere, and it stays attached.
+        1 => Empty,
+        /// Once it is empty it is swept and removed.
+        2 => Remove,
+        /// What lies there is forgotten without a request to it, and it is removed. Cannot be taken back.
+        3 => Abandon,
+    }
+}
+
+record! {
+    /// A drain under way. Progress is measured against it, whoever leads.
+    #[derive(Copy)]
+    pub struct Drain {
+        /// Where it leads.
+        1 => goal: DrainGoal,
+        /// When it began.
+        2 => began: MillisUtc,
+        /// Replicas that lay there then.
+        3 => replicas: u64,
+        /// Their bytes as stored.
+        4 => stored_bytes: u64,
     }
 }
 

@@ -36,6 +36,13 @@ impl BlobRecord {
             .count()
     }
 
+    /// Whether a replica is present or suspect. A live blob without one is lost.
+    pub fn has_copy(&self) -> bool {
+        self.replicas
+            .iter()
+            .any(|replica| replica.state != ReplicaState::Removing)
+    }
+
     /// Whether a content refers to the blob.
     pub fn is_live(&self) -> bool {
         self.references > 0

@@ -6,6 +6,7 @@ mod bucket;
 mod cluster;
 mod encryption;
 mod incident;
+mod job;
 mod node;
 mod object;
 mod queue;
@@ -13,7 +14,7 @@ mod reservation;
 mod session;
 mod upload;
 
-pub use backend::{BackendCounters, BackendNameRecord, BackendRecord, BackendState};
+pub use backend::{BackendCounters, BackendNameRecord, BackendRecord, BackendState, Drain, DrainGoal};
 pub use blob::{
     BlobContent, BlobRecord, Frame, ManifestRecord, Replica, ReplicaState, Sealing, Suite, WrapRecord,
 };
@@ -23,6 +24,7 @@ pub use cluster::{
 };
 pub use encryption::{KeyRecord, KeyState, KeyringRecord};
 pub use incident::{IncidentKind, IncidentRecord};
+pub use job::JobRecord;
 pub use node::{NodeNameRecord, NodeRecord, SettingsRecord, TokenRecord, VoteWish};
 pub use object::{
     Content, DeleteMarker, MetadataPair, NullVersionRecord, ObjectRecord, Piece, Pieces, SystemHeaders,

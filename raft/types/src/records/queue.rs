@@ -11,7 +11,7 @@ numbered! {
         1 => Missing,
         /// A copy is suspect.
         2 => Suspect,
-        /// No copy is left that anything good is known of.
+        /// No copy is left: the last one lay on a backend that was abandoned.
         3 => Lost,
     }
 }

@@ -13,6 +13,7 @@ mod bounds;
 mod buckets;
 mod cluster;
 mod copies;
+mod drains;
 mod epochs;
 mod fixture;
 mod keys;

@@ -123,6 +123,7 @@ pub(super) fn backend(state: BackendState) -> BackendRecord {
         attached_index: 1,
         attached: MillisUtc(1),
         state_index: 1,
+        drain: None,
     }
 }
 

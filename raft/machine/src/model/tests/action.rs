@@ -47,6 +47,8 @@ pub(super) enum Action {
     Attach,
     Activate,
     SetBackendState,
+    Drain,
+    ControlJob,
     PutKey,
     ProveKey,
     WriteKeyring,
@@ -76,7 +78,7 @@ pub(super) enum Action {
 }
 
 /// All of them, and how often each comes.
-pub(super) const ACTIONS: [(u32, Action); 58] = [
+pub(super) const ACTIONS: [(u32, Action); 60] = [
     (30, Action::Put),
     (12, Action::Copy),
     (12, Action::Delete),
@@ -109,6 +111,8 @@ pub(super) const ACTIONS: [(u32, Action); 58] = [
     (3, Action::Attach),
     (4, Action::Activate),
     (9, Action::SetBackendState),
+    (3, Action::Drain),
+    (1, Action::ControlJob),
     (3, Action::PutKey),
     (4, Action::ProveKey),
     (3, Action::WriteKeyring),
@@ -171,6 +175,8 @@ impl History {
                 }
             }
             Action::Repeat => self.repeat(dice, asking),
+            Action::Drain => self.drain_some_backend(dice, asking),
+            Action::ControlJob => self.control_some_job(dice, asking),
             Action::Stray => self.stray(dice, asking),
             Action::WholeUpload => self.upload_some_object(dice, asking),
             Action::WholeKey => self.make_some_key(dice, asking),

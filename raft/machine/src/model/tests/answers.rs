@@ -47,6 +47,9 @@ fn cluster(tables: &MemoryTables, model: &Model, dice: &mut Dice) {
     same!(queries::counters(tables), model.counters(), "counters");
     same!(queries::settings(tables), model.settings(), "settings");
     same!(queries::backups(tables), model.backups(), "backups");
+    for job in super::operating::JOBS {
+        same!(queries::job(tables, job), model.job(job), "job");
+    }
     same!(queries::nodes(tables), model.nodes(), "nodes");
     same!(queries::tokens(tables), model.tokens(), "tokens");
     same!(queries::keyring(tables), model.keyring(), "keyring");

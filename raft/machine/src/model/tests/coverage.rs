@@ -13,7 +13,8 @@ use super::{live, steps};
 use crate::queries;
 
 /// What commands come to where they happen, and which they are.
-const HAPPENED: [(&str, &str); 50] = [
+const HAPPENED: [(&str, &str); 53] = [
+    ("AbandonReplicas", "Done"),
     ("AbortUpload", "Done"),
     ("ActivateBackend", "Done"),
     ("ActivateKey", "Done"),
@@ -30,12 +31,14 @@ const HAPPENED: [(&str, &str); 50] = [
     ("CompleteBackup", "Done"),
     ("CompleteUpload", "Committed"),
     ("ConfirmDeleted", "Done"),
+    ("ControlJob", "Done"),
     ("CopyReference", "Committed"),
     ("CreateBucket", "BucketCreated"),
     ("CreateUpload", "Done"),
     ("DeleteBucket", "Done"),
     ("DeleteObjects", "Deleted"),
     ("DismissIncident", "Done"),
+    ("DrainBackend", "Done"),
     ("EndQuarantine", "Done"),
     ("ExpireCompletions", "Released"),
     ("GiveUpAttempts", "Done"),
@@ -69,7 +72,7 @@ const HAPPENED: [(&str, &str); 50] = [
 /// Rejections that come up. The others: `NoSuchVersion` is given by no command, `NotBound` only before the
 /// first, `TooManyTokens` needs a hundred of them, `TooLarge` is beyond what clients can ask for, and so is
 /// [`Rejection::Incident`] but for live attempts.
-const REJECTIONS: [&str; 43] = [
+const REJECTIONS: [&str; 44] = [
     "AlreadyBound",
     "BackendClosed",
     "BackendExists",
@@ -110,6 +113,7 @@ const REJECTIONS: [&str; 43] = [
     "TokenExpired",
     "TokenOfAnother",
     "TokenUsedUp",
+    "TooFewBackends",
     "TooFewReplicas",
     "Unsealed",
     "UploadExists",
@@ -240,7 +244,6 @@ fn random_histories_come_by_everything_that_can_happen() {
         Table::Native,
         Table::Grants,
         Table::Principals,
-        Table::Jobs,
     ];
     let tables = Table::ALL.iter().copied().filter(|table| !later.contains(table));
     assert_eq!(seen.tables, tables.collect());

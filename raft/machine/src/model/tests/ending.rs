@@ -12,7 +12,7 @@ use super::history::History;
 use crate::queries;
 
 /// Tables that hold nothing then.
-const EMPTY: [Table; 20] = [
+const EMPTY: [Table; 19] = [
     Table::Buckets,
     Table::BucketNames,
     Table::BucketCounters,
@@ -31,7 +31,6 @@ const EMPTY: [Table; 20] = [
     Table::Usage,
     Table::Native,
     Table::Grants,
-    Table::Jobs,
     Table::BackendNames,
 ];
 

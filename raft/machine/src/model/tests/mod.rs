@@ -13,6 +13,7 @@ mod ending;
 mod history;
 mod members;
 mod objects;
+mod operating;
 mod reservations;
 mod written;
 
