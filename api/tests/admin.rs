@@ -11,10 +11,11 @@ use std::sync::{Arc, Mutex};
 
 use api::admin::{AdminClient, AdminStream, CallError, serve};
 use api::port::admin::{
-    Admin, AdminGateway, ApplyMode, ApplySettings, Backend, BackendState, Backup, ClusterStatus, Difference,
-    Error, Incident, IssueToken, IssuedToken, LevelFeature, NodeLevels, NodeReport, NodeStatus, ObjectStat,
-    Problem, Quarantine, RemoveNode, ReplaceNode, ReplicaState, Role, SetVote, Settings, SettingsApplied,
-    StatObject, StoredBlob, StoredReplica, Token, TransferLeadership, Upgrade, Vote,
+    Admin, AdminGateway, ApplyMode, ApplySettings, Backend, BackendAction, BackendState, Backup,
+    ChangeBackend, ClusterStatus, ControlJob, Difference, Drain, Error, Garbage, Hold, Incident, IssueToken,
+    IssuedToken, Job, JobAction, LevelFeature, ListLosses, LossPage, NodeLevels, NodeReport, NodeStatus,
+    ObjectStat, Problem, Quarantine, RemoveNode, ReplaceNode, ReplicaState, Role, SetVote, Settings,
+    SettingsApplied, StatObject, StoredBlob, StoredReplica, Token, TransferLeadership, Upgrade, Vote,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -111,6 +112,35 @@ fn status() -> ClusterStatus {
             node: Some("n3".to_owned()),
             what: "gone".to_owned(),
         }],
+    }
+}
+
+fn drain() -> Drain {
+    Drain {
+        remaining_ms: Some(0),
+        waits_for: vec!["reads".to_owned()],
+        ..Drain::default()
+    }
+}
+
+fn job() -> Job {
+    let hold = Hold {
+        backend: Some("disk".to_owned()),
+        reason: "away".to_owned(),
+        items: 3,
+    };
+    Job {
+        paused: Some(String::new()),
+        held: vec![hold],
+        ..Job::default()
+    }
+}
+
+fn garbage() -> Garbage {
+    Garbage {
+        releases: 2,
+        held: job().held,
+        ..Garbage::default()
     }
 }
 
@@ -287,6 +317,33 @@ impl AdminGateway for Double {
         self.answer(backends())
     }
 
+    async fn change_backend(&self, admin: Admin, request: ChangeBackend) -> Result<(), Error> {
+        self.note(&admin, &request)
+    }
+
+    async fn drains(&self) -> Result<Vec<Drain>, Error> {
+        self.answer(vec![drain()])
+    }
+
+    async fn losses(&self, request: ListLosses) -> Result<LossPage, Error> {
+        self.answer(LossPage {
+            losses: Vec::new(),
+            next: Some(request.from),
+        })
+    }
+
+    async fn jobs(&self) -> Result<Vec<Job>, Error> {
+        self.answer(vec![job()])
+    }
+
+    async fn control_job(&self, admin: Admin, request: ControlJob) -> Result<(), Error> {
+        self.note(&admin, &request)
+    }
+
+    async fn garbage(&self) -> Result<Garbage, Error> {
+        self.answer(garbage())
+    }
+
     async fn settings(&self) -> Result<Settings, Error> {
         self.answer(settings())
     }
@@ -440,6 +497,27 @@ async fn upgrades_and_quarantines_arrive_whole_and_are_ended_by_somebody() {
     assert_eq!(client.quarantines().await.unwrap(), [quarantine()]);
     assert_eq!(client.end_quarantine(7).await.unwrap(), quarantine());
     assert_eq!(*double.asked.lock().unwrap(), ["ann: \"finalize\"", "ann: 7"]);
+}
+
+#[tokio::test]
+async fn jobs_and_drains_arrive_whole_and_are_steered_by_somebody() {
+    let double = Double::default();
+    let (mut client, _serving) = connected(double.clone()).await;
+    assert_eq!(client.jobs().await.unwrap(), [job()]);
+    assert_eq!(client.drains().await.unwrap(), [drain()]);
+    assert_eq!(client.garbage().await.unwrap(), garbage());
+    let pause = ControlJob {
+        job: "sweep".to_owned(),
+        action: JobAction::Pause,
+    };
+    let cancel = ChangeBackend {
+        backend: "disk".to_owned(),
+        action: BackendAction::Cancel,
+    };
+    let asked = [format!("ann: {pause:?}"), format!("ann: {cancel:?}")];
+    client.control_job(pause).await.unwrap();
+    client.change_backend(cancel).await.unwrap();
+    assert_eq!(*double.asked.lock().unwrap(), asked);
 }
 
 #[tokio::test]

@@ -3,6 +3,8 @@
 //! What jobs act on stays true once it was, so a report that is old or was taken by an earlier leader is
 //! worth what it was then. What is [`About`] the node is for people, who are told how old it is.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use prost::Message;
 use raft_types::BackendId;
@@ -62,6 +64,41 @@ pub(crate) struct About {
     /// The newest one.
     #[prost(uint32, tag = "13")]
     pub(crate) newest_level: u32,
+    /// What its jobs have done since it leads; nothing of a follower.
+    #[prost(message, repeated, tag = "110")]
+    pub(crate) jobs: Vec<JobReport>,
+}
+
+/// What a job has done, as a whole or on one backend.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(crate) struct JobReport {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub(crate) job: String,
+    /// Id of the backend.
+    #[prost(uint32, optional, tag = "2")]
+    pub(crate) backend: Option<u32>,
+    /// Whether it is in the middle of a pass.
+    #[prost(bool, tag = "3")]
+    pub(crate) running: bool,
+    /// Passes that have ended.
+    #[prost(uint64, tag = "4")]
+    pub(crate) passes: u64,
+    /// When the last one did, in milliseconds since 1970.
+    #[prost(uint64, optional, tag = "5")]
+    pub(crate) last_pass_ms: Option<u64>,
+    /// Items dealt with.
+    #[prost(uint64, tag = "6")]
+    pub(crate) items: u64,
+    /// Bytes moved or freed.
+    #[prost(uint64, tag = "7")]
+    pub(crate) bytes: u64,
+    /// Items left, where that is known.
+    #[prost(uint64, optional, tag = "8")]
+    pub(crate) remaining: Option<u64>,
+    /// How many items are held back, by reason.
+    #[prost(btree_map = "string, uint64", tag = "9")]
+    pub(crate) held: BTreeMap<String, u64>,
 }
 
 /// A key of the settings for which a file has another value.

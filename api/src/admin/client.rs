@@ -17,9 +17,9 @@ use super::translate::Spoken;
 use super::wire;
 use super::wire::admin_client::AdminClient as Calls;
 use crate::port::admin::{
-    ApplySettings, Backend, ClusterStatus, Error, Incident, IssueToken, IssuedToken, ObjectStat, Quarantine,
-    RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token, TransferLeadership,
-    Upgrade,
+    ApplySettings, Backend, ChangeBackend, ClusterStatus, ControlJob, Drain, Error, Garbage, Incident,
+    IssueToken, IssuedToken, Job, ListLosses, LossPage, ObjectStat, Quarantine, RemoveNode, ReplaceNode,
+    SetVote, Settings, SettingsApplied, StatObject, Token, TransferLeadership, Upgrade,
 };
 
 /// HTTP/2 wants to know whom it talks to; nobody looks at it.
@@ -187,6 +187,58 @@ impl AdminClient {
     pub async fn backends(&mut self) -> Result<Vec<Backend>, CallError> {
         let list = self.0.list_backends(wire::ListBackendsRequest {}).await?;
         Ok(Spoken::hear(list.into_inner().backends))
+    }
+
+    /// Begins a step in a backend's life. Returns once the cluster has taken it up; the leader carries it out.
+    ///
+    /// # Errors
+    /// As every call.
+    pub async fn change_backend(&mut self, request: ChangeBackend) -> Result<(), CallError> {
+        self.0.change_backend(request.say()).await?;
+        Ok(())
+    }
+
+    /// How far the drains have come.
+    ///
+    /// # Errors
+    /// As every call.
+    pub async fn drains(&mut self) -> Result<Vec<Drain>, CallError> {
+        let list = self.0.list_drains(wire::ListDrainsRequest {}).await?;
+        Ok(Spoken::hear(list.into_inner().drains))
+    }
+
+    /// What cannot be read any more, or could not without a backend.
+    ///
+    /// # Errors
+    /// As every call.
+    pub async fn losses(&mut self, request: ListLosses) -> Result<LossPage, CallError> {
+        heard(self.0.list_losses(request.say()).await)
+    }
+
+    /// What the background jobs do, and what they hold back.
+    ///
+    /// # Errors
+    /// As every call.
+    pub async fn jobs(&mut self) -> Result<Vec<Job>, CallError> {
+        let list = self.0.list_jobs(wire::ListJobsRequest {}).await?;
+        Ok(Spoken::hear(list.into_inner().jobs))
+    }
+
+    /// Pauses, resumes or wakes a job.
+    ///
+    /// # Errors
+    /// As every call.
+    pub async fn control_job(&mut self, request: ControlJob) -> Result<(), CallError> {
+        self.0.control_job(request.say()).await?;
+        Ok(())
+    }
+
+    /// What waits to be deleted or swept, and why.
+    ///
+    /// # Errors
+    /// As every call.
+    pub async fn garbage(&mut self) -> Result<Garbage, CallError> {
+        heard(self.0.get_garbage(wire::GetGarbageRequest {}).await)
     }
 
     /// The cluster-wide settings, without their secrets.

@@ -121,6 +121,57 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         Ok(Response::new(wire::BackendList { backends }))
     }
 
+    async fn change_backend(
+        &self,
+        request: Request<wire::ChangeBackendRequest>,
+    ) -> Result<Response<wire::Done>, Status> {
+        let admin = admin(&request)?;
+        self.0
+            .change_backend(admin, Spoken::hear(request.into_inner()))
+            .await?;
+        Ok(Response::new(wire::Done {}))
+    }
+
+    async fn list_drains(
+        &self,
+        _: Request<wire::ListDrainsRequest>,
+    ) -> Result<Response<wire::DrainList>, Status> {
+        let drains = self.0.drains().await?.say();
+        Ok(Response::new(wire::DrainList { drains }))
+    }
+
+    async fn list_losses(
+        &self,
+        request: Request<wire::ListLossesRequest>,
+    ) -> Result<Response<wire::LossPage>, Status> {
+        Ok(Response::new(
+            self.0.losses(Spoken::hear(request.into_inner())).await?.say(),
+        ))
+    }
+
+    async fn list_jobs(&self, _: Request<wire::ListJobsRequest>) -> Result<Response<wire::JobList>, Status> {
+        let jobs = self.0.jobs().await?.say();
+        Ok(Response::new(wire::JobList { jobs }))
+    }
+
+    async fn control_job(
+        &self,
+        request: Request<wire::ControlJobRequest>,
+    ) -> Result<Response<wire::Done>, Status> {
+        let admin = admin(&request)?;
+        self.0
+            .control_job(admin, Spoken::hear(request.into_inner()))
+            .await?;
+        Ok(Response::new(wire::Done {}))
+    }
+
+    async fn get_garbage(
+        &self,
+        _: Request<wire::GetGarbageRequest>,
+    ) -> Result<Response<wire::Garbage>, Status> {
+        Ok(Response::new(self.0.garbage().await?.say()))
+    }
+
     async fn get_settings(
         &self,
         _: Request<wire::GetSettingsRequest>,

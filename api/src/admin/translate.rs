@@ -172,6 +172,100 @@ choice!(BackendState {
     Removed
 });
 
+choice!(JobAction {
+    Unknown,
+    Pause,
+    Resume,
+    Run
+});
+message!(ControlJob = ControlJobRequest { job, action });
+message!(
+    Hold = Hold {
+        backend,
+        reason,
+        items
+    }
+);
+message!(
+    Job = Job {
+        name,
+        node,
+        paused,
+        running,
+        passes,
+        last_pass_ms,
+        items,
+        bytes,
+        remaining,
+        held
+    }
+);
+
+message!(
+    Garbage = Garbage {
+        backends,
+        releases,
+        sessions,
+        held
+    }
+);
+message!(
+    BackendGarbage = BackendGarbage {
+        backend,
+        attempts,
+        bytes,
+        oldest_ms,
+        first_sweeps,
+        second_sweeps
+    }
+);
+message!(
+    Session = Session {
+        id,
+        node,
+        sealed,
+        horizon,
+        open_epochs,
+        closing_epochs,
+        sealed_epochs,
+        quarantined_epochs
+    }
+);
+
+choice!(BackendAction {
+    Unknown,
+    Attach,
+    Drain,
+    DrainAndRemove,
+    Cancel,
+    Remove,
+    Abandon
+});
+message!(ChangeBackend = ChangeBackendRequest { backend, action });
+message!(
+    Drain = Drain {
+        backend,
+        removes,
+        abandons,
+        replicas,
+        replicas_left,
+        bytes,
+        bytes_left,
+        remaining_ms,
+        waits_for
+    }
+);
+message!(ListLosses = ListLossesRequest { without, from });
+message!(LossPage = LossPage { losses, next });
+message!(
+    Loss = Loss {
+        bucket,
+        key,
+        version,
+        bytes
+    }
+);
+
 message!(
     Settings = Settings {
         revision,

@@ -6,8 +6,11 @@
 
 mod backends;
 mod backups;
+mod drains;
 mod error;
+mod garbage;
 mod incidents;
+mod jobs;
 mod nodes;
 mod objects;
 mod quarantine;
@@ -23,8 +26,11 @@ use futures_util::Stream;
 
 pub use backends::{Backend, BackendState};
 pub use backups::Backup;
+pub use drains::{BackendAction, ChangeBackend, Drain, ListLosses, Loss, LossPage};
 pub use error::Error;
+pub use garbage::{BackendGarbage, Garbage, Session};
 pub use incidents::Incident;
+pub use jobs::{ControlJob, Hold, Job, JobAction};
 pub use nodes::{IssueToken, IssuedToken, RemoveNode, ReplaceNode, SetVote, Token, TransferLeadership, Vote};
 pub use objects::{ObjectStat, ReplicaState, StatObject, StoredBlob, StoredReplica};
 pub use quarantine::Quarantine;
@@ -105,6 +111,32 @@ pub trait AdminGateway: Clone + Send + Sync + 'static {
 
     /// Every backend that was ever attached, in the order in which they were.
     fn backends(&self) -> impl Future<Output = Result<Vec<Backend>, Error>> + Send;
+
+    /// Begins a step in a backend's life. Returns once the cluster has taken it up; the leader carries it out.
+    fn change_backend(
+        &self,
+        admin: Admin,
+        request: ChangeBackend,
+    ) -> impl Future<Output = Result<(), Error>> + Send;
+
+    /// How far the drains have come.
+    fn drains(&self) -> impl Future<Output = Result<Vec<Drain>, Error>> + Send;
+
+    /// What cannot be read any more, or could not without a backend.
+    fn losses(&self, request: ListLosses) -> impl Future<Output = Result<LossPage, Error>> + Send;
+
+    /// What the background jobs do, and what they hold back.
+    fn jobs(&self) -> impl Future<Output = Result<Vec<Job>, Error>> + Send;
+
+    /// Pauses, resumes or wakes a job.
+    fn control_job(
+        &self,
+        admin: Admin,
+        request: ControlJob,
+    ) -> impl Future<Output = Result<(), Error>> + Send;
+
+    /// What waits to be deleted or swept, and why.
+    fn garbage(&self) -> impl Future<Output = Result<Garbage, Error>> + Send;
 
     /// The cluster-wide settings.
     fn settings(&self) -> impl Future<Output = Result<Settings, Error>> + Send;

@@ -168,6 +168,39 @@ pub async fn take_over(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Ide
     put_and_read_back(backend, prefix, identity, PutMode::Replace).await
 }
 
+/// Deletes the keyrings and then the identity of a backend that was removed, so that the place can be attached anew.
+///
+/// # Errors
+/// [`NotOurs`](ErrorKind::NotOurs) when another identity is there, or none; nothing was changed then. Errors of the
+/// backend.
+pub async fn vacate(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Identity) -> Result<()> {
+    match identity.judge(read_identity(backend, prefix).await?) {
+        Verdict::Ours => {}
+        verdict => return Err(not_ours(backend, Operation::Delete, verdict)),
+    }
+    let (home, identity_key) = (prefix.home(), identity_key(backend, prefix, Operation::Delete)?);
+    let (keyrings, mut own) = (format!("{home}keyring/"), Vec::new());
+    let mut request = ListRequest::first(Listing::Versions, home);
+    loop {
+        let page = backend.list(&request).await?;
+        let targets = page.entries.iter().filter_map(|entry| entry.target().ok());
+        own.extend(
+            targets.filter(|target| target.key == identity_key || target.key.as_str().starts_with(&keyrings)),
+        );
+        let Some(next) = page.next else { break };
+        request = request.after(next);
+    }
+    own.sort_by_key(|target| target.key == identity_key);
+    for target in own {
+        backend
+            .delete(&[target])
+            .await?
+            .into_iter()
+            .collect::<Result<()>>()?;
+    }
+    Ok(())
+}
+
 async fn put_and_read_back(
     backend: &dyn Backend,
     prefix: &KeyPrefix,

@@ -166,6 +166,22 @@ pub fn plan_release(
     }))
 }
 
+/// What holds back the oldest releases, of as many as a page of garbage has.
+///
+/// # Errors
+/// The view could not be read.
+pub fn held_releases(tables: &impl ReadTables, horizon: &Horizon<'_>) -> Result<Held, Fault> {
+    let mut held = Held::default();
+    for (row, record) in queries::release(tables, u64::MAX, CONFIRM_ROWS)? {
+        match horizon.judge(row.index, record.since) {
+            Verdict::HeldByReads => held.by_reads += 1,
+            Verdict::HeldByAge => held.by_age += 1,
+            Verdict::Due | Verdict::HeldByBackup => {}
+        }
+    }
+    Ok(held)
+}
+
 #[cfg(test)]
 #[allow(
     clippy::unwrap_used,

@@ -9,13 +9,17 @@ mod health;
 mod placement;
 mod read_order;
 mod readers;
+mod removal;
 mod sweep;
 #[cfg(test)]
 mod testing;
 
-pub use collect::{CollectPlan, Held, Horizon, ReleaseStep, Sighting, plan_garbage, plan_release};
+pub use collect::{
+    CollectPlan, Held, Horizon, ReleaseStep, Sighting, held_releases, plan_garbage, plan_release,
+};
 pub use health::{Availability, Health};
 pub use placement::{Candidate, Domain, Placement, RoutingStrategy, place};
 pub use read_order::read_order;
 pub use readers::reads_horizon;
+pub use removal::{Obstacle, obstacles, remaining_time};
 pub use sweep::{SealedEpochs, SecondSweeps, SweepReach, SweepTask};

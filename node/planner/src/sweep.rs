@@ -25,6 +25,8 @@ pub struct SweepTask {
 pub enum SweepReach {
     /// The epoch itself.
     Epoch,
+    /// Every epoch of its life that has ended, forgotten ones too: the last sweep of a backend.
+    EndedEpochs,
     /// Everything of its life, and of lives that branched off it of which the state has never heard: two restores of
     /// one backup do not know of each other.
     Lives {
@@ -93,19 +95,19 @@ impl SealedEpochs {
     /// Each backend has a plan of its own, so that one which is away takes no place from another.
     #[must_use]
     pub fn plan_sweeps(&self, backend: BackendId, second: &SecondSweeps<'_>, limit: usize) -> Vec<SweepTask> {
-        let due = self.0.iter().filter_map(|epoch| {
-            let (_, pass) = epoch.targets.iter().find(|(target, _)| *target == backend)?;
-            let is_due = epoch
+        let due = self.0.iter().filter(|epoch| {
+            epoch
                 .sweep_of(backend)
-                .is_none_or(|first| second.is_due(epoch.id, first.at));
-            is_due.then_some(SweepTask {
-                epoch: epoch.id,
-                incarnation: epoch.record.incarnation,
-                reach: epoch.reach?,
-                pass: *pass,
-            })
+                .is_none_or(|first| second.is_due(epoch.id, first.at))
         });
-        due.take(limit).collect()
+        due.filter_map(|epoch| epoch.next_sweep(backend))
+            .take(limit)
+            .collect()
+    }
+
+    /// The next sweep of every epoch that needs one on a backend, due or not.
+    pub fn outstanding(&self, backend: BackendId) -> impl Iterator<Item = SweepTask> {
+        self.0.iter().filter_map(move |epoch| epoch.next_sweep(backend))
     }
 
     /// The epochs whose first sweep of a backend is stamped in the future.
@@ -148,6 +150,16 @@ fn life_after(
 }
 
 impl SealedEpoch {
+    fn next_sweep(&self, backend: BackendId) -> Option<SweepTask> {
+        let (_, pass) = self.targets.iter().find(|(target, _)| *target == backend)?;
+        Some(SweepTask {
+            epoch: self.id,
+            incarnation: self.record.incarnation,
+            reach: self.reach?,
+            pass: *pass,
+        })
+    }
+
     fn sweep_of(&self, backend: BackendId) -> Option<&Sweep> {
         self.record.sweeps.iter().find(|sweep| sweep.backend == backend)
     }

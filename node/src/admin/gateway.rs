@@ -3,9 +3,10 @@
 use std::sync::{Arc, OnceLock};
 
 use api::port::admin::{
-    Admin, AdminGateway, ApplySettings, Backend, Backup, ClusterStatus, Error, Incident, IssueToken,
-    IssuedToken, ObjectStat, Quarantine, RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied,
-    StatObject, Token, TransferLeadership, Upgrade,
+    Admin, AdminGateway, ApplySettings, Backend, Backup, ChangeBackend, ClusterStatus, ControlJob, Drain,
+    Error, Garbage, Incident, IssueToken, IssuedToken, Job, ListLosses, LossPage, ObjectStat, Quarantine,
+    RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token, TransferLeadership,
+    Upgrade,
 };
 
 use bytes::Bytes;
@@ -77,6 +78,30 @@ impl AdminGateway for Administrator {
 
     async fn backends(&self) -> Result<Vec<Backend>, Error> {
         self.office()?.backends().await
+    }
+
+    async fn change_backend(&self, admin: Admin, request: ChangeBackend) -> Result<(), Error> {
+        self.office()?.change_backend(&admin, request).await
+    }
+
+    async fn drains(&self) -> Result<Vec<Drain>, Error> {
+        self.office()?.drains().await
+    }
+
+    async fn losses(&self, request: ListLosses) -> Result<LossPage, Error> {
+        self.office()?.losses(request).await
+    }
+
+    async fn jobs(&self) -> Result<Vec<Job>, Error> {
+        self.office()?.jobs().await
+    }
+
+    async fn control_job(&self, admin: Admin, request: ControlJob) -> Result<(), Error> {
+        self.office()?.control_job(&admin, request).await
+    }
+
+    async fn garbage(&self) -> Result<Garbage, Error> {
+        self.office()?.garbage().await
     }
 
     async fn settings(&self) -> Result<Settings, Error> {

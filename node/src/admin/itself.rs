@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use raft::{Clock, SystemClock};
 use raft_types::FeatureLevel;
 
+use crate::jobs::Board;
 use crate::node_report::{About, Drift};
 
 /// Differences and keys that are told at most: enough to act on, little enough to be said twice a second.
@@ -37,6 +38,8 @@ pub(crate) struct Itself {
     began: Instant,
     settings: Standing,
     disk: Arc<Disk>,
+    /// What its jobs do.
+    pub(crate) board: Arc<Board>,
 }
 
 /// The room of a file system, as it was found last.
@@ -56,6 +59,7 @@ impl Itself {
             began,
             settings,
             disk: Arc::default(),
+            board: Arc::default(),
         }
     }
 
@@ -84,6 +88,7 @@ impl Itself {
             keys_locked: keys_locked as u64,
             oldest_level: FeatureLevel::OLDEST.0,
             newest_level: FeatureLevel::NEWEST.0,
+            jobs: self.board.reports(),
         }
     }
 

@@ -10,12 +10,17 @@
 //! said to the leader; checks that need more than apply knows. May not: who is an admin (`peers`), gRPC (`api`),
 //! a change that is not a command.
 
+mod backend_life;
 mod backends;
 mod backups;
+mod drains;
+mod garbage;
 mod gateway;
 mod incidents;
 mod itself;
+mod jobs;
 mod local;
+mod losses;
 mod nodes;
 mod objects;
 mod office;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use api::port::admin::Error;
 use raft::{ExecuteError, Overview, Report, View};
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::NodeId;
-use raft_types::records::{Identity, NodeRecord};
+use raft_types::records::{BackendRecord, Identity, NodeRecord};
+use raft_types::{BackendId, BackendName, Feature, NodeId};
 use tokio::time::timeout;
 
 use super::itself::Itself;
@@ -94,6 +94,27 @@ pub(super) fn by_node(nodes: &[(NodeId, NodeRecord)], reports: &[Report]) -> BTr
 /// Whoever asks again soon is answered.
 pub(super) fn no_leader() -> Error {
     Error::Unavailable("nobody leads the cluster at the moment".to_owned())
+}
+
+/// Refuses what nodes of an earlier release could not apply.
+pub(super) fn require(tables: &impl ReadTables, feature: Feature) -> Result<(), Error> {
+    if queries::has_feature(tables, feature).map_err(fault)? {
+        return Ok(());
+    }
+    Err(Error::Refused(format!(
+        "this needs feature level {}: `holdfast admin upgrade` shows whether the cluster can be raised to it",
+        feature.since()
+    )))
+}
+
+/// The backend that bears a name now.
+pub(super) fn backend_named(
+    tables: &impl ReadTables,
+    name: &str,
+) -> Result<(BackendId, BackendRecord), Error> {
+    let name = BackendName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
+    let found = queries::backend_by_name(tables, &name).map_err(fault)?;
+    found.ok_or_else(|| Error::NotFound(format!("there is no backend {name}, or it was removed")))
 }
 
 /// The name of a node, also of one that is gone.

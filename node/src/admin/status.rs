@@ -45,7 +45,10 @@ impl Office {
             incidents: queries::counters(&view).map_err(fault)?.incidents,
             now_ms: SystemClock.now().0,
         };
-        Ok(facts.status())
+        let mut status = facts.status();
+        status.problems.extend(super::losses::problem(&view)?);
+        status.problems.extend(super::jobs::problems(&view)?);
+        Ok(status)
     }
 }
 

@@ -6,9 +6,10 @@ use std::time::Duration;
 use node_backend::BodyMemory;
 use raft::{Clock, SystemClock};
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::BackendName;
+use raft_types::records::{BackendState, WorkKind};
 use tokio::task::JoinHandle;
 
+use crate::jobs::Job;
 use crate::keys::BucketKeys;
 use crate::metadata::Metadata;
 use crate::replicas::Backends;
@@ -17,14 +18,15 @@ use crate::telemetry::names;
 /// How often the gauges are set anew. Reading them costs a few lookups per backend and bucket.
 const INTERVAL: Duration = Duration::from_millis(250);
 
+/// Lost blobs that are counted: each is a row to read, and one is enough for an alarm.
+const LOST_COUNTED: usize = 1_000;
+
 /// What the gauges are read from.
 pub(super) struct GaugeParts {
     pub(super) metadata: Metadata,
     pub(super) keys: Arc<BucketKeys>,
     pub(super) backends: Arc<Backends>,
     pub(super) memory: BodyMemory,
-    /// The backends that the settings name.
-    pub(super) named: Vec<BackendName>,
 }
 
 /// Sets the gauges until it is dropped.
@@ -38,7 +40,6 @@ impl Gauges {
             keys,
             backends,
             memory,
-            named,
         } = parts;
         Self(tokio::spawn(async move {
             let mut ticks = tokio::time::interval(INTERVAL);
@@ -57,7 +58,7 @@ impl Gauges {
                         "the keys of the state could not be read"
                     );
                 }
-                for name in &named {
+                for name in backends.policy().backends.iter().map(|listed| &listed.name) {
                     let usable = if backends.takes_writes(name) { 1.0 } else { 0.0 };
                     metrics::gauge!(names::BACKEND_USABLE, "backend" => name.to_string()).set(usable);
                 }
@@ -76,7 +77,7 @@ impl Drop for Gauges {
 
 fn set(metadata: &Metadata, backends: &Backends) -> Result<(), Fault> {
     let view = metadata.local();
-    let mut waiting = 0;
+    let (mut waiting, mut draining) = (0, 0_u32);
     for (id, row) in queries::backends(&view)? {
         let name = row.name.to_string();
         let counters = queries::backend_counters(&view, id)?;
@@ -92,8 +93,15 @@ fn set(metadata: &Metadata, backends: &Backends) -> Result<(), Fault> {
         gauge(names::QUOTA_BYTES_LIMIT).set(limit as f64);
         gauge(names::QUOTA_BYTES_AVAILABLE)
             .set(limit.saturating_sub(occupancy.used + occupancy.reserved) as f64);
+        draining += u32::from(row.state == BackendState::Draining);
         waiting += counters.garbage;
     }
+    metrics::gauge!(names::DRAIN_ACTIVE).set(draining);
+    for job in Job::ALL.map(Job::name) {
+        metrics::gauge!(names::JOB_PAUSED, "job" => job).set(u8::from(queries::job(&view, job)?.paused));
+    }
+    metrics::gauge!(names::BLOBS_LOST)
+        .set(queries::work(&view, WorkKind::Lost, None, LOST_COUNTED)?.len() as f64);
     metrics::gauge!(names::CLEANUP_QUEUE_DEPTH).set(waiting as f64);
     metrics::gauge!(names::CLOCK_AHEAD).set(clock_ahead(&view)?.as_secs_f64());
     metrics::gauge!(names::CONFIG_DRIFT).set(drifted(&view)? as f64);

@@ -364,11 +364,6 @@ impl Started<'_> {
             keys: Arc::clone(&keys),
             backends,
             memory,
-            named: settings
-                .backends
-                .iter()
-                .map(|backend| backend.name.clone())
-                .collect(),
         });
         administrator.open(Office {
             backup: Backup::new(metadata.clone(), Arc::clone(&agreement.secret)),

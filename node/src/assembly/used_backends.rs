@@ -20,6 +20,8 @@ struct Unnamed {
     name: BackendName,
     replicas: u64,
     garbage: u64,
+    /// It holds the keyring, and no backend that is named does.
+    keyring: bool,
 }
 
 /// The backends that `settings` leave out although they hold something.
@@ -28,17 +30,25 @@ pub(super) fn unnamed(
     settings: &ClusterSettings,
 ) -> Result<Option<UnnamedBackends>, Fault> {
     let mut found = Vec::new();
-    for (id, row) in queries::backends(tables)? {
-        let is_named = settings.backends.iter().any(|backend| backend.name == row.name);
-        if is_named || row.state == BackendState::Removed {
-            continue;
-        }
+    let mut rows = queries::backends(tables)?;
+    rows.retain(|(_, row)| {
+        row.state != BackendState::Removed && settings.backends.iter().all(|backend| backend.name != row.name)
+    });
+    let holders = queries::keyring(tables)?
+        .map(|keyring| keyring.backends)
+        .unwrap_or_default();
+    let loses_keyring = holders
+        .iter()
+        .all(|holder| rows.iter().any(|(id, _)| id == holder));
+    for (id, row) in rows {
+        let keyring = loses_keyring && holders.contains(&id);
         let counters = queries::backend_counters(tables, id)?;
-        if counters.replicas > 0 || counters.garbage > 0 {
+        if counters.replicas > 0 || counters.garbage > 0 || keyring {
             found.push(Unnamed {
                 name: row.name,
                 replicas: counters.replicas,
                 garbage: counters.garbage,
+                keyring,
             });
         }
     }
@@ -51,16 +61,18 @@ impl fmt::Display for UnnamedBackends {
             name,
             replicas,
             garbage,
+            keyring,
         } in &self.0
         {
+            let keyring = if *keyring { ", and the keyring" } else { "" };
             write!(
                 f,
-                "backend {name} holds {replicas} replicas and {garbage} attempts that wait for their deletion; "
+                "backend {name} holds {replicas} replicas and {garbage} attempts that wait for their deletion{keyring}; "
             )?;
         }
         f.write_str(
-            "the configuration does not name it: name it again under backends, as it was; taking a backend out of \
-             use that holds something is not built yet",
+            "the configuration does not name it: name it again under backends, as it was, and take it out after \
+             `holdfast admin backends drain --remove`",
         )
     }
 }

@@ -33,6 +33,14 @@ impl Shared {
             .filter(|(_, row)| row.state == BackendState::Attaching);
         for (backend, _) in waiting {
             let readers = self.readers_of(backend);
+            // A node may lack the secret or the mount for days: that must not fill the log with rejections.
+            let sessions = queries::sessions(&self.metadata.local())?;
+            if sessions
+                .iter()
+                .any(|(session, row)| row.seal.is_none() && !readers.contains(session))
+            {
+                continue;
+            }
             let activate = Command::ActivateBackend(ActivateBackend { backend, readers });
             match self.metadata.execute(activate).await? {
                 // Another session was opened, or another leader was faster.

@@ -1,17 +1,18 @@
 //! Deletes what died: attempts in `garbage`, contents in `release`, results of old uploads.
 
 use node_backend::{BackendKey, ProviderVersion, Target, TargetKind};
-use node_planner::{CollectPlan, Horizon, Sighting, plan_garbage, plan_release};
+use node_planner::{CollectPlan, Held, Horizon, Sighting, held_releases, plan_garbage, plan_release};
 use raft_machine::queries;
 use raft_types::commands::{ConfirmDeleted, ExpireCompletions, GarbageRow, Release};
 use raft_types::keys::GarbageKey;
-use raft_types::records::GarbageRecord;
-use raft_types::{Command, Incarnation, Outcome, PhysicalKey, Rejection};
+use raft_types::records::{BackendState, GarbageRecord};
+use raft_types::{BackendId, Command, Incarnation, Outcome, PhysicalKey, Rejection};
 use tokio::sync::watch;
 
+use super::deletion::delete_attempts;
 use super::per_backend::PerBackend;
 use super::stuck::{Halves, met_broken_row};
-use super::{JobError, Shared, millis, next_turn, now};
+use super::{Job, JobError, Pass, Shared, millis, now};
 use crate::replicas::AttachedBackend;
 use crate::telemetry::names;
 
@@ -29,19 +30,29 @@ pub(super) enum Step {
 
 pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
     let mut backends = PerBackend::default();
-    while next_turn(&mut stopped, shared.times.tick).await {
-        // What is due is due by a clock.
-        if !shared.metadata.leads() || !shared.metadata.tells_time() {
+    while shared
+        .next_turn_of(&[Job::Collect, Job::Release], &mut stopped)
+        .await
+    {
+        if shared.may_run(Job::Release) && shared.may_go_by_clock(Job::Release, None) {
+            shared.release_due(&stopped).await;
+            shared.expire_due(&stopped).await;
+        }
+        if !shared.may_run(Job::Collect) {
             continue;
         }
-        shared.release_due(&stopped).await;
-        for attached in shared.backends.all() {
+        for backend in shared.backends_where(Job::Collect, |row| {
+            row.state != BackendState::Removed && !row.is_abandoned()
+        }) {
             let (shared, stopped) = (shared.clone(), stopped.clone());
-            backends.start(attached.id, async move {
-                shared.collect_from(&attached, &stopped).await;
+            backends.start(backend, async move {
+                if shared.may_go_by_clock(Job::Collect, Some(backend))
+                    && let Some(attached) = shared.usable_for(Job::Collect, backend)
+                {
+                    shared.collect_from(&attached, &stopped).await;
+                }
             });
         }
-        shared.expire_due(&stopped).await;
     }
     backends.finish().await;
 }
@@ -64,21 +75,27 @@ impl Shared {
 
     /// Every release that is due, in steps; ends early when the node stops.
     pub(super) async fn release_due(&self, stopped: &watch::Receiver<bool>) {
-        while !*stopped.borrow() {
-            match self.release_one().await {
-                Ok(Step::Done) => {}
+        let pass = self.begin_pass(Job::Release, None);
+        while !*stopped.borrow() && self.may_run(Job::Release) {
+            match self.release_one(&pass).await {
+                Ok(Step::Done) => pass.advance(1, 0),
                 Ok(Step::Idle) => return,
-                Err(error) => return error.report("release"),
+                Err(error) => return pass.fail(&error),
             }
         }
     }
 
     /// One step of a release.
-    async fn release_one(&self) -> Result<Step, JobError> {
+    async fn release_one(&self, pass: &Pass) -> Result<Step, JobError> {
         let sightings = self.sightings();
         let horizon = self.deletion_horizon(&sightings)?;
         let stuck = self.stuck.releases();
         let Some(step) = plan_release(&self.metadata.local(), &horizon, &stuck)? else {
+            show_held(
+                pass,
+                held_releases(&self.metadata.local(), &horizon)?,
+                stuck.len(),
+            );
             return Ok(Step::Idle);
         };
         let release = Release {
@@ -110,11 +127,12 @@ impl Shared {
     /// backend fails as a whole.
     pub(super) async fn collect_from(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
         let mut after = None;
-        while !*stopped.borrow() {
-            match self.collect_batch(attached, after).await {
+        let pass = self.begin_pass(Job::Collect, Some(attached.id));
+        while !*stopped.borrow() && self.may_run(Job::Collect) {
+            match self.collect_batch(attached, after, &pass).await {
                 Ok(Some(last)) => after = Some(last),
                 Ok(None) => return,
-                Err(error) => return error.report("collect"),
+                Err(error) => return pass.fail(&error),
             }
         }
     }
@@ -125,12 +143,21 @@ impl Shared {
         &self,
         attached: &AttachedBackend,
         after: Option<GarbageKey>,
+        pass: &Pass,
     ) -> Result<Option<GarbageKey>, JobError> {
         let sightings = self.sightings();
         let horizon = self.deletion_horizon(&sightings)?;
         let view = self.metadata.local();
-        let CollectPlan { mut batch, next, .. } = plan_garbage(&view, attached.id, &horizon, after.as_ref())?;
+        let CollectPlan {
+            mut batch,
+            next,
+            held,
+        } = plan_garbage(&view, attached.id, &horizon, after.as_ref())?;
+        let due = batch.len();
         batch.retain(|(key, _)| !self.stuck.has_garbage(attached.id, row(key)));
+        show_held(pass, held, due - batch.len());
+        let waiting = queries::backend_counters(&view, attached.id)?.garbage;
+        pass.set_remaining(waiting);
         if batch.is_empty() {
             return Ok(next);
         }
@@ -145,26 +172,23 @@ impl Shared {
             targets.push(self.target(attached, key, record, incarnation)?);
         }
         drop(view);
-        let results = attached.backend.delete(&targets).await?;
+        let gone = delete_attempts(attached, targets, pass).await?;
         let mut rows = Vec::with_capacity(batch.len());
-        for ((key, _), result) in batch.iter().zip(results) {
-            match result {
-                Ok(()) => rows.push(row(key)),
-                // Stays for the next turn, and holds up nothing that follows it.
-                Err(error) => JobError::Backend(error).report("collect"),
-            }
+        for ((key, record), _) in batch.iter().zip(gone).filter(|(_, is_gone)| *is_gone) {
+            rows.push(row(key));
+            pass.advance(1, record.stored);
         }
+        pass.set_remaining(waiting.saturating_sub(rows.len() as u64));
         processed("success", rows.len());
         processed("retry", batch.len() - rows.len());
         if !rows.is_empty() {
-            self.confirm(attached, rows).await?;
+            self.confirm(attached.id, rows).await?;
         }
         Ok(next)
     }
 
     /// Confirms all of a batch but what cannot be.
-    async fn confirm(&self, attached: &AttachedBackend, rows: Vec<GarbageRow>) -> Result<(), JobError> {
-        let backend = attached.id;
+    async fn confirm(&self, backend: BackendId, rows: Vec<GarbageRow>) -> Result<(), JobError> {
         let mut halves = Halves::of(rows);
         while let Some(rows) = halves.next_part() {
             let confirm = ConfirmDeleted {
@@ -242,13 +266,31 @@ impl Shared {
     }
 }
 
+fn show_held(pass: &Pass, held: Held, stuck: usize) {
+    let reasons = [
+        (held.by_age, "younger than garbage.min_age"),
+        (
+            held.by_reads,
+            "a read may need them, or a node with an open session is not heard of",
+        ),
+        (
+            held.by_backup,
+            "the newest backup needs them, until the next one or garbage.backup_hold",
+        ),
+        (stuck, "their rows break an invariant: see `admin incidents`"),
+    ];
+    for (count, reason) in reasons.into_iter().filter(|(count, _)| *count > 0) {
+        pass.hold(reason, count as u64);
+    }
+}
+
 fn processed(status: &'static str, count: usize) {
     if count > 0 {
         metrics::counter!(names::CLEANUP_QUEUE_PROCESSED, "status" => status).increment(count as u64);
     }
 }
 
-fn row(key: &GarbageKey) -> GarbageRow {
+pub(super) fn row(key: &GarbageKey) -> GarbageRow {
     GarbageRow {
         died: key.died,
         blob: key.blob,

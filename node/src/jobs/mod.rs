@@ -8,10 +8,15 @@
 //! command, and tries again at its next turn. A crash between any two steps costs a repetition. What
 //! fails for one backend, epoch or row holds up no other.
 
+mod abandon;
 mod activate;
 mod ages;
+mod board;
 mod collect;
+mod control;
+mod deletion;
 mod discard;
+mod drain;
 mod excuse;
 mod keep_epochs;
 mod keep_keyring;
@@ -37,6 +42,8 @@ mod sweep_range;
 mod tests;
 mod watch_backends;
 
+pub(crate) use board::Board;
+pub(crate) use control::Job;
 #[cfg(test)]
 pub(crate) use steps::Steps;
 
@@ -48,6 +55,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use ages::Ages;
+use board::Pass;
 use stuck::Stuck;
 
 use crate::admin::Itself;
@@ -137,6 +145,9 @@ enum JobError {
     /// A row names a life of the cluster that has no row.
     #[error("incarnation {0} is not known")]
     UnknownIncarnation(raft_types::IncarnationCounter),
+    /// Nodes of an earlier release could not read the command.
+    #[error("the cluster is not at feature level {} yet", .0.since())]
+    LevelTooLow(raft_types::Feature),
     /// An answer that the command should not have.
     #[error("{command} was answered with {outcome:?}")]
     Unexpected {
@@ -204,6 +215,7 @@ impl Jobs {
         let mut tasks = JoinSet::new();
         tasks.spawn(collect::run(shared.clone(), stopped.clone()));
         tasks.spawn(sweep::run(shared.clone(), stopped.clone()));
+        tasks.spawn(drain::run(shared.clone(), stopped.clone()));
         tasks.spawn(keep_epochs::run(shared.clone(), stopped.clone()));
         tasks.spawn(discard::run(shared.clone(), discards, stopped.clone()));
         tasks.spawn(keep_keyring::run(shared.clone(), stopped.clone()));

@@ -14,6 +14,9 @@ pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
     let interval = INTERVAL.min(shared.times.tick);
     let mut told = None;
     while next_turn(&mut stopped, interval).await {
+        if !shared.metadata.leads() {
+            shared.itself.board.clear();
+        }
         let report = shared.own_report();
         match shared.metadata.report(&report).await {
             Ok(()) => told = None,

@@ -104,6 +104,18 @@ impl Steps {
         self.shared.forget_due(&sealed()).await.unwrap();
     }
 
+    /// Lets go of draining backends, moves the keyring off them, and tries once to remove those that are to be.
+    pub(crate) async fn drain(&self) {
+        self.shared.let_go_of_backends().unwrap();
+        self.advance().await.unwrap();
+        // Where it fails, the removal waits.
+        let _ = self.shared.keys.keep_keyring().await;
+        for backend in self.shared.due_for_removal() {
+            self.shared.finish_drain(backend, &self.running).await;
+        }
+        self.shared.let_go_of_backends().unwrap();
+    }
+
     /// Forgets results of uploads that are old enough.
     pub(crate) async fn expire(&self) {
         self.shared.expire_due(&self.running).await;

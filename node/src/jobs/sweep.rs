@@ -3,23 +3,26 @@
 use std::sync::Arc;
 
 use node_backend::{Entry, EntryKind, KeyPrefix, ListRequest, Listing, Target};
-use node_planner::{SealedEpochs, SecondSweeps, SweepTask};
-use raft_machine::queries::{self, AttemptState};
+use node_planner::{SealedEpochs, SecondSweeps, SweepReach, SweepTask};
+use raft_machine::queries::{self, AttemptState, EpochState};
+use raft_machine::{Fault, ReadTables};
 use raft_types::commands::{RecordSweep, SweepMark};
 use raft_types::{AttemptAddress, BackendId, Command, EpochId, Incarnation, Outcome, Rejection};
 use tokio::sync::watch;
 
 use super::per_backend::PerBackend;
 use super::sweep_range::SweepRange;
-use super::{JobError, Shared, millis, next_turn, now};
+use super::{Job, JobError, Shared, millis, now};
 use crate::replicas::AttachedBackend;
 
-/// Sweeps that are planned on one view.
+/// Sweeps that are carried out on one view.
 const SWEEPS_PER_LOOK: usize = 16;
 
 /// What a sweep came to.
 #[derive(Debug)]
-enum Swept {
+pub(super) enum Swept {
+    /// Nothing without a row was there.
+    Clean,
     /// Nothing without a row is left.
     Wholly,
     /// Something could not be deleted, for the last of these reasons. It is tried again.
@@ -30,9 +33,8 @@ enum Swept {
 
 pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
     let mut backends = PerBackend::default();
-    while next_turn(&mut stopped, shared.times.tick).await {
-        // What is due is due by a clock.
-        if !shared.metadata.leads() || !shared.metadata.tells_time() {
+    while shared.next_turn_of(&[Job::Sweep], &mut stopped).await {
+        if !shared.may_run(Job::Sweep) {
             continue;
         }
         let sealed = match SealedEpochs::read(&shared.metadata.local()) {
@@ -42,10 +44,16 @@ pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
                 continue;
             }
         };
-        for attached in shared.backends.all() {
+        for backend in shared.backends_where(Job::Sweep, |row| {
+            row.state.takes_replicas() && !row.is_abandoned()
+        }) {
             let (shared, sealed, stopped) = (shared.clone(), Arc::clone(&sealed), stopped.clone());
-            backends.start(attached.id, async move {
-                shared.sweep_on(&attached, &sealed, &stopped).await;
+            backends.start(backend, async move {
+                if shared.may_go_by_clock(Job::Sweep, Some(backend))
+                    && let Some(attached) = shared.usable_for(Job::Sweep, backend)
+                {
+                    shared.sweep_on(&attached, &sealed, &stopped).await;
+                }
             });
         }
         if let Err(error) = shared.forget_due(&sealed).await {
@@ -64,18 +72,32 @@ impl Shared {
         sealed: &SealedEpochs,
         stopped: &watch::Receiver<bool>,
     ) {
-        for task in self.plan_sweeps(attached.id, sealed) {
-            let swept = match self.sweep(attached, &task, stopped).await {
-                Ok(Swept::Wholly) => self.record(attached, &task).await,
+        let pass = self.begin_pass(Job::Sweep, Some(attached.id));
+        let due = self.plan_sweeps(attached.id, sealed);
+        let outstanding = sealed.outstanding(attached.id).count();
+        pass.set_remaining(outstanding as u64);
+        if outstanding > due.len() {
+            pass.hold(
+                "the second sweep waits for sessions.second_sweep_after",
+                (outstanding - due.len()) as u64,
+            );
+        }
+        for task in due.iter().take(SWEEPS_PER_LOOK) {
+            if !self.may_run(Job::Sweep) {
+                return;
+            }
+            let swept = match self.sweep(attached, task, stopped).await {
+                Ok(Swept::Clean | Swept::Wholly) => self.record(attached, task).await,
                 Ok(Swept::Partly(error)) => {
-                    JobError::from(error).report("sweep");
+                    pass.fail(&error.into());
                     continue;
                 }
                 Ok(Swept::Stopped) => return,
                 Err(error) => Err(error),
             };
-            if let Err(error) = swept {
-                return error.report("sweep");
+            match swept {
+                Ok(()) => pass.advance(1, 0),
+                Err(error) => return pass.fail(&error),
             }
         }
     }
@@ -88,10 +110,10 @@ impl Shared {
             after: millis(self.times.second_sweep_after),
             known: &known,
         };
-        sealed.plan_sweeps(backend, &second, SWEEPS_PER_LOOK)
+        sealed.plan_sweeps(backend, &second, usize::MAX)
     }
 
-    async fn record(&self, attached: &AttachedBackend, task: &SweepTask) -> Result<(), JobError> {
+    pub(super) async fn record(&self, attached: &AttachedBackend, task: &SweepTask) -> Result<(), JobError> {
         let mark = SweepMark {
             backend: attached.id,
             pass: task.pass,
@@ -119,7 +141,7 @@ impl Shared {
         }
     }
 
-    async fn sweep(
+    pub(super) async fn sweep(
         &self,
         attached: &AttachedBackend,
         task: &SweepTask,
@@ -134,7 +156,7 @@ impl Shared {
             }
         };
         let mut range = SweepRange::new(self.cluster, incarnation, task, &attached.prefix);
-        let mut swept = Swept::Wholly;
+        let mut swept = Swept::Clean;
         for listing in [Listing::Incomplete, Listing::Versions] {
             let mut request = ListRequest::first(listing, range.prefix()?);
             request.after = range.begin();
@@ -144,9 +166,10 @@ impl Shared {
                 }
                 let page = attached.backend.list(&request).await?;
                 let deleted = self.delete_unreferenced(attached, &page.entries, &mut range, task);
-                if let Some(error) = deleted.await? {
-                    swept = Swept::Partly(error);
-                }
+                swept = match (swept, deleted.await?) {
+                    (before, Swept::Clean) | (before @ Swept::Partly(_), Swept::Wholly) => before,
+                    (_, of_page) => of_page,
+                };
                 match page.next {
                     Some(next) if !range.is_past(&next) => request = request.after(next),
                     _ => break,
@@ -159,14 +182,14 @@ impl Shared {
         Ok(swept)
     }
 
-    /// Deletes what of a page no row refers to; why the last of those that failed did.
+    /// Deletes what of a page no row refers to.
     async fn delete_unreferenced(
         &self,
         attached: &AttachedBackend,
         entries: &[Entry],
         range: &mut SweepRange,
         task: &SweepTask,
-    ) -> Result<Option<node_backend::Error>, JobError> {
+    ) -> Result<Swept, JobError> {
         // Taken after the listing: a key of a sealed epoch that no row refers to now never will be.
         let view = self.metadata.local();
         let mut targets: Vec<Target> = Vec::new();
@@ -174,6 +197,10 @@ impl Shared {
             let Some(physical) = range.attempt(&entry.key) else {
                 continue;
             };
+            // The drain may have been cancelled meanwhile, and an upload be under way.
+            if task.reach == SweepReach::EndedEpochs && !has_ended(&view, physical.epoch)? {
+                continue;
+            }
             let address = AttemptAddress {
                 backend: attached.id,
                 incarnation: physical.incarnation.counter,
@@ -191,7 +218,7 @@ impl Shared {
         }
         drop(view);
         if targets.is_empty() {
-            return Ok(None);
+            return Ok(Swept::Clean);
         }
         tracing::info!(
             backend = %attached.backend.name(),
@@ -202,6 +229,18 @@ impl Shared {
         let results = attached.backend.delete(&targets).await?;
         let deleted = results.iter().filter(|result| result.is_ok()).count();
         metrics::counter!("s3o_swept_total").increment(deleted as u64);
-        Ok(results.into_iter().filter_map(Result::err).last())
+        Ok(results
+            .into_iter()
+            .filter_map(Result::err)
+            .next_back()
+            .map_or(Swept::Wholly, Swept::Partly))
     }
+}
+
+/// Whether an epoch of the present life is sealed or forgotten. One that this node has not heard of yet is neither.
+fn has_ended(tables: &impl ReadTables, epoch: EpochId) -> Result<bool, Fault> {
+    Ok(match queries::epoch(tables, epoch)? {
+        Some(record) => matches!(queries::epoch_state(tables, &record)?, EpochState::Sealed(_)),
+        None => epoch <= queries::counters(tables)?.epoch,
+    })
 }

@@ -16,6 +16,7 @@ pub(super) struct SweepRange {
 #[derive(Debug)]
 enum Within {
     Epoch(Incarnation, EpochId),
+    Life(Incarnation),
     Lives {
         /// The life of which the state knows, and those whose keys were met.
         met: Vec<Incarnation>,
@@ -33,6 +34,7 @@ impl SweepRange {
     ) -> Self {
         let within = match task.reach {
             SweepReach::Epoch => Within::Epoch(incarnation, task.epoch),
+            SweepReach::EndedEpochs => Within::Life(incarnation),
             SweepReach::Lives { until } => Within::Lives {
                 met: vec![incarnation],
                 from: incarnation.counter,
@@ -53,6 +55,10 @@ impl SweepRange {
                 let below = PhysicalKey::epoch_prefix(self.cluster, *incarnation, *epoch);
                 KeyPrefix::parse(&format!("{}{below}", self.prefix))
             }
+            Within::Life(life) => {
+                let below = PhysicalKey::life_prefix(self.cluster, *life);
+                KeyPrefix::parse(&format!("{}{below}", self.prefix))
+            }
             // The tags of lives of which the state has never heard are not known.
             Within::Lives { .. } => Ok(self.prefix.home()),
         }
@@ -61,7 +67,7 @@ impl SweepRange {
     /// Where in it the listing begins.
     pub(super) fn begin(&self) -> Option<Position> {
         match &self.within {
-            Within::Epoch(..) => None,
+            Within::Epoch(..) | Within::Life(_) => None,
             Within::Lives { from, .. } => Some(Position {
                 key: self.bound(*from),
                 id: None,
@@ -72,7 +78,7 @@ impl SweepRange {
     /// Whether nothing of the range comes after a position.
     pub(super) fn is_past(&self, position: &Position) -> bool {
         match &self.within {
-            Within::Epoch(..) => false,
+            Within::Epoch(..) | Within::Life(_) => false,
             Within::Lives { until, .. } => position.key >= self.bound(*until),
         }
     }
@@ -92,6 +98,7 @@ impl SweepRange {
             Within::Epoch(incarnation, epoch) => {
                 (life == *incarnation && physical.epoch == *epoch).then_some(physical)
             }
+            Within::Life(incarnation) => (life == *incarnation).then_some(physical),
             Within::Lives { met, from, until } => {
                 if life.counter < *from || life.counter >= *until {
                     return None;
@@ -110,6 +117,7 @@ impl SweepRange {
             Within::Epoch(incarnation, epoch) => {
                 vec![PhysicalKey::epoch_prefix(self.cluster, *incarnation, *epoch)]
             }
+            Within::Life(life) => vec![PhysicalKey::life_prefix(self.cluster, *life)],
             Within::Lives { met, .. } => {
                 let folder = |life: &Incarnation| PhysicalKey::life_prefix(self.cluster, *life);
                 met.iter().map(folder).collect()

@@ -16,14 +16,12 @@ use raft_types::records::{BlobContent, BucketRecord, Identity, KeyState};
 use raft_types::{BucketId, Command, KeyVersion, Outcome, Rejection, SessionId};
 
 use super::contents::{self, ContentsError};
+use super::holders::{self, Holders, KEYRING_COPIES};
 use super::keyring_object::{self, KeyringObjectError};
 use super::stored::WrappedBucketKey;
 use super::table::KeyTable;
 use crate::metadata::Metadata;
 use crate::replicas::Backends;
-
-/// Backends that hold the keyring; with fewer attached, all of them.
-const KEYRING_COPIES: usize = 2;
 
 /// How long a new key waits for the proofs of the other nodes: far longer than the leader needs to find that
 /// one of them is away.
@@ -131,6 +129,7 @@ pub(crate) struct BucketKeys {
     sealing: Sealing,
     table: ArcSwap<KeyTable>,
     making: tokio::sync::Mutex<()>,
+    holders: Holders,
 }
 
 impl BucketKeys {
@@ -152,6 +151,7 @@ impl BucketKeys {
             sealing,
             table: ArcSwap::from_pointee(table),
             making: tokio::sync::Mutex::new(()),
+            holders: Holders::default(),
         })
     }
 
@@ -391,16 +391,20 @@ impl BucketKeys {
     }
 
     /// Writes the keyring where the one on the backends is not that of the present keys: after a bucket was
-    /// deleted its wrapped key goes from there too.
+    /// deleted its wrapped key goes from there too. Also where backends have come or are going.
     ///
     /// # Errors
     /// It could not be written; the one that is there stays.
     pub(crate) async fn keep_keyring(&self) -> Result<(), KeysError> {
-        if self.is_keyring_current()? || self.sealing.master().is_none() {
+        let moves = self
+            .holders
+            .should_change(&self.metadata.local(), &self.backends)
+            .map_err(ContentsError::from)?;
+        if (!moves && self.is_keyring_current()?) || self.sealing.master().is_none() {
             return Ok(());
         }
         let _only_one = self.making.lock().await;
-        if self.is_keyring_current()? {
+        if !moves && self.is_keyring_current()? {
             return Ok(());
         }
         let Some(contents) = self.write_keyring().await? else {
@@ -440,7 +444,8 @@ impl BucketKeys {
         }
         let mut verified = Vec::new();
         let mut last = None;
-        let mut backends = self.backends.all();
+        let mut backends =
+            holders::eligible(&self.metadata.local(), &self.backends).map_err(ContentsError::from)?;
         backends.sort_by_cached_key(|attached| !self.backends.is_usable(attached.id));
         for attached in backends {
             // A write waits for this, so a backend that is down is tried only where no other has taken it.

@@ -5,6 +5,7 @@
 //! cipher (that is `node-crypto`), a path that stores plaintext because a key was missing.
 
 mod contents;
+mod holders;
 mod keyring_object;
 mod make;
 mod stored;

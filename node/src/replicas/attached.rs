@@ -28,7 +28,7 @@ pub(crate) struct AttachedBackend {
     pub(crate) backend: Arc<dyn Backend>,
     /// Knows how its requests have ended.
     pub(super) circuit: Arc<Circuit>,
-    guard: Arc<Guard<Breaker<Arc<dyn Backend>>>>,
+    pub(super) guard: Arc<Guard<Breaker<Arc<dyn Backend>>>>,
     /// When it was first noticed that the identity is not ours.
     not_ours_since: Mutex<Option<Instant>>,
 }
@@ -158,6 +158,17 @@ impl Backends {
         attached
             .values()
             .any(|attached| **attached.backend.name() == *name && attached.takes_writes())
+    }
+
+    /// Drops the adapter of a backend that was removed. Reads under way keep theirs.
+    pub(crate) fn remove(&self, id: BackendId) {
+        let Some(attached) = self.get(id) else { return };
+        copies::circuit_is(attached.backend.name(), CircuitState::Closed);
+        self.by_id.rcu(|map| {
+            let mut map = BTreeMap::clone(map);
+            map.remove(&id);
+            map
+        });
     }
 
     /// Adds a backend, or takes the place of an earlier adapter of the same id.

@@ -29,7 +29,10 @@ pub(crate) enum BeginError {
 impl BeginError {
     /// Whether another backend may fare better.
     pub(crate) fn is_of_the_backend(&self) -> bool {
-        matches!(self, Self::Key(_) | Self::Epoch(EpochsError::NoRoom { .. }))
+        matches!(
+            self,
+            Self::Key(_) | Self::Epoch(EpochsError::NoRoom { .. } | EpochsError::Draining(_))
+        )
     }
 }
 

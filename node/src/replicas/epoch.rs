@@ -1,17 +1,19 @@
 //! The epoch in use: the key prefix under which this session's attempts lie (DESIGN 3.5).
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use raft::ExecuteError;
 use raft_machine::Effect;
+use raft_machine::queries;
 use raft_types::address::{AttemptAddress, PhysicalKey};
 use raft_types::commands::{CloseEpoch, Command, OpenEpoch, SealEpoch};
 use raft_types::ids::{Attempt, BackendId, BlobId, ClusterId, EpochId, Incarnation, SessionId};
+use raft_types::records::BackendState;
 use raft_types::{Outcome, Rejection};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{Notify, broadcast, mpsc};
@@ -34,6 +36,9 @@ const FORCE_SEAL_AFTER: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// Why no attempt could be begun.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EpochsError {
+    /// A drain has begun since the body was placed.
+    #[error("backend {0} is draining")]
+    Draining(BackendId),
     /// The command that opens an epoch did not get through.
     #[error("no epoch could be opened")]
     Execute(#[from] ExecuteError),
@@ -139,6 +144,8 @@ pub(crate) struct EpochInUse {
     /// Attempts whose fate only the settling of a number, or the end of the session, will decide.
     unknown: AtomicU64,
     usage: Mutex<Usage>,
+    /// The backends that were draining at its first attempt.
+    draining: OnceLock<Vec<BackendId>>,
     portions: Portions,
     wake: Arc<Notify>,
 }
@@ -162,6 +169,7 @@ impl EpochInUse {
             in_flight: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
             usage: Mutex::default(),
+            draining: OnceLock::new(),
             portions: Portions::new(id, quotas),
             wake,
         }
@@ -271,6 +279,9 @@ impl Epochs {
                 Some(epoch) if !self.is_used_up(&epoch) => epoch,
                 _ => self.open().await?,
             };
+            if self.is_barred(&epoch, backend) {
+                return Err(EpochsError::Draining(backend));
+            }
             // Counted before the check of closing, so that an epoch never looks settled to the job
             // that seals it while an attempt is about to begin under it.
             let in_flight = InFlight::of(epoch);
@@ -344,6 +355,20 @@ impl Epochs {
         }
     }
 
+    /// Whether apply would refuse a replica of this epoch there. A long body then goes on elsewhere instead of
+    /// failing at its commit (C7). Reads the state only once per epoch, and for a backend that was draining then.
+    fn is_barred(&self, epoch: &EpochInUse, backend: BackendId) -> bool {
+        let draining = || -> Vec<BackendId> {
+            // Where the rows cannot be read, apply decides.
+            let rows = queries::backends(&self.metadata.local())
+                .unwrap_or_default()
+                .into_iter();
+            rows.filter_map(|(id, row)| (row.state == BackendState::Draining).then_some(id))
+                .collect()
+        };
+        epoch.draining.get_or_init(draining).contains(&backend) && draining().contains(&backend)
+    }
+
     fn is_used_up(&self, epoch: &EpochInUse) -> bool {
         epoch.opened.elapsed() >= self.limits.in_use
             || epoch.next_attempt.load(Ordering::Relaxed) >= self.limits.attempts
@@ -415,6 +440,11 @@ impl Epochs {
         let closing = self.closing.lock().clone();
         let epochs = self.current.load_full().into_iter().chain(closing);
         epochs.map(|epoch| epoch.in_flight.load(Ordering::Acquire)).sum()
+    }
+
+    /// The epoch that takes new attempts, if one is open.
+    pub(crate) fn current_id(&self) -> Option<EpochId> {
+        self.current.load().as_ref().map(|epoch| epoch.id)
     }
 
     /// Resolves when an epoch may have become ready to be closed or sealed, or is to give something back.

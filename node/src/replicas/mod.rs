@@ -13,6 +13,7 @@ mod commit;
 mod destination;
 mod epoch;
 mod fanout;
+mod ownership;
 mod pieces;
 mod placing;
 mod policy;

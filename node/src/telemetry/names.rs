@@ -79,6 +79,9 @@ pub(crate) const WRITE_FAILOVERS: &str = "s3o_write_failover_total";
 pub(crate) const WRITE_SHORTAGES: &str = "s3o_write_shortages_total";
 pub(crate) const AUDIT_EVENTS: &str = "s3o_audit_events_total";
 pub(crate) const CLEANUP_QUEUE_DEPTH: &str = "s3o_cleanup_queue_depth";
+pub(crate) const DRAIN_ACTIVE: &str = "s3o_drain_active";
+pub(crate) const JOB_PAUSED: &str = "s3o_job_paused";
+pub(crate) const BLOBS_LOST: &str = "s3o_blobs_lost";
 pub(crate) const CONFIG_DRIFT: &str = "s3o_config_drift";
 pub(crate) const CLOCK_AHEAD: &str = "s3o_replicated_clock_ahead_seconds";
 pub(crate) const CLEANUP_QUEUE_PROCESSED: &str = "s3o_cleanup_queue_processed_total";
@@ -345,6 +348,13 @@ pub const CATALOGUE: &[Metric] = &[
         EARLY_REJECTIONS,
         &[],
         "Writes refused with 507 because quotas leave no room.",
+    ),
+    gauge(DRAIN_ACTIVE, &[], "Backends that are draining."),
+    gauge(JOB_PAUSED, &["job"], "1 while a job is paused."),
+    gauge(
+        BLOBS_LOST,
+        &[],
+        "Blobs whose last copy was given up with its backend, counted up to 1,000.",
     ),
     gauge(
         CLEANUP_QUEUE_DEPTH,

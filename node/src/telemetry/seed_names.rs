@@ -148,7 +148,7 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     ("audit_events_total", &["event"], Same),
     ("drain_objects_moved_total", &[], Later("draining")),
     ("drain_bytes_moved_total", &[], Later("draining")),
-    ("drain_active", &[], Later("draining")),
+    ("drain_active", &[], Same),
     ("encryption_operations_total", &["op"], Same),
     ("encryption_errors_total", &["op", "error_type"], Same),
     ("encryption_unknown_key_id_total", &[], Same),

@@ -1,6 +1,8 @@
 //! Questions to a node of one, and what a status says of many.
 
+mod draining;
 mod incidents;
+mod jobs;
 mod local;
 mod questions;
 mod settings;

@@ -2,9 +2,13 @@
 //!
 //! What was asked for goes to standard output, as tables or as JSON; every other word to standard error.
 
+mod backends;
 mod backup;
 mod connect;
+mod consent;
+mod follow;
 mod incidents;
+mod jobs;
 mod nodes;
 mod quarantine;
 #[cfg(test)]
@@ -25,9 +29,11 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use crate::config::{Problems, parse_duration};
+use backends::BackendsCommand;
 use backup::{BackupArgs, KeepError};
 use connect::{ConnectError, Node, Way};
 use incidents::IncidentsArgs;
+use jobs::JobsArgs;
 use nodes::NodesCommand;
 use quarantine::QuarantineArgs;
 use settings::SettingsCommand;
@@ -71,9 +77,13 @@ enum AdminCommand {
     /// Looks at the nodes of the cluster, and changes who belongs to it, who has a vote, and who leads.
     #[command(subcommand)]
     Nodes(NodesCommand),
-    /// Looks at the backends.
+    /// Looks at the backends, and attaches, drains and removes them.
     #[command(subcommand)]
     Backends(BackendsCommand),
+    /// Shows what the background jobs do, and what they hold back and why.
+    Jobs(JobsArgs),
+    /// Shows what waits to be deleted or swept and why, with the sessions and their epochs.
+    Garbage,
     /// Looks at the settings of the cluster, and replaces them.
     #[command(subcommand)]
     Settings(SettingsCommand),
@@ -89,12 +99,6 @@ enum AdminCommand {
     /// Looks at single objects.
     #[command(subcommand)]
     Object(ObjectCommand),
-}
-
-#[derive(Subcommand)]
-enum BackendsCommand {
-    /// Lists the backends, what lies there, and which nodes can use them.
-    List,
 }
 
 #[derive(Subcommand)]
@@ -187,10 +191,13 @@ async fn execute(way: &Way, arguments: AdminArgs) -> Result<ExitCode, AdminError
                 .at(&mut way.open().await?, arguments.timeout, form)
                 .await?;
         }
-        AdminCommand::Backends(BackendsCommand::List) => {
-            let backends = way.open().await?.backends().await?;
-            form.write(&backends, |backends| show::backends(backends))?;
+        AdminCommand::Backends(command) => {
+            command
+                .at(&mut way.open().await?, arguments.timeout, form)
+                .await?
         }
+        AdminCommand::Jobs(arguments) => arguments.at(&mut way.open().await?, form).await?,
+        AdminCommand::Garbage => form.write(&way.open().await?.garbage().await?, jobs::show_garbage)?,
         AdminCommand::Settings(SettingsCommand::Show) => settings::show(&mut way.open().await?, form).await?,
         AdminCommand::Settings(SettingsCommand::Apply(apply)) => {
             // What is wrong with the file is told before anybody is asked.

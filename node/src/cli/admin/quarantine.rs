@@ -1,17 +1,12 @@
 //! `holdfast admin quarantine`.
 
-use std::io::{self, BufRead, Write};
-
 use api::admin::AdminClient;
 use api::port::admin::Quarantine;
 use clap::{Args, Subcommand};
 use raft::{Clock, SystemClock};
 
 use super::table::{moment, span, table, text};
-use super::{AdminError, Form};
-
-/// What an admin types to go on.
-const CONSENT: &str = "yes";
+use super::{AdminError, Form, consent};
 
 #[derive(Args)]
 pub(super) struct QuarantineArgs {
@@ -47,8 +42,8 @@ impl QuarantineArgs {
             && quarantine.ended_ms.is_none()
         {
             eprintln!("holdfast: {}", warning(quarantine));
-            if !yes && !consents().await.map_err(AdminError::Input)? {
-                return Err(AdminError::Declined);
+            if !yes {
+                consent::obtain("end the quarantine").await?;
             }
         }
         let ended = node.end_quarantine(life).await?;
@@ -74,23 +69,6 @@ fn warning(quarantine: &Quarantine) -> String {
          when nobody will look for it any more",
         moment(*known_until_ms)
     )
-}
-
-/// Whether somebody is there and says so. The connection to the node lives on meanwhile.
-async fn consents() -> io::Result<bool> {
-    let answered = tokio::task::spawn_blocking(ask);
-    answered.await.map_err(io::Error::other)?
-}
-
-fn ask() -> io::Result<bool> {
-    eprint!("Type `{CONSENT}` to end the quarantine: ");
-    io::stderr().flush()?;
-    let mut answer = String::new();
-    io::stdin().lock().read_line(&mut answer)?;
-    if !answer.ends_with('\n') {
-        eprintln!();
-    }
-    Ok(answer.trim() == CONSENT)
 }
 
 fn show(quarantines: &[Quarantine]) -> String {

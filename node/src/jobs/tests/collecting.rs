@@ -239,3 +239,42 @@ async fn a_listing_that_lies_deletes_nothing_that_is_referred_to() {
     }
     world.finish().await;
 }
+
+#[tokio::test]
+async fn h2_a_version_whose_id_was_never_learnt_is_freed_before_its_row_goes() {
+    let mut world = World::with(Options {
+        versioned: true,
+        ..Options::default()
+    })
+    .await;
+    world.put("kept", &bytes(1, 50)).await.unwrap();
+    let (memory, script) = (world.backends[0].memory.clone(), world.backends[0].script.clone());
+    let before = memory.stored_bytes();
+    world.put("known", &bytes(2, 50)).await.unwrap();
+    for fault in [
+        Fault::FailAfter(|| ErrorKind::Unavailable),
+        Fault::FailBefore(|| ErrorKind::Unavailable),
+    ] {
+        script.on(Operation::Put, When::Always, fault);
+        world.put("failed", &bytes(3, 50)).await.unwrap_err();
+        world.quiet().await;
+        script.end_all();
+    }
+    let unknown = world.rows().garbage;
+    assert!(unknown.len() >= 2, "{unknown:?}");
+    world.delete("known").await.unwrap();
+
+    script.on(
+        Operation::List,
+        When::Always,
+        Fault::FailBefore(|| ErrorKind::Denied),
+    );
+    world.jobs.collect().await;
+    assert_eq!(world.rows().garbage, unknown, "they wait, and hold up no other");
+    script.end_all();
+    world.jobs.collect().await;
+    assert_eq!((world.rows().garbage.len(), memory.stored_bytes()), (0, before));
+    // No marker either, and that without a sweep.
+    world.assert_exact().await;
+    world.finish().await;
+}

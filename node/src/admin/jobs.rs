@@ -1,0 +1,145 @@
+//! `jobs`: pauses from the state, all else from the leader's board.
+
+use api::port::admin::{self, Admin, ControlJob, Error, Hold, JobAction, Problem};
+use raft_machine::{ReadTables, queries};
+use raft_types::commands::JobChange;
+use raft_types::records::BackendState;
+use raft_types::{BackendId, Feature, NodeId, Outcome};
+
+use super::office::{Office, by_node, fault, name_of, no_outcome, require};
+use crate::jobs::Job;
+use crate::node_report::JobReport;
+
+impl Office {
+    pub(super) async fn jobs(&self) -> Result<Vec<admin::Job>, Error> {
+        self.some_jobs(&Job::ALL).await
+    }
+
+    /// What these jobs hold back, each reason with the name of its job.
+    pub(super) async fn held_by(&self, jobs: &'static [Job]) -> Result<Vec<Hold>, Error> {
+        let mut all = Vec::new();
+        for job in self.some_jobs(jobs).await? {
+            let paused = job.paused.map(|why| Hold {
+                reason: format!("paused, {why}"),
+                ..Hold::default()
+            });
+            all.extend(paused.into_iter().chain(job.held).map(|hold| Hold {
+                reason: format!("{}: {}", job.name, hold.reason),
+                ..hold
+            }));
+        }
+        Ok(all)
+    }
+
+    async fn some_jobs(&self, jobs: &'static [Job]) -> Result<Vec<admin::Job>, Error> {
+        let overview = self.overview().await?;
+        let leader = overview.leader;
+        let reports = if leader == self.agreement.node {
+            self.itself.board.reports()
+        } else {
+            let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
+            let heard = by_node(&nodes, &overview.reports).remove(&leader);
+            heard.map(|heard| heard.report.about.jobs).unwrap_or_default()
+        };
+        self.ask(move |tables| {
+            jobs.iter()
+                .map(|job| describe(tables, *job, leader, &reports))
+                .collect()
+        })
+        .await
+    }
+
+    pub(super) async fn control_job(&self, admin: &Admin, request: ControlJob) -> Result<(), Error> {
+        let ControlJob { job: name, action } = request;
+        let job = Job::ALL
+            .into_iter()
+            .find(|job| job.name() == name)
+            .ok_or_else(|| {
+                let known = Job::ALL.map(Job::name).join(", ");
+                Error::NotFound(format!("there is no job {name}; there are {known}"))
+            })?;
+        let record = self.ask(move |tables| {
+            require(tables, Feature::JobControl)?;
+            queries::job(tables, job.name()).map_err(fault)
+        });
+        let change = match (action, record.await?.paused) {
+            // The reason for which it was paused first stays.
+            (JobAction::Pause, true) => return Ok(()),
+            (JobAction::Pause, false) => JobChange::Pause(format!("asked for by {admin}")),
+            (JobAction::Resume, _) => JobChange::Resume,
+            (JobAction::Run, true) => {
+                return Err(Error::Refused(format!("job {name} is paused: resume it first")));
+            }
+            (JobAction::Run, false) => JobChange::Run,
+            (JobAction::Unknown, _) => {
+                return Err(Error::Invalid(
+                    "this release does not know that action".to_owned(),
+                ));
+            }
+        };
+        let executed = self.metadata.execute(job.control(change)).await;
+        match executed.map_err(|error| no_outcome(&error))? {
+            Outcome::Done => {
+                tracing::info!(%admin, job = name, ?action, "an admin has steered a job");
+                Ok(())
+            }
+            outcome => Err(Error::Internal(format!(
+                "ControlJob was answered with {outcome:?}"
+            ))),
+        }
+    }
+}
+
+/// A pause that is forgotten fills backends or leaves copies missing, so `status` tells of each.
+pub(super) fn problems(tables: &impl ReadTables) -> Result<Vec<Problem>, Error> {
+    let mut found = Vec::new();
+    for name in Job::ALL.map(Job::name) {
+        let record = queries::job(tables, name).map_err(fault)?;
+        found.extend(record.paused.then(|| Problem {
+            node: None,
+            what: format!("job {name} is paused: {}", record.pause_reason),
+        }));
+    }
+    Ok(found)
+}
+
+fn describe(
+    tables: &impl ReadTables,
+    job: Job,
+    leader: NodeId,
+    reports: &[JobReport],
+) -> Result<admin::Job, Error> {
+    let record = queries::job(tables, job.name()).map_err(fault)?;
+    let mut sum = admin::Job {
+        name: job.name().to_owned(),
+        node: name_of(tables, leader)?,
+        paused: record.paused.then_some(record.pause_reason),
+        ..admin::Job::default()
+    };
+    for report in reports.iter().filter(|report| report.job == job.name()) {
+        sum.running |= report.running;
+        sum.passes = sum.passes.max(report.passes);
+        sum.last_pass_ms = sum.last_pass_ms.max(report.last_pass_ms);
+        sum.items += report.items;
+        sum.bytes += report.bytes;
+        let row = report
+            .backend
+            .map(|backend| queries::backend(tables, BackendId(backend)));
+        let row = row.transpose().map_err(fault)?.flatten();
+        // No pass follows a removal or a cancelled drain that would take back what the last one said.
+        if row.as_ref().is_some_and(|row| {
+            row.state == BackendState::Removed || (job == Job::Drain && !row.is_to_be_removed())
+        }) {
+            continue;
+        }
+        if let Some(remaining) = report.remaining {
+            *sum.remaining.get_or_insert(0) += remaining;
+        }
+        sum.held.extend(report.held.iter().map(|(reason, items)| Hold {
+            backend: row.as_ref().map(|row| row.name.to_string()),
+            reason: reason.clone(),
+            items: *items,
+        }));
+    }
+    Ok(sum)
+}

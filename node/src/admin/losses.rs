@@ -1,0 +1,68 @@
+//! `backends lost`.
+
+use api::port::admin::{Error, ListLosses, Loss, LossPage, Problem};
+use raft_machine::ReadTables;
+use raft_machine::queries::{self, LostContent};
+use raft_types::records::WorkKind;
+
+use super::office::{Office, backend_named, fault};
+
+/// Rows read for one answer. An object costs two, so with the longest keys the answer stays below 4 MiB.
+const ROWS_PER_ANSWER: usize = 5_000;
+
+impl Office {
+    pub(super) async fn losses(&self, request: ListLosses) -> Result<LossPage, Error> {
+        self.ask(move |tables| page(tables, &request)).await
+    }
+}
+
+/// What `status` says while anything is lost.
+pub(super) fn problem(tables: &impl ReadTables) -> Result<Option<Problem>, Error> {
+    let what = "objects were lost with a backend: `holdfast admin backends lost` lists them";
+    Ok(is_any_lost(tables)?.then(|| Problem {
+        node: None,
+        what: what.to_owned(),
+    }))
+}
+
+fn is_any_lost(tables: &impl ReadTables) -> Result<bool, Error> {
+    Ok(!queries::work(tables, WorkKind::Lost, None, 1)
+        .map_err(fault)?
+        .is_empty())
+}
+
+fn page(tables: &impl ReadTables, request: &ListLosses) -> Result<LossPage, Error> {
+    let from = hex::decode(&request.from)
+        .map_err(|_| Error::Invalid("no page of losses begins there".to_owned()))?;
+    let rows = queries::backends(tables).map_err(fault)?.into_iter();
+    let mut gone: Vec<_> = rows
+        .filter_map(|(id, row)| row.is_abandoned().then_some(id))
+        .collect();
+    if let Some(name) = &request.without {
+        gone.push(backend_named(tables, name)?.0);
+    }
+    if gone.is_empty() && !is_any_lost(tables)? {
+        return Ok(LossPage::default());
+    }
+    let page = queries::losses(tables, &gone, &from, ROWS_PER_ANSWER).map_err(fault)?;
+    let mut losses = Vec::new();
+    for loss in page.losses {
+        // The uploads of a deleted bucket are nobody's.
+        let Some(bucket) = queries::bucket(tables, loss.bucket).map_err(fault)? else {
+            continue;
+        };
+        losses.push(Loss {
+            bucket: bucket.name.to_string(),
+            key: String::from_utf8_lossy(loss.key.as_bytes()).into_owned(),
+            version: match loss.content {
+                LostContent::Version(version) => Some(version.to_string()),
+                LostContent::Upload(_) => None,
+            },
+            bytes: loss.bytes,
+        });
+    }
+    Ok(LossPage {
+        losses,
+        next: page.next.map(hex::encode),
+    })
+}

@@ -1,0 +1,333 @@
+//! The life of a backend, step by step.
+
+use api::port::WriteConditions;
+use api::port::admin::{Admin, BackendAction, ChangeBackend, Drain, Error, ListLosses};
+use node_backend::fault::{Fault, When};
+use node_backend::{Backend, ErrorKind, KeyPrefix, ListRequest, Listing, Operation};
+use raft_machine::invariants::violations;
+use raft_machine::queries;
+use raft_types::commands::RemoveReplica;
+use raft_types::records::BackendState;
+use raft_types::{Command, Outcome};
+
+use super::office;
+use crate::testing::{CHUNK, Options, TestBody, World, bytes, until};
+
+const IDENTITY: &str = ".holdfast/identity";
+
+/// Two backends that keep versions; `a` and `b` lie on the first, which all steps are about.
+async fn world() -> World {
+    let world = World::with(Options {
+        backends: 2,
+        versioned: true,
+        ..Options::default()
+    })
+    .await;
+    for key in ["a", "b"] {
+        world.put(key, &bytes(1, 100)).await.unwrap();
+    }
+    world
+}
+
+async fn change(world: &World, action: BackendAction) -> Result<(), Error> {
+    let request = ChangeBackend {
+        backend: "memory-1".to_owned(),
+        action,
+    };
+    office(world)
+        .change_backend(&Admin::Local { user: None }, request)
+        .await
+}
+
+async fn assert_refused(world: &World, action: BackendAction, words: &str) {
+    let refused = change(world, action).await;
+    assert!(
+        matches!(&refused, Err(Error::Refused(why)) if why.contains(words)),
+        "{refused:?}"
+    );
+}
+
+fn state(world: &World) -> BackendState {
+    queries::backend(&world.metadata.local(), world.backends[0].id)
+        .unwrap()
+        .unwrap()
+        .state
+}
+
+async fn progress(world: &World) -> Drain {
+    office(world).drains().await.unwrap().remove(0)
+}
+
+async fn assert_waits_for(world: &World, words: &str) {
+    world.jobs.drain().await;
+    assert_eq!(state(world), BackendState::Draining, "{words}");
+    let drain = progress(world).await;
+    assert!(drain.waits_for.iter().any(|why| why.contains(words)), "{drain:?}");
+}
+
+async fn move_away(world: &World, key: &str) {
+    let blob = world.blobs_of(key)[0];
+    world.copy(blob, 1).await;
+    let address = world.blob(blob).replicas[0].address();
+    let remove = Command::RemoveReplica(RemoveReplica {
+        blob,
+        address,
+        keep: 1,
+    });
+    assert_eq!(world.metadata.execute(remove).await, Ok(Outcome::Done));
+}
+
+async fn empty(world: &World) {
+    move_away(world, "a").await;
+    move_away(world, "b").await;
+    world.jobs.collect().await;
+}
+
+async fn assert_removed_without_a_trace(world: World) {
+    world.jobs.drain().await;
+    assert_eq!(
+        state(&world),
+        BackendState::Removed,
+        "{:?}",
+        office(&world).drains().await
+    );
+    let all = ListRequest::first(Listing::Versions, KeyPrefix::root());
+    assert_eq!(world.backends[0].memory.list(&all).await.unwrap().entries, []);
+    assert!(world.attached.get(world.backends[0].id).is_none());
+    assert!(world.get("a").await.unwrap() == bytes(1, 100));
+    world.finish().await;
+}
+
+async fn lost(world: &World, without: Option<&str>) -> Vec<String> {
+    let request = ListLosses {
+        without: without.map(str::to_owned),
+        from: String::new(),
+    };
+    let page = office(world).losses(request).await.unwrap();
+    page.losses.into_iter().map(|loss| loss.key).collect()
+}
+
+#[tokio::test]
+async fn a_drain_shows_its_progress_can_be_cancelled_and_ends_in_one_go() {
+    let world = world().await;
+    assert_refused(&world, BackendAction::Remove, "holds 2 copies").await;
+    assert_refused(&world, BackendAction::Cancel, "is not draining").await;
+    change(&world, BackendAction::DrainAndRemove).await.unwrap();
+    assert_eq!(progress(&world).await.remaining_ms, None);
+    move_away(&world, "a").await;
+    let half = progress(&world).await;
+    assert_eq!(
+        (half.replicas, half.replicas_left, half.bytes),
+        (2, 1, 2 * half.bytes_left)
+    );
+    assert!(half.remaining_ms.is_some());
+
+    world.jobs.drain().await;
+    let holders = || {
+        queries::keyring(&world.metadata.local())
+            .unwrap()
+            .unwrap()
+            .backends
+    };
+    assert_eq!(holders(), [world.backends[1].id]);
+    change(&world, BackendAction::Cancel).await.unwrap();
+    world.jobs.drain().await;
+    assert_eq!((state(&world), holders().len()), (BackendState::Active, 2));
+
+    change(&world, BackendAction::Drain).await.unwrap();
+    move_away(&world, "b").await;
+    world.jobs.collect().await;
+    world.jobs.drain().await;
+    assert_eq!(state(&world), BackendState::Draining, "the removal was cancelled");
+    change(&world, BackendAction::Remove).await.unwrap();
+    assert_removed_without_a_trace(world).await;
+}
+
+#[tokio::test]
+async fn a_drain_after_which_copies_would_fall_short_is_refused() {
+    let world = World::with(Options::two_copies()).await;
+    assert_refused(&world, BackendAction::Drain, "fewer than 2").await;
+    assert_refused(&world, BackendAction::Remove, "fewer than 2").await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_drain_for_which_the_quotas_have_no_room_is_refused() {
+    let world = world().await;
+    let held = queries::backend_counters(&world.metadata.local(), world.backends[0].id)
+        .unwrap()
+        .stored_bytes;
+    let quota = |bytes| [("memory-2".parse().unwrap(), bytes)].into();
+    world.attached.quotas().adopt(1, quota(held - 1));
+    assert_refused(&world, BackendAction::Drain, "quotas").await;
+    world.attached.quotas().adopt(2, quota(held));
+    change(&world, BackendAction::Drain).await.unwrap();
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn c7_a_removal_waits_for_an_upload_that_began_before_the_drain() {
+    let world = world().await;
+    empty(&world).await;
+    let (feeder, fed) = TestBody::fed(10);
+    let put = world.begin_put("slow", fed, WriteConditions::default()).await;
+    feeder.send(bytes(2, 10));
+    world.until_under_way(1).await;
+    change(&world, BackendAction::Remove).await.unwrap();
+    assert_waits_for(&world, "may still write").await;
+    drop(feeder);
+    put.await.unwrap().unwrap();
+    move_away(&world, "slow").await;
+    assert_waits_for(&world, "1 attempts wait").await;
+    world.jobs.collect().await;
+    assert_removed_without_a_trace(world).await;
+}
+
+#[tokio::test]
+async fn c7_a_body_of_several_blobs_outlives_the_beginning_of_a_drain() {
+    let world = World::with(Options {
+        backends: 2,
+        blob_bytes: 2 * CHUNK,
+        ..Options::default()
+    })
+    .await;
+    let body = bytes(1, 6 * CHUNK as usize);
+    let (feeder, fed) = TestBody::fed(body.len());
+    let put = world.begin_put("long", fed, WriteConditions::default()).await;
+    feeder.send(body.slice(..10));
+    until("the first attempt", || async {
+        (world.epochs.in_flight() > 0).then_some(()).ok_or(String::new())
+    })
+    .await;
+    change(&world, BackendAction::Drain).await.unwrap();
+    world.jobs.drain().await;
+    feeder.send(body.slice(10..));
+    drop(feeder);
+    put.await.unwrap().unwrap();
+    assert!(world.get("long").await.unwrap() == body);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_backend_stays_until_the_keyring_lies_elsewhere() {
+    let world = world().await;
+    empty(&world).await;
+    let other = &world.backends[1].script;
+    other.on(
+        Operation::Put,
+        When::Always,
+        Fault::FailBefore(|| ErrorKind::Denied),
+    );
+    change(&world, BackendAction::Remove).await.unwrap();
+    assert_waits_for(&world, "keyring").await;
+    other.end_all();
+    assert_removed_without_a_trace(world).await;
+}
+
+#[tokio::test]
+async fn the_last_sweep_finds_what_deletes_have_left_in_forgotten_epochs() {
+    let mut world = world().await;
+    world.settle().await;
+    let first = &world.backends[0];
+    first
+        .memory
+        .plant_unfinished(world.attempts_on(0).first().unwrap(), 5);
+    first.script.on(Operation::Delete, When::Always, Fault::Lie);
+    empty(&world).await;
+    change(&world, BackendAction::Remove).await.unwrap();
+    assert_waits_for(&world, "last sweep").await;
+    first.script.end_all();
+    world.jobs.drain().await;
+    assert_removed_without_a_trace(world).await;
+}
+
+#[tokio::test]
+async fn a_last_sweep_that_outlives_its_drain_spares_an_upload_under_way() {
+    let world = world().await;
+    empty(&world).await;
+    change(&world, BackendAction::Drain).await.unwrap();
+    world.jobs.drain().await;
+    change(&world, BackendAction::Remove).await.unwrap();
+    let first = &world.backends[0];
+    let stall = first.script.on(Operation::List, When::First(1), Fault::Stall);
+    let meanwhile = async {
+        until("the sweep", || async {
+            (first.script.fired(stall) == 1)
+                .then_some(())
+                .ok_or(String::new())
+        })
+        .await;
+        change(&world, BackendAction::Cancel).await.unwrap();
+        let (ticket, key) = world
+            .epochs
+            .begin(world.blobs_of("a")[0], first.id, 5)
+            .await
+            .unwrap();
+        first.memory.plant(&key.under(""), bytes(3, 5));
+        first.script.release().await;
+        ticket
+    };
+    let ((), ticket) = tokio::join!(world.jobs.drain(), meanwhile);
+    assert_eq!(
+        (state(&world), world.attempts_on(0).len()),
+        (BackendState::Active, 1)
+    );
+    drop(ticket);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn c7_a_dead_backend_is_given_up_with_a_list_of_what_is_lost() {
+    let world = world().await;
+    world.copy(world.blobs_of("a")[0], 1).await;
+    world.put("dead", &bytes(2, 10)).await.unwrap();
+    world.delete("dead").await.unwrap();
+    assert_refused(&world, BackendAction::Abandon, "answers").await;
+    world.take_down(0).await;
+    assert_eq!(lost(&world, Some("memory-1")).await, ["b"]);
+    assert!(lost(&world, None).await.is_empty());
+    change(&world, BackendAction::Abandon).await.unwrap();
+    assert_refused(&world, BackendAction::Cancel, "given up").await;
+
+    world.bring_up(0).await;
+    world.jobs.drain().await;
+    world.jobs.collect().await;
+    world.jobs.sweep().await;
+    assert_eq!(state(&world), BackendState::Removed);
+    assert_eq!(world.attempts_on(0).len(), 3, "nothing is deleted there");
+    assert_eq!(lost(&world, None).await, ["b"]);
+    let problems = office(&world).status().await.unwrap().problems;
+    assert!(problems.iter().any(|problem| problem.what.contains("lost")));
+    assert!(world.get("a").await.unwrap() == bytes(1, 100));
+    let unreadable = world.get("b").await;
+    assert!(
+        unreadable
+            .as_ref()
+            .is_err_and(|error| !format!("{error:?}").contains("NoSuch")),
+        "{unreadable:?}"
+    );
+
+    world.put("b", &bytes(3, 10)).await.unwrap();
+    assert!(lost(&world, None).await.is_empty());
+    assert_eq!(violations(&world.metadata.local()).unwrap(), []);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn c2_attach_writes_a_missing_identity_but_not_into_an_empty_or_foreign_place() {
+    let world = world().await;
+    let memory = &world.backends[0].memory;
+    let ours = memory.bytes(IDENTITY);
+    assert!(memory.lose(IDENTITY));
+    change(&world, BackendAction::Attach).await.unwrap();
+    assert_eq!(memory.bytes(IDENTITY), ours);
+    assert!(world.attached.is_usable(world.backends[0].id));
+
+    memory.plant(IDENTITY, world.backends[1].memory.bytes(IDENTITY).unwrap());
+    assert_refused(&world, BackendAction::Attach, "identity is of backend").await;
+    for key in memory.keys() {
+        memory.lose(&key);
+    }
+    assert_refused(&world, BackendAction::Attach, "is empty").await;
+    world.shutdown().await;
+}

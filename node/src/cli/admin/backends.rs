@@ -1,0 +1,193 @@
+//! `holdfast admin backends`.
+
+use std::time::Duration;
+
+use api::admin::{AdminClient, CallError};
+use api::port::admin::{BackendAction, ChangeBackend, Drain, ListLosses, Loss};
+use clap::{Args, Subcommand};
+
+use super::show::{self, UNKNOWN};
+use super::table::{bytes, span, table, text};
+use super::{AdminError, Form, consent, follow};
+
+#[derive(Subcommand)]
+pub(super) enum BackendsCommand {
+    /// Lists the backends, what lies there, and which nodes can use them.
+    List,
+    /// Attaches a backend of the settings again after its removal, or writes its identity where that is missing. A new
+    /// backend needs no command.
+    Attach {
+        /// The backend.
+        name: String,
+    },
+    /// Moves all copies off a backend, which takes no new ones, and shows the progress. The drain goes on when this
+    /// command is interrupted.
+    Drain {
+        #[command(flatten)]
+        backend: Leaving,
+        /// Removes it once it is empty.
+        #[arg(long)]
+        remove: bool,
+    },
+    /// Shows how far the drains have come, how long they will take, and what they wait for.
+    Progress,
+    /// Ends a drain: the backend takes new objects again. What has moved stays where it is.
+    Cancel {
+        /// The backend.
+        name: String,
+    },
+    /// Removes a backend that holds no copies, after its garbage is deleted and a last sweep.
+    Remove {
+        #[command(flatten)]
+        backend: Leaving,
+        /// Removes a dead backend with all that lies there. Lists what is lost, and asks before it does.
+        #[arg(long)]
+        accept_loss: bool,
+        /// Does not ask.
+        #[arg(long, requires = "accept_loss")]
+        yes: bool,
+    },
+    /// Lists the objects and uploads that were lost with a backend.
+    Lost {
+        /// Also those that would be lost with this one.
+        #[arg(long, value_name = "NAME")]
+        without: Option<String>,
+    },
+}
+
+#[derive(Args)]
+pub(super) struct Leaving {
+    /// The backend.
+    name: String,
+    /// Returns once it has begun. Otherwise waits for the end, whatever --timeout says.
+    #[arg(long)]
+    detach: bool,
+}
+
+impl BackendsCommand {
+    pub(super) async fn at(
+        self,
+        node: &mut AdminClient,
+        timeout: Duration,
+        form: Form,
+    ) -> Result<(), AdminError> {
+        match self {
+            Self::List => {}
+            Self::Attach { name } => {
+                change(node, &name, BackendAction::Attach).await?;
+                follow::attachment(node, &name, timeout).await?;
+            }
+            Self::Drain {
+                backend,
+                remove: false,
+            } => backend.begin(node, BackendAction::Drain).await?,
+            Self::Drain {
+                backend,
+                remove: true,
+            } => backend.begin(node, BackendAction::DrainAndRemove).await?,
+            Self::Progress => return form.write(&node.drains().await?, |drains| show_drains(drains)),
+            Self::Cancel { name } => change(node, &name, BackendAction::Cancel).await?,
+            Self::Remove {
+                backend,
+                accept_loss: false,
+                ..
+            } => backend.begin(node, BackendAction::Remove).await?,
+            Self::Remove { backend, yes, .. } => {
+                let count = list_losses(node, Some(backend.name.clone()), form).await?;
+                eprintln!(
+                    "holdfast: without backend {}, {count} objects and uploads are lost for ever",
+                    backend.name
+                );
+                if !yes {
+                    consent::obtain("give the backend up").await?;
+                }
+                return Ok(backend.begin(node, BackendAction::Abandon).await?);
+            }
+            Self::Lost { without } => return list_losses(node, without, form).await.map(drop),
+        }
+        form.write(&node.backends().await?, |backends| show::backends(backends))
+    }
+}
+
+impl Leaving {
+    async fn begin(&self, node: &mut AdminClient, action: BackendAction) -> Result<(), CallError> {
+        change(node, &self.name, action).await?;
+        if self.detach {
+            return Ok(());
+        }
+        follow::drain(node, &self.name).await
+    }
+}
+
+async fn change(node: &mut AdminClient, name: &str, action: BackendAction) -> Result<(), CallError> {
+    node.change_backend(ChangeBackend {
+        backend: name.to_owned(),
+        action,
+    })
+    .await
+}
+
+/// Writes all of them, and says how many.
+async fn list_losses(
+    node: &mut AdminClient,
+    without: Option<String>,
+    form: Form,
+) -> Result<usize, AdminError> {
+    let (mut losses, mut next) = (Vec::new(), Some(String::new()));
+    while let Some(from) = next {
+        let page = node
+            .losses(ListLosses {
+                without: without.clone(),
+                from,
+            })
+            .await?;
+        losses.extend(page.losses);
+        next = page.next;
+    }
+    form.write(&losses, |losses| show_losses(losses))?;
+    Ok(losses.len())
+}
+
+fn show_losses(losses: &[Loss]) -> String {
+    if losses.is_empty() {
+        return "nothing is lost".to_owned();
+    }
+    let mut table = table(&["BUCKET", "KEY", "VERSION", ">MISSING"]);
+    for loss in losses {
+        let version = loss.version.as_deref().unwrap_or("(upload)");
+        // Keys are chosen by clients, and must not steer an admin's terminal.
+        let key = loss.key.escape_debug().to_string();
+        table.add_row([loss.bucket.clone(), key, version.to_owned(), bytes(loss.bytes)]);
+    }
+    text(&table)
+}
+
+fn show_drains(drains: &[Drain]) -> String {
+    if drains.is_empty() {
+        return "no backend is draining".to_owned();
+    }
+    let mut table = table(&[
+        "BACKEND",
+        "GOAL",
+        ">COPIES LEFT",
+        ">BYTES LEFT",
+        ">TIME LEFT",
+        "WAITS FOR",
+    ]);
+    for drain in drains {
+        let goal = match (drain.abandons, drain.removes) {
+            (true, _) => "abandon",
+            (false, true) => "remove",
+            (false, false) => "empty",
+        };
+        table.add_row([
+            drain.backend.clone(),
+            goal.to_owned(),
+            format!("{} of {}", drain.replicas_left, drain.replicas),
+            format!("{} of {}", bytes(drain.bytes_left), bytes(drain.bytes)),
+            drain.remaining_ms.map_or_else(|| UNKNOWN.to_owned(), span),
+            drain.waits_for.join("\n"),
+        ]);
+    }
+    text(&table)
+}

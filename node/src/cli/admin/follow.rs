@@ -1,0 +1,103 @@
+//! Watches a change of a backend until its end. The cluster carries it out, watched or not.
+
+use std::time::Duration;
+
+use api::admin::{AdminClient, CallError};
+use api::port::admin::{Backend, BackendState, Drain, Error};
+use indicatif::{ProgressBar, ProgressStyle};
+use tokio::time::{Instant, sleep};
+
+use super::table::{bytes, span};
+
+/// How often the node is asked: twice as often as the leader reports.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How often a line is written where no terminal shows a bar.
+const LINE_EVERY: Duration = Duration::from_secs(10);
+/// How long nobody may lead before the watching ends: many elections.
+const WITHOUT_LEADER: Duration = Duration::from_secs(60);
+
+/// Waits until every node that is heard of can use a backend.
+pub(super) async fn attachment(node: &mut AdminClient, name: &str, limit: Duration) -> Result<(), CallError> {
+    let began = Instant::now();
+    loop {
+        let backend = newest(node, name).await?;
+        if matches!(backend.state, BackendState::Active | BackendState::Draining)
+            && backend.unusable_from.is_empty()
+        {
+            return Ok(());
+        }
+        if began.elapsed() >= limit {
+            return Err(CallError::Said(Error::Late(format!(
+                "not every node has read the identity of backend {name} yet: `status` says which, and its log why"
+            ))));
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Shows the progress of a drain until it has reached its goal.
+pub(super) async fn drain(node: &mut AdminClient, name: &str) -> Result<(), CallError> {
+    let style =
+        ProgressStyle::with_template("{bar:24} {msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
+    let bar = ProgressBar::new(0).with_style(style);
+    let (mut answered, mut next_line) = (Instant::now(), Instant::now());
+    loop {
+        sleep(LOOK_EVERY).await;
+        let drains = match node.drains().await {
+            Err(CallError::Said(Error::Unavailable(_))) if answered.elapsed() < WITHOUT_LEADER => continue,
+            drains => drains?,
+        };
+        answered = Instant::now();
+        let drain = drains.iter().find(|drain| drain.backend == name);
+        let Some(drain) = drain.filter(|drain| drain.removes || drain.replicas_left > 0) else {
+            break;
+        };
+        bar.set_length(drain.bytes);
+        bar.set_position(drain.bytes.saturating_sub(drain.bytes_left));
+        bar.set_message(line(drain));
+        if bar.is_hidden() && answered >= next_line {
+            eprintln!("holdfast: {}", line(drain));
+            next_line = answered + LINE_EVERY;
+        }
+    }
+    bar.finish_and_clear();
+    match newest(node, name).await?.state {
+        BackendState::Draining => eprintln!("holdfast: backend {name} holds no copies any more"),
+        BackendState::Removed => eprintln!(
+            "holdfast: backend {name} is removed and can be taken out of the settings. Its second sweep is waived: a \
+             write that reaches it late stays there"
+        ),
+        _ => {
+            return Err(CallError::Said(Error::Changed(format!(
+                "the drain of backend {name} was cancelled"
+            ))));
+        }
+    }
+    Ok(())
+}
+
+/// A name may come back after a removal.
+async fn newest(node: &mut AdminClient, name: &str) -> Result<Backend, CallError> {
+    let found = node
+        .backends()
+        .await?
+        .into_iter()
+        .rfind(|backend| backend.name == name);
+    found.ok_or_else(|| CallError::Said(Error::NotFound(format!("there is no backend {name}"))))
+}
+
+fn line(drain: &Drain) -> String {
+    let mut parts = vec![format!(
+        "{} copies ({}) left",
+        drain.replicas_left,
+        bytes(drain.bytes_left)
+    )];
+    parts.extend(
+        drain
+            .remaining_ms
+            .filter(|left| *left > 0)
+            .map(|left| format!("about {}", span(left))),
+    );
+    parts.extend_from_slice(&drain.waits_for);
+    parts.join("; ")
+}

@@ -1,0 +1,154 @@
+//! What the leader's jobs do and hold back, for people.
+//!
+//! Kept in memory and passed on with the node's report: a status that changes at every turn does not belong in the log.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use raft_types::BackendId;
+
+use super::{Job, JobError, now};
+use crate::lifecycle::chain;
+use crate::node_report::JobReport;
+
+/// Different reasons that one pass keeps: they travel in a report twice a second.
+const REASONS: usize = 8;
+
+type Lane = (Job, Option<BackendId>);
+
+/// The status of every job, by backend where it works on each for itself.
+#[derive(Debug, Default)]
+pub(crate) struct Board {
+    lanes: Mutex<BTreeMap<Lane, Status>>,
+    /// How many of each job's requests to run this process has followed.
+    runs: Mutex<BTreeMap<Job, u64>>,
+}
+
+#[derive(Debug, Default)]
+struct Status {
+    /// Holds what the last whole pass has held back.
+    report: JobReport,
+    /// What the pass under way has held back so far.
+    held: BTreeMap<String, u64>,
+    /// Its latest failure.
+    failure: Option<String>,
+}
+
+/// One turn of a job; ends when it is dropped. What it holds back is shown until the next one has ended.
+#[derive(Debug)]
+pub(super) struct Pass {
+    board: Arc<Board>,
+    lane: Lane,
+}
+
+impl Board {
+    pub(super) fn begin(self: &Arc<Self>, job: Job, backend: Option<BackendId>) -> Pass {
+        let pass = Pass {
+            board: Arc::clone(self),
+            lane: (job, backend),
+        };
+        pass.update(|status| status.report.running = true);
+        pass
+    }
+
+    /// Whether `requested` is more than was followed before.
+    pub(super) fn follow_runs(&self, job: Job, requested: u64) -> bool {
+        self.runs.lock().insert(job, requested).unwrap_or(0) < requested
+    }
+
+    /// Forgets every status: another node leads.
+    pub(super) fn clear(&self) {
+        self.lanes.lock().clear();
+    }
+
+    /// The status as it is now.
+    pub(crate) fn reports(&self) -> Vec<JobReport> {
+        let report = |((job, backend), status): (&Lane, &Status)| {
+            let mut report = status.report.clone();
+            job.name().clone_into(&mut report.job);
+            report.backend = backend.map(|backend| backend.0);
+            report.held.extend(status.held.clone());
+            report
+                .held
+                .extend(status.failure.clone().map(|failure| (failure, 0)));
+            report
+        };
+        self.lanes.lock().iter().map(report).collect()
+    }
+}
+
+impl Pass {
+    /// Adds to the work that was done.
+    pub(super) fn advance(&self, items: u64, bytes: u64) {
+        self.update(|Status { report, .. }| {
+            report.items = report.items.saturating_add(items);
+            report.bytes = report.bytes.saturating_add(bytes);
+        });
+    }
+
+    pub(super) fn set_remaining(&self, items: u64) {
+        self.update(|status| status.report.remaining = Some(items));
+    }
+
+    /// Adds to what is held back for a reason; 0 where it is not counted.
+    pub(super) fn hold(&self, reason: impl Display, items: u64) {
+        let reason = reason.to_string();
+        self.update(|Status { held, .. }| {
+            if held.len() < REASONS || held.contains_key(&reason) {
+                *held.entry(reason).or_default() += items;
+            }
+        });
+    }
+
+    /// Logs and counts a failure, and shows it.
+    pub(super) fn fail(&self, error: &JobError) {
+        error.report(self.lane.0.name());
+        let failure = format!("failed, and is tried again: {}", chain(error));
+        self.update(|status| status.failure = Some(failure));
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Status)) {
+        change(self.board.lanes.lock().entry(self.lane).or_default());
+    }
+}
+
+impl Drop for Pass {
+    fn drop(&mut self) {
+        self.update(
+            |Status {
+                 report,
+                 held,
+                 failure,
+             }| {
+                report.running = false;
+                report.passes += 1;
+                report.last_pass_ms = Some(now().0);
+                report.held = std::mem::take(held);
+                report.held.extend(failure.take().map(|failure| (failure, 0)));
+            },
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reasons_are_bounded_and_stay_until_a_whole_pass_has_not_met_them() {
+        let board = Arc::new(Board::default());
+        let held = || board.reports().remove(0).held;
+        let pass = board.begin(Job::Repair, None);
+        for reason in (0..100).chain([0]) {
+            pass.hold(reason, 2);
+        }
+        assert_eq!((held().len(), held()["0"]), (REASONS, 4));
+        drop(pass);
+        let pass = board.begin(Job::Repair, None);
+        assert_eq!(held().len(), REASONS);
+        drop(pass);
+        assert_eq!(held(), BTreeMap::new());
+    }
+}

@@ -1,0 +1,169 @@
+//! What steers the leader's jobs and outlives it: pauses, requests to run, cursors.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_machine::queries;
+use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::records::{BackendRecord, JobRecord};
+use raft_types::{BackendId, Command, Feature, Outcome, Rejection};
+use tokio::sync::watch;
+
+use super::{JobError, Pass, Shared, next_turn};
+use crate::replicas::AttachedBackend;
+
+/// How soon a job that waits for its turn notices a request to run: one lookup each time.
+const LOOK_FOR_REQUESTS: Duration = Duration::from_millis(250);
+
+/// A job that operators see and steer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Job {
+    /// Deletes the attempts in `garbage`.
+    Collect,
+    /// Takes dead contents apart.
+    Release,
+    /// Deletes what no row refers to in sealed epochs.
+    Sweep,
+    /// Makes copies that are missing or suspect.
+    Repair,
+    /// Makes the copies of all blobs match the settings, and moves them off draining backends.
+    Replicate,
+    /// Removes backends that are drained or abandoned.
+    Drain,
+}
+
+impl Job {
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Collect,
+        Self::Release,
+        Self::Sweep,
+        Self::Repair,
+        Self::Replicate,
+        Self::Drain,
+    ];
+
+    /// For operators and metrics, and the key of its row.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Collect => "collect",
+            Self::Release => "release",
+            Self::Sweep => "sweep",
+            Self::Repair => "repair",
+            Self::Replicate => "replicate",
+            Self::Drain => "drain",
+        }
+    }
+
+    /// The command that changes its row.
+    pub(crate) fn control(self, change: JobChange) -> Command {
+        Command::ControlJob(ControlJob {
+            job: self.name().to_owned(),
+            change,
+        })
+    }
+}
+
+impl Shared {
+    /// Whether this node leads and the job is not paused. Asked before every batch.
+    pub(super) fn may_run(&self, job: Job) -> bool {
+        if !self.metadata.leads() {
+            return false;
+        }
+        let record = self.job_record(job).inspect_err(|error| error.report(job.name()));
+        record.is_ok_and(|record| !record.paused)
+    }
+
+    pub(super) fn job_record(&self, job: Job) -> Result<JobRecord, JobError> {
+        Ok(queries::job(&self.metadata.local(), job.name())?)
+    }
+
+    /// Whether an operator has asked the job to run since this was called last.
+    pub(super) fn take_run_request(&self, job: Job) -> bool {
+        // A row that cannot be read is reported by `may_run`.
+        self.job_record(job)
+            .is_ok_and(|record| self.itself.board.follow_runs(job, record.runs_requested))
+    }
+
+    /// Waits for the next turn, or until one of `jobs` is asked to run; `false` once they are to stop.
+    pub(super) async fn next_turn_of(&self, jobs: &[Job], stopped: &mut watch::Receiver<bool>) -> bool {
+        let mut left = self.times.tick;
+        while next_turn(stopped, left.min(LOOK_FOR_REQUESTS)).await {
+            left = left.saturating_sub(LOOK_FOR_REQUESTS);
+            if jobs.iter().any(|job| self.take_run_request(*job)) || left.is_zero() {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Moves a job's cursor; `false` where another leader has. Keeps nothing while the feature level has no cursors.
+    pub(super) async fn save_cursor(&self, job: Job, from: Bytes, to: Bytes) -> Result<bool, JobError> {
+        if !queries::has_feature(&self.metadata.local(), Feature::JobControl)? {
+            return Ok(true);
+        }
+        self.compare_and_set(job.control(JobChange::MoveCursor(MoveCursor { from, to })))
+            .await
+    }
+
+    /// Pauses a job until an operator resumes it.
+    pub(super) async fn pause(&self, job: Job, reason: &str) -> Result<(), JobError> {
+        if !queries::has_feature(&self.metadata.local(), Feature::JobControl)? {
+            return Err(JobError::LevelTooLow(Feature::JobControl));
+        }
+        self.compare_and_set(job.control(JobChange::Pause(reason.to_owned())))
+            .await
+            .map(drop)
+    }
+
+    /// Executes a command; `false` where its rows are not as they were seen any more.
+    pub(super) async fn compare_and_set(&self, command: Command) -> Result<bool, JobError> {
+        let name = command.name();
+        match self.metadata.execute(command).await? {
+            Outcome::Done => Ok(true),
+            Outcome::Rejected(Rejection::Changed) => Ok(false),
+            outcome => Err(JobError::Unexpected {
+                command: name,
+                outcome,
+            }),
+        }
+    }
+
+    pub(super) fn begin_pass(&self, job: Job, backend: Option<BackendId>) -> Pass {
+        self.itself.board.begin(job, backend)
+    }
+
+    /// Whether a job may go by this node's clock (C6). Where not, that is shown.
+    pub(super) fn may_go_by_clock(&self, job: Job, backend: Option<BackendId>) -> bool {
+        let tells_time = self.metadata.tells_time();
+        if !tells_time {
+            self.begin_pass(job, backend)
+                .hold("the leader's clock does not agree with the others", 0);
+        }
+        tells_time
+    }
+
+    /// The backend, if a job may send it requests. Where not, that is shown.
+    pub(super) fn usable_for(&self, job: Job, backend: BackendId) -> Option<Arc<AttachedBackend>> {
+        let attached = self
+            .backends
+            .get(backend)
+            .filter(|_| self.backends.is_usable(backend));
+        if attached.is_none() {
+            self.begin_pass(job, Some(backend))
+                .hold("the leader cannot use the backend", 0);
+        }
+        attached
+    }
+
+    /// The backends whose rows are `wanted`; none where they cannot be read, which is reported.
+    pub(super) fn backends_where(&self, job: Job, wanted: impl Fn(&BackendRecord) -> bool) -> Vec<BackendId> {
+        let rows = queries::backends(&self.metadata.local()).unwrap_or_else(|fault| {
+            JobError::from(fault).report(job.name());
+            Vec::new()
+        });
+        rows.into_iter()
+            .filter_map(|(id, row)| wanted(&row).then_some(id))
+            .collect()
+    }
+}

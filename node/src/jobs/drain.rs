@@ -1,0 +1,162 @@
+//! Ends drains (DESIGN 3.5, C7). The copies are moved by `replicate` and their bytes deleted by `collect`; here every
+//! node lets go of the backend, and the leader sweeps it a last time and removes it.
+
+use node_planner::{SealedEpochs, SweepReach, SweepTask, obstacles};
+use raft_machine::queries;
+use raft_types::commands::SetBackendState;
+use raft_types::records::{BackendRecord, BackendState, SweepPass};
+use raft_types::{BackendId, Command, EpochId};
+use tokio::sync::watch;
+
+use super::per_backend::PerBackend;
+use super::sweep::Swept;
+use super::{Job, JobError, Pass, Shared};
+use crate::replicas::AttachedBackend;
+
+pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
+    let mut backends = PerBackend::default();
+    while shared.next_turn_of(&[Job::Drain], &mut stopped).await {
+        if let Err(error) = shared.let_go_of_backends() {
+            error.report(Job::Drain.name());
+        }
+        for backend in shared.due_for_removal() {
+            let (shared, stopped) = (shared.clone(), stopped.clone());
+            backends.start(
+                backend,
+                async move { shared.finish_drain(backend, &stopped).await },
+            );
+        }
+    }
+    backends.finish().await;
+}
+
+impl Shared {
+    /// Ends an epoch that may still write to a draining backend, and drops the adapters of removed ones.
+    pub(super) fn let_go_of_backends(&self) -> Result<(), JobError> {
+        let view = self.metadata.local();
+        let epoch = self.epochs.current_id().map(|epoch| queries::epoch(&view, epoch));
+        let opened = epoch.transpose()?.flatten().map(|epoch| epoch.opened_index);
+        for (backend, row) in queries::backends(&view)? {
+            match row.state {
+                BackendState::Draining if opened.is_some_and(|opened| opened <= row.state_index) => {
+                    self.epochs.rotate()
+                }
+                BackendState::Removed => self.backends.remove(backend),
+                BackendState::Attaching | BackendState::Active | BackendState::Draining => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The backends that this node is to remove as soon as it can.
+    pub(super) fn due_for_removal(&self) -> Vec<BackendId> {
+        if !self.may_run(Job::Drain) {
+            return Vec::new();
+        }
+        self.backends_where(Job::Drain, BackendRecord::is_to_be_removed)
+    }
+
+    /// Removes a backend, or shows what stands in the way.
+    pub(super) async fn finish_drain(&self, backend: BackendId, stopped: &watch::Receiver<bool>) {
+        let pass = self.begin_pass(Job::Drain, Some(backend));
+        if let Err(error) = self.try_removal(backend, &pass, stopped).await {
+            pass.fail(&error);
+        }
+    }
+
+    async fn try_removal(
+        &self,
+        backend: BackendId,
+        pass: &Pass,
+        stopped: &watch::Receiver<bool>,
+    ) -> Result<(), JobError> {
+        let Some(row) =
+            queries::backend(&self.metadata.local(), backend)?.filter(BackendRecord::is_to_be_removed)
+        else {
+            return Ok(());
+        };
+        if row.is_abandoned() {
+            self.forget_contents(backend, pass, stopped).await?;
+        }
+        let obstacles = obstacles(&self.metadata.local(), backend, &row)?;
+        if !obstacles.is_empty() {
+            for obstacle in obstacles {
+                pass.hold(obstacle, 0);
+            }
+            return Ok(());
+        }
+        if row.is_abandoned() {
+            return self.set_removed(backend, &row).await.map(drop);
+        }
+        let Some(attached) = self
+            .backends
+            .get(backend)
+            .filter(|_| self.backends.is_usable(backend))
+        else {
+            pass.hold("the leader cannot use the backend for its last sweep", 0);
+            return Ok(());
+        };
+        if !self.sweep_last(&attached, stopped).await? {
+            pass.hold("the last sweep is repeated until it finds nothing", 0);
+            return Ok(());
+        }
+        // Only afterwards: until then the drain can be cancelled, and the backend needs its identity.
+        if self.set_removed(backend, &row).await? {
+            attached.vacate().await;
+        }
+        Ok(())
+    }
+
+    /// One sweep that stands for all that are outstanding, and covers forgotten epochs too: nobody will look there
+    /// again. Counts only if it finds nothing, since a backend may acknowledge a delete and keep the bytes.
+    async fn sweep_last(
+        &self,
+        attached: &AttachedBackend,
+        stopped: &watch::Receiver<bool>,
+    ) -> Result<bool, JobError> {
+        let sealed = SealedEpochs::read(&self.metadata.local())?;
+        let last = |task| SweepTask {
+            pass: SweepPass::Final,
+            ..task
+        };
+        let outstanding: Vec<_> = sealed.outstanding(attached.id).map(last).collect();
+        let life = self.incarnation.counter;
+        let mut sweeps = vec![SweepTask {
+            epoch: EpochId::default(),
+            incarnation: life,
+            reach: SweepReach::EndedEpochs,
+            pass: SweepPass::Final,
+        }];
+        sweeps.extend(outstanding.iter().filter(|task| task.incarnation != life));
+        for task in &sweeps {
+            match self.sweep(attached, task, stopped).await? {
+                Swept::Clean => {}
+                Swept::Wholly | Swept::Stopped => return Ok(false),
+                Swept::Partly(error) => return Err(error.into()),
+            }
+        }
+        // A disk that is not mounted lists nothing, too.
+        attached.confirm_identity().await?;
+        for task in &outstanding {
+            self.record(attached, task).await?;
+        }
+        Ok(true)
+    }
+
+    async fn set_removed(&self, backend: BackendId, row: &BackendRecord) -> Result<bool, JobError> {
+        // It may have been cancelled during the sweep, and a drain begun that is not to remove it.
+        if queries::backend(&self.metadata.local(), backend)?.as_ref() != Some(row) {
+            return Ok(false);
+        }
+        let remove = SetBackendState {
+            backend,
+            from: BackendState::Draining,
+            to: BackendState::Removed,
+        };
+        let is_removed = self.compare_and_set(Command::SetBackendState(remove)).await?;
+        if is_removed {
+            tracing::warn!(backend = %row.name, abandoned = row.is_abandoned(), "a backend was removed; its second sweeps are waived");
+        }
+        Ok(is_removed)
+    }
+}

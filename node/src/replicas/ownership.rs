@@ -1,0 +1,60 @@
+//! The identity of an attached backend: confirmed, written again, and deleted at the end (DESIGN 3.4).
+
+use node_backend::identity::{self, Verdict};
+use node_backend::{BackendKey, ListRequest, Listing, Operation, Result};
+
+use super::attached::AttachedBackend;
+
+impl AttachedBackend {
+    /// Reads the identity anew.
+    ///
+    /// # Errors
+    /// It is not ours, or the backend could not be asked.
+    pub(crate) async fn confirm_identity(&self) -> Result<()> {
+        match self.check_identity().await? {
+            Verdict::Ours => Ok(()),
+            verdict => Err(verdict.refusal(Operation::Get, self.backend.name())),
+        }
+    }
+
+    /// Writes the identity where there is none.
+    ///
+    /// # Errors
+    /// Another one is there, or the backend failed.
+    pub(crate) async fn restore_identity(&self) -> Result<()> {
+        identity::write_identity(self.guard.inner(), &self.prefix, self.guard.expected()).await?;
+        self.confirm_identity().await
+    }
+
+    /// Whether any attempt of this cluster lies there.
+    ///
+    /// # Errors
+    /// It could not be listed.
+    pub(crate) async fn holds_attempts(&self) -> Result<bool> {
+        let mut request = ListRequest::first(Listing::Objects, self.prefix.home());
+        loop {
+            let page = self.backend.list(&request).await?;
+            let mut attempts = page
+                .entries
+                .iter()
+                .filter_map(|entry| BackendKey::parse(&entry.key).ok()?.physical(&self.prefix));
+            if attempts.any(|attempt| attempt.cluster == self.guard.expected().cluster) {
+                return Ok(true);
+            }
+            let Some(next) = page.next else { return Ok(false) };
+            request = request.after(next);
+        }
+    }
+
+    /// Deletes keyring and identity after the removal. No row is left that would have it tried again, so a failure is
+    /// handed to the operator.
+    pub(crate) async fn vacate(&self) {
+        if let Err(error) = identity::vacate(self.guard.inner(), &self.prefix, self.guard.expected()).await {
+            tracing::warn!(
+                backend = %self.backend.name(),
+                error = &error as &dyn std::error::Error,
+                "keyring and identity may be left on a removed backend: delete them there"
+            );
+        }
+    }
+}
