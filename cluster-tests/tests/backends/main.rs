@@ -7,4 +7,6 @@
     reason = "tests fail by panicking"
 )]
 
+mod draining;
+mod job_board;
 mod provider;

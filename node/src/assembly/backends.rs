@@ -55,6 +55,11 @@ pub(crate) enum AttachError {
         /// What was found.
         verdict: Verdict,
     },
+    /// The settings still name a backend that an operator has removed.
+    #[error(
+        "backend {0} was removed: take it out of the settings, or run `holdfast admin backends attach {0}`"
+    )]
+    Removed(BackendName),
     /// The name stands for a backend of another kind.
     #[error("backend {name} was attached as {attached}, and is configured as {configured}")]
     OtherKind {
@@ -108,10 +113,26 @@ pub(crate) enum AttachError {
 }
 
 impl AttachError {
+    /// Whether the backend was reached, and will say the same until somebody changes something.
+    pub(super) fn is_an_answer(&self) -> bool {
+        match self {
+            Self::Backend { source, .. } => {
+                !matches!(source.kind(), ErrorKind::Unavailable) && source.operation() != Operation::Open
+            }
+            other => matches!(
+                other,
+                Self::NotOurs { .. } | Self::OtherKind { .. } | Self::OtherPrefix { .. }
+            ),
+        }
+    }
+
     /// Whether it is the backend that stands in the way, and not the state or a mistake in the file: the
     /// node can do without it, and it may be there later.
     fn is_of_the_backend(&self) -> bool {
-        matches!(self, Self::Backend { .. } | Self::NotOurs { .. })
+        matches!(
+            self,
+            Self::Backend { .. } | Self::NotOurs { .. } | Self::Removed(_)
+        )
     }
 }
 
@@ -138,6 +159,9 @@ impl Attacher<'_> {
         let mut first = None;
         let mut silent = Vec::new();
         for settings in backends {
+            if was_removed(self.metadata, &settings.name)? {
+                continue;
+            }
             let Ok(attached) = timeout(LONGEST_ATTACH, self.attach(settings)).await else {
                 tracing::error!(
                     backend = %settings.name,
@@ -205,7 +229,8 @@ impl Attacher<'_> {
     ) -> Result<(), AttachError> {
         let (id, row) = match queries::backend_by_name(&self.metadata.local(), name)? {
             Some(found) => found,
-            None => self.enter(name, kind, &prefix).await?,
+            None if was_removed(self.metadata, name)? => return Err(AttachError::Removed(name.clone())),
+            None => enter(self.metadata, name, kind, &prefix).await?,
         };
         if row.kind != kind {
             return Err(AttachError::OtherKind {
@@ -252,7 +277,7 @@ impl Attacher<'_> {
         if verdict == Verdict::Ours && row.state == BackendState::Attaching {
             let readers = vec![self.metadata.session().id()];
             let activate = Command::ActivateBackend(ActivateBackend { backend: id, readers });
-            match self.execute(name, activate).await? {
+            match execute(self.metadata, name, activate).await? {
                 // Where other nodes have sessions the leader activates it once all of them have read the
                 // identity; or another node was faster.
                 Outcome::Done | Outcome::Rejected(Rejection::SessionMissing(_) | Rejection::Changed) => {}
@@ -312,43 +337,6 @@ impl Attacher<'_> {
         Ok(())
     }
 
-    async fn enter(
-        &self,
-        name: &BackendName,
-        kind: &'static str,
-        prefix: &KeyPrefix,
-    ) -> Result<(BackendId, BackendRecord), AttachError> {
-        let mut nonce = [0; 16];
-        getrandom::fill(&mut nonce).map_err(AttachError::Random)?;
-        let attach = Command::AttachBackend(AttachBackend {
-            name: name.clone(),
-            kind: kind.to_owned(),
-            spec: Bytes::new(),
-            prefix: prefix.folder_path().to_owned(),
-            nonce: BackendNonce(nonce),
-        });
-        let outcome = self.execute(name, attach).await?;
-        let id = match outcome {
-            // Or another node has entered it meanwhile.
-            Outcome::BackendAttached(id) | Outcome::Rejected(Rejection::BackendExists(id)) => id,
-            outcome => {
-                return Err(AttachError::Refused {
-                    name: name.clone(),
-                    command: "AttachBackend",
-                    outcome,
-                });
-            }
-        };
-        match queries::backend(&self.metadata.local(), id)? {
-            Some(row) => Ok((id, row)),
-            None => Err(AttachError::Refused {
-                name: name.clone(),
-                command: "AttachBackend",
-                outcome,
-            }),
-        }
-    }
-
     fn expected(&self, backend: BackendId, nonce: BackendNonce) -> BackendIdentity {
         let Identity {
             cluster, incarnation, ..
@@ -360,14 +348,72 @@ impl Attacher<'_> {
             nonce,
         }
     }
+}
 
-    async fn execute(&self, name: &BackendName, command: Command) -> Result<Outcome, AttachError> {
-        let executed = self.metadata.execute(command).await;
-        executed.map_err(|source| AttachError::Execute {
+/// Makes the row of a backend, also under the name of one that was removed.
+///
+/// # Errors
+/// The command did not get through.
+pub(crate) async fn enter_backend(
+    metadata: &Metadata,
+    settings: &BackendSettings,
+) -> Result<(), AttachError> {
+    enter(metadata, &settings.name, kind(&settings.kind), &settings.prefix())
+        .await
+        .map(drop)
+}
+
+/// Whether the last backend of this name was removed.
+pub(super) fn was_removed(metadata: &Metadata, name: &BackendName) -> Result<bool, Fault> {
+    let last = queries::backends(&metadata.local())?
+        .into_iter()
+        .rfind(|(_, row)| row.name == *name);
+    Ok(last.is_some_and(|(_, row)| row.state == BackendState::Removed))
+}
+
+async fn enter(
+    metadata: &Metadata,
+    name: &BackendName,
+    kind: &'static str,
+    prefix: &KeyPrefix,
+) -> Result<(BackendId, BackendRecord), AttachError> {
+    let mut nonce = [0; 16];
+    getrandom::fill(&mut nonce).map_err(AttachError::Random)?;
+    let attach = Command::AttachBackend(AttachBackend {
+        name: name.clone(),
+        kind: kind.to_owned(),
+        spec: Bytes::new(),
+        prefix: prefix.folder_path().to_owned(),
+        nonce: BackendNonce(nonce),
+    });
+    let outcome = execute(metadata, name, attach).await?;
+    let id = match outcome {
+        // Or another node has entered it meanwhile.
+        Outcome::BackendAttached(id) | Outcome::Rejected(Rejection::BackendExists(id)) => id,
+        outcome => {
+            return Err(AttachError::Refused {
+                name: name.clone(),
+                command: "AttachBackend",
+                outcome,
+            });
+        }
+    };
+    match queries::backend(&metadata.local(), id)? {
+        Some(row) => Ok((id, row)),
+        None => Err(AttachError::Refused {
             name: name.clone(),
-            source,
-        })
+            command: "AttachBackend",
+            outcome,
+        }),
     }
+}
+
+async fn execute(metadata: &Metadata, name: &BackendName, command: Command) -> Result<Outcome, AttachError> {
+    let executed = metadata.execute(command).await;
+    executed.map_err(|source| AttachError::Execute {
+        name: name.clone(),
+        source,
+    })
 }
 
 /// Takes a backend over that an earlier life of the cluster has used: from then on its nodes delete nothing

@@ -1,17 +1,20 @@
-//! Attaches what the configuration names and could not be attached yet, as soon as it answers.
+//! Attaches what the settings name, as soon as they do and it answers.
 //!
 //! Each backend has a task of its own, so that one which hangs holds up no other (M2), and a task begins
 //! no look before the one before has ended, so that a disk which hangs costs one thread.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use node_backend::BodyMemory;
+use raft_types::BackendName;
 use raft_types::records::Identity;
 use tokio::task::JoinSet;
 
-use super::backends::{AttachError, Attacher, found_on};
-use crate::config::{BackendSecrets, BackendSettings};
+use super::backends::{AttachError, Attacher, found_on, was_removed};
+use super::settings::Agreement;
+use crate::config::{BackendKind, BackendSecrets, BackendSettings};
 use crate::lifecycle::chain;
 use crate::metadata::Metadata;
 use crate::replicas::Backends;
@@ -19,6 +22,9 @@ use crate::replicas::Backends;
 /// How often a backend that cannot be used is looked at. A disk is mounted by a person or a machine that
 /// starts; neither waits for a second.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// How seldom at last, where a provider answers and bills each look: within the minute that `admin backends attach` waits.
+const LONGEST_INTERVAL: Duration = Duration::from_secs(30);
 
 /// What it takes to attach a backend.
 #[derive(Debug, Clone)]
@@ -53,26 +59,89 @@ pub(super) struct KeepAttaching {
 }
 
 impl KeepAttaching {
-    pub(super) fn start(parts: &AttachParts, backends: &[BackendSettings]) -> Self {
+    /// `backends` are those that the node has started with.
+    pub(super) fn start(
+        parts: &AttachParts,
+        agreement: Arc<Agreement>,
+        backends: &[BackendSettings],
+    ) -> Self {
+        let keepers = backends.iter().map(|settings| {
+            (
+                settings.name.clone(),
+                Keeper::start(parts, settings, Adapter::Current),
+            )
+        });
         let mut tasks = JoinSet::new();
-        for settings in backends {
-            tasks.spawn(keep(parts.clone(), settings.clone()));
-        }
+        tasks.spawn(follow(parts.clone(), agreement, keepers.collect()));
         Self { _tasks: tasks }
     }
 }
 
-async fn keep(parts: AttachParts, settings: BackendSettings) {
-    let mut told = None;
+/// Keeps one backend attached until it is dropped.
+struct Keeper {
+    settings: BackendSettings,
+    _task: JoinSet<()>,
+}
+
+/// By which settings the adapter in use was opened, if there is one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Adapter {
+    Current,
+    /// It serves until the identity is found by the new ones.
+    Outdated,
+}
+
+impl Keeper {
+    fn start(parts: &AttachParts, settings: &BackendSettings, adapter: Adapter) -> Self {
+        let mut task = JoinSet::new();
+        task.spawn(keep(parts.clone(), settings.clone(), adapter));
+        Self {
+            settings: settings.clone(),
+            _task: task,
+        }
+    }
+}
+
+/// Lets the keepers follow the settings. A backend that these drop keeps its adapter, for an upload that was under way.
+async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTreeMap<BackendName, Keeper>) {
+    let mut followed = None;
     loop {
         tokio::time::sleep(INTERVAL).await;
-        if parts.backends.takes_writes(&settings.name) {
+        if agreement.revision().ok() == followed {
+            continue;
+        }
+        // Settings that cannot be read are reported by `Adopted`.
+        let Ok((revision, settings)) = agreement.present() else {
+            continue;
+        };
+        followed = Some(revision);
+        let mut earlier = std::mem::take(&mut keepers);
+        for backend in &settings.backends {
+            let same = earlier
+                .remove(&backend.name)
+                .filter(|keeper| keeper.settings.kind == backend.kind);
+            let keeper = same.unwrap_or_else(|| Keeper::start(&parts, backend, Adapter::Outdated));
+            keepers.insert(backend.name.clone(), keeper);
+        }
+    }
+}
+
+async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapter) {
+    let (mut told, mut pause) = (None, INTERVAL);
+    loop {
+        tokio::time::sleep(pause).await;
+        let waited = std::mem::replace(&mut pause, INTERVAL);
+        if adapter == Adapter::Current && parts.backends.takes_writes(&settings.name) {
             told = None;
             continue;
         }
         let Err(error) = attach(&parts, &settings).await else {
+            adapter = Adapter::Current;
             continue;
         };
+        if matches!(settings.kind, BackendKind::S3(_)) && error.is_an_answer() {
+            pause = (waited * 2).min(LONGEST_INTERVAL);
+        }
         // Said once, and again when it is something else.
         let why = chain(&error);
         if told.as_ref() != Some(&why) {
@@ -83,6 +152,10 @@ async fn keep(parts: AttachParts, settings: BackendSettings) {
 }
 
 async fn attach(parts: &AttachParts, settings: &BackendSettings) -> Result<(), AttachError> {
+    // Before any request: it is not ours to ask any more.
+    if was_removed(&parts.metadata, &settings.name)? {
+        return Err(AttachError::Removed(settings.name.clone()));
+    }
     // Without a limit: a disk that hangs costs this one thread, and not another each time.
     found_on(settings, &parts.secrets).await?;
     parts.attacher().attach(settings).await

@@ -34,6 +34,7 @@ mod used_backends;
 #[cfg(test)]
 pub(crate) use backends::Attacher;
 #[cfg(test)]
+pub(crate) use backends::enter_backend;
 pub(crate) use house_rules::HouseRules;
 pub(crate) use house_rules::Unfit;
 pub use new_life::{NewLifeError, Recovery, Restore};

@@ -358,7 +358,7 @@ impl Started<'_> {
         })?;
         let s3 = S3Service::new(gateway, config, bodies, observer);
         wait_until_active(&metadata, &settings.backends).await?;
-        let attaching = KeepAttaching::start(&attach, &settings.backends);
+        let attaching = KeepAttaching::start(&attach, Arc::clone(&agreement), &settings.backends);
         let gauges = Gauges::start(GaugeParts {
             metadata: metadata.clone(),
             keys: Arc::clone(&keys),

@@ -235,7 +235,7 @@ pub(crate) const ROOT: &[Key] = &[
     Key::new("buckets", Form::Sections(access::BUCKET), "Buckets that exist from the first start on, each with keys of its own.")
         .live(),
     Key::new("users", Form::Sections(access::USER), "Users and the buckets that they may use.").live(),
-    Key::new("backends", Form::Sections(storage::BACKEND), "Where the bytes lie; at least one.").required(),
+    Key::new("backends", Form::Sections(storage::BACKEND), "Where the bytes lie; at least one.").required().live(),
     Key::new("routing_strategy", Form::Choice(&["pack", "spread"]), "Which backend a new object goes to: `pack` fills them in the order of the file, `spread` takes the one that has used the smallest share of its quota, and among those without one the emptiest.")
         .default("pack")
         .live(),

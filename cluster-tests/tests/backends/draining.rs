@@ -1,0 +1,92 @@
+//! Backends come and go while the cluster serves.
+
+use std::time::Duration;
+
+use cluster_tests::{Cluster, Store, backend, wait};
+
+use crate::job_board::{admin, until_answer};
+
+const OBJECTS: usize = 12;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backend_is_replaced_without_a_restart_and_its_drain_outlives_the_leader() {
+    let (old, new) = (Store::s3("old"), Store::fs("new"));
+    let mut cluster = Cluster::start_over(3, &[&old], "").await;
+    cluster.client(0).put("/kept", "").await.expect(200);
+    for n in 0..OBJECTS {
+        cluster
+            .client(n % 3)
+            .put(&format!("/kept/{n}"), n.to_string())
+            .await
+            .expect(200);
+    }
+    let refused = admin(&cluster, 0, "backends drain old").expect(1);
+    assert!(refused.words.contains("would fall short"), "{refused:?}");
+    cluster.set_stores(&[&old, &new]);
+    cluster.reload().await;
+    until_answer(&cluster, 0, "backends list", |list| list[1]["state"] == "active").await;
+
+    cluster.let_lead(0).await;
+    admin(&cluster, 1, "jobs pause replicate").expect(0);
+    admin(&cluster, 2, "backends drain old --remove --detach").expect(0);
+    cluster.node_mut(0).kill();
+    until_answer(&cluster, 1, "backends progress", |drains| {
+        drains[0]["replicas_left"] == OBJECTS && drains[0]["waits_for"].to_string().contains("paused")
+    })
+    .await;
+    cluster.node_mut(0).run();
+    cluster.node_mut(0).ready().await;
+    admin(&cluster, 0, "jobs resume replicate").expect(0);
+    until_answer(&cluster, 1, "backends progress", |drains| drains[0].is_null()).await;
+    wait::until("an empty bucket", Duration::from_secs(60), || async {
+        let left = backend::all_files(old.folder());
+        left.is_empty().then_some(()).ok_or(format!("{left:?}"))
+    })
+    .await;
+
+    // The settings still name it, and not even a start brings it back.
+    cluster.node_mut(2).stop().await;
+    cluster.node_mut(2).run();
+    cluster.node_mut(2).ready().await;
+    until_answer(&cluster, 2, "backends list", |list| {
+        list[0]["state"] == "removed" && list[2].is_null()
+    })
+    .await;
+    let attached = admin(&cluster, 1, "backends attach old --json").expect(0).json();
+    assert_eq!(attached[2]["state"], "active");
+    let removed = admin(&cluster, 1, "backends drain new --remove").expect(0);
+    assert!(removed.words.contains("second sweep is waived"), "{removed:?}");
+
+    cluster.set_stores(&[&old]);
+    cluster.reload().await;
+    for n in 0..OBJECTS {
+        let read = cluster.client(n % 3).get(&format!("/kept/{n}")).await.expect(200);
+        assert_eq!(read.text(), n.to_string());
+    }
+    cluster.assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_backend_goes_only_with_consent_to_what_is_lost() {
+    let (dead, other) = (Store::s3("dead"), Store::fs("other"));
+    let mut cluster = Cluster::start_over(1, &[&dead, &other], "").await;
+    let s3 = cluster.client(0);
+    s3.put("/kept", "").await.expect(200);
+    s3.put("/kept/only-there", "gone").await.expect(200);
+    dead.down();
+    let declined = admin(&cluster, 0, "backends remove dead --accept-loss").expect(1);
+    assert!(declined.out.contains("only-there"), "{declined:?}");
+    until_answer(&cluster, 0, "backends list", |list| list[0]["state"] == "active").await;
+
+    admin(&cluster, 0, "backends remove dead --accept-loss --yes").expect(0);
+    assert_eq!(
+        admin(&cluster, 0, "backends lost --json").expect(0).json()[0]["key"],
+        "only-there"
+    );
+    assert_eq!(s3.list("kept").await, ["only-there"]);
+    s3.get("/kept/only-there").await.expect(503);
+    s3.put("/kept/only-there", "again").await.expect(200);
+    cluster.set_stores(&[&other]);
+    cluster.reload().await;
+    cluster.assert_no_orphans().await;
+}
