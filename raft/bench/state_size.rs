@@ -1,8 +1,12 @@
 //! How many bytes of compacted state an object takes: distinct keys of 40 bytes, every blob sealed and
-//! with two copies, written as a node writes them. Prints one line of JSON.
+//! with two copies, written as a node writes them. Then how fast those that lack a copy are found among them.
+//! Prints one line of JSON.
 //!
 //! `cargo run --release -p raft --bin raft-state-size [OBJECTS] [DIRECTORY]`
 
+mod short_blobs;
+
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,6 +27,8 @@ use raft_types::{
     IncarnationCounter, KeyVersion, MillisUtc, NodeName, ObjectKey, Outcome, PrincipalName,
 };
 
+use short_blobs::{SHORT, Search};
+
 /// Commands on their way at once.
 const WRITERS: u64 = 64;
 /// Copies of every blob, each on a backend of its own.
@@ -36,7 +42,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     let mut arguments = std::env::args().skip(1);
-    let objects = arguments.next().map_or(Ok(1_000_000), |text| text.parse())?;
+    let objects: u64 = arguments.next().map_or(Ok(1_000_000), |text| text.parse())?;
     let path = arguments.next().map_or_else(
         || std::env::temp_dir().join(format!("state-size-{}", std::process::id())),
         PathBuf::from,
@@ -50,22 +56,28 @@ async fn main() -> Result<(), Failure> {
     let session = Session::open(&node.handle(), SessionOptions::default()).await?;
     let place = prepare(&node.handle(), &session).await?;
     let begun = Instant::now();
-    write(&session, place, objects).await?;
+    write(&session, place, 0..objects, COPIES).await?;
     let seconds = begun.elapsed().as_secs_f64();
     let bytes = node.compact_state().await?;
+    write(&session, place, objects..objects + SHORT, COPIES - 1).await?;
+    node.compact_state().await?;
+    let search = short_blobs::search(&node.handle())?;
     drop(session);
     node.shutdown().await?;
     std::fs::remove_dir_all(&path)?;
-    report(objects, bytes, seconds);
+    report(objects, bytes, seconds, &search);
     Ok(())
 }
 
 #[expect(clippy::print_stdout, reason = "the report of a benchmark")]
-fn report(objects: u64, bytes: u64, seconds: f64) {
+fn report(objects: u64, bytes: u64, seconds: f64, search: &Search) {
     println!(
-        "{{\"objects\":{objects},\"bytes\":{bytes},\"bytes_per_object\":{:.1},\"commits_per_second\":{:.0}}}",
+        "{{\"objects\":{objects},\"bytes\":{bytes},\"bytes_per_object\":{:.1},\"commits_per_second\":{:.0},\
+         \"next_1000_short_ms\":{:.2},\"next_1000_short_with_rows_ms\":{:.2}}}",
         bytes as f64 / objects as f64,
-        objects as f64 / seconds
+        objects as f64 / seconds,
+        search.found.as_secs_f64() * 1e3,
+        search.with_rows.as_secs_f64() * 1e3
     );
 }
 
@@ -141,18 +153,18 @@ fn done(outcome: Outcome) -> Result<(), Failure> {
     }
 }
 
-async fn write(session: &Session, place: Place, objects: u64) -> Result<(), Failure> {
-    let next = Arc::new(AtomicU64::new(0));
+async fn write(session: &Session, place: Place, numbers: Range<u64>, copies: u32) -> Result<(), Failure> {
+    let next = Arc::new(AtomicU64::new(numbers.start));
     let mut writers = tokio::task::JoinSet::new();
     for _ in 0..WRITERS {
         let (session, next) = (session.clone(), Arc::clone(&next));
         writers.spawn(async move {
             loop {
                 let number = next.fetch_add(1, Ordering::Relaxed);
-                if number >= objects {
+                if number >= numbers.end {
                     return Ok::<_, Failure>(());
                 }
-                match session.execute(commit(place, number)?).await? {
+                match session.execute(commit(place, number, copies)?).await? {
                     Outcome::Committed(_) => {}
                     other => return Err(format!("a commit was answered with {other:?}").into()),
                 }
@@ -165,7 +177,7 @@ async fn write(session: &Session, place: Place, objects: u64) -> Result<(), Fail
     Ok(())
 }
 
-fn commit(place: Place, number: u64) -> Result<Command, Failure> {
+fn commit(place: Place, number: u64, copies: u32) -> Result<Command, Failure> {
     let replica = |copy: u32| NewReplica {
         backend: BackendId(copy + 1),
         incarnation: IncarnationCounter::FIRST,
@@ -188,7 +200,7 @@ fn commit(place: Place, number: u64) -> Result<Command, Failure> {
                 commitment: Bytes::copy_from_slice(&noise::<COMMITMENT_BYTES>(number ^ 3 << 40)),
             }),
         },
-        replicas: (0..COPIES).map(replica).collect(),
+        replicas: (0..copies).map(replica).collect(),
     };
     let object = NewObject {
         size,

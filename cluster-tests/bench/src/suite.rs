@@ -349,6 +349,13 @@ impl<'a> Suite<'a> {
         let told: serde_json::Value = serde_json::from_slice(&output.stdout)
             .map_err(|_| SuiteError::StateSize(String::from_utf8_lossy(&output.stderr).into_owned()))?;
         self.report.add(Figure {
+            name: "finding the next 1,000 objects that lack a copy".to_owned(),
+            value: told["next_1000_short_ms"].as_f64().unwrap_or(f64::NAN),
+            unit: "ms",
+            goal: Goal::Under(10.0),
+            detail: told.clone(),
+        });
+        self.report.add(Figure {
             name: "compacted state per object, 2 copies".to_owned(),
             value: told["bytes_per_object"].as_f64().unwrap_or(f64::NAN),
             unit: "bytes",
