@@ -1,13 +1,14 @@
 //! Replicas of blobs, and attempts that are to be deleted.
 
 use raft_types::commands::{
-    AddReplica, ClearSuspect, ConfirmDeleted, GarbageRow, GiveUpAttempts, MarkSuspect, RemoveReplica,
+    AddReplica, ClearSuspect, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts, MarkSuspect,
+    RemoveReplica,
 };
 use raft_types::keys::{BlobKey, EpochKey, GarbageKey, WorkKey};
 use raft_types::records::{
     BlobRecord, DeathCause, GarbageRecord, IncidentKind, ReplicaState, WorkKind, WorkRecord,
 };
-use raft_types::{AttemptAddress, BackendId, BlobId, Outcome, Rejection, limits};
+use raft_types::{AttemptAddress, BackendId, BlobId, Feature, Outcome, Rejection, limits};
 
 use super::attempts;
 use super::context::Context;
@@ -214,6 +215,28 @@ pub(super) fn remove_replica<T: ReadTables>(
         end_suspicion(context, blob, &record);
     }
     context.put(&BlobKey { blob }, &record);
+    Ok(Outcome::Done)
+}
+
+/// Ends the work on missing copies if as many are present as are wanted now.
+pub(super) fn end_shortage<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    command: &EndShortage,
+) -> Result<Outcome, Stop> {
+    context.require(Feature::Copies)?;
+    let EndShortage { blob, wanted } = *command;
+    let mut record = live(context, blob)?;
+    if record.present() < wanted.max(1) as usize {
+        return Err(Rejection::TooFewReplicas.into());
+    }
+    if record.short {
+        record.short = false;
+        context.delete(&WorkKey {
+            kind: WorkKind::Missing,
+            blob,
+        });
+        context.put(&BlobKey { blob }, &record);
+    }
     Ok(Outcome::Done)
 }
 

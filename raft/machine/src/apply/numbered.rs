@@ -179,6 +179,7 @@ fn dispatch<T: ReadTables>(
         Command::AddReplica(command) => blob::add_replica(context, command),
         Command::GiveUpAttempts(command) => blob::give_up(context, &command),
         Command::MarkSuspect(command) => blob::mark_suspect(context, &command),
+        Command::EndShortage(command) => blob::end_shortage(context, &command),
         Command::ClearSuspect(command) => blob::clear_suspect(context, &command),
         Command::RemoveReplica(command) => blob::remove_replica(context, &command),
         Command::ConfirmDeleted(command) => blob::confirm_deleted(context, &command),

@@ -388,6 +388,7 @@ impl Model {
             Command::AddReplica(command) => self.add_replica(command),
             Command::GiveUpAttempts(command) => self.give_up_attempts(command),
             Command::MarkSuspect(command) => self.mark_suspect(command),
+            Command::EndShortage(command) => self.end_shortage(command),
             Command::ClearSuspect(command) => self.clear_suspect(command),
             Command::RemoveReplica(command) => self.remove_replica(command),
             Command::ConfirmDeleted(command) => self.confirm_deleted(command),

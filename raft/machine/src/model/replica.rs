@@ -1,10 +1,11 @@
 //! Replicas that come and go, and attempts that are given up.
 
 use raft_types::commands::{
-    AddReplica, ClearSuspect, ConfirmDeleted, GarbageRow, GiveUpAttempts, MarkSuspect, RemoveReplica,
+    AddReplica, ClearSuspect, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts, MarkSuspect,
+    RemoveReplica,
 };
 use raft_types::records::{BackendState, DeathCause, WorkRecord};
-use raft_types::{BlobAttempt, BlobId, Outcome, Rejection, limits};
+use raft_types::{BlobAttempt, BlobId, Feature, Outcome, Rejection, limits};
 
 use super::blob::{Blob, Death, Fate, Replica, replica_of};
 use super::{Model, No, malformed};
@@ -165,6 +166,20 @@ impl Model {
         replica.fate = Fate::Removing(death);
         blob.end_suspicion();
         self.blobs.insert(id, blob);
+        Ok(Outcome::Done)
+    }
+
+    /// Nothing is missing of a blob that has the copies which are wanted now, at least one.
+    pub(super) fn end_shortage(&mut self, command: &EndShortage) -> Result<Outcome, No> {
+        if !self.has(Feature::Copies) {
+            return malformed("the command needs feature level 4");
+        }
+        let mut blob = self.live_blob(command.blob)?;
+        if blob.present() == 0 || blob.present() < command.wanted as usize {
+            return Err(Rejection::TooFewReplicas.into());
+        }
+        blob.missing = None;
+        self.blobs.insert(command.blob, blob);
         Ok(Outcome::Done)
     }
 

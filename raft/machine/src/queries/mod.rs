@@ -38,7 +38,7 @@ pub use listing::{ListEntry, ListPage, ListQuery, ListStart, list_objects};
 pub use losses::{Loss, LossPage, LostContent, losses};
 pub use manifest_part::{ManifestPart, has_due_completion, manifest_part};
 pub use objects::{Lookup, current, lookup};
-pub use queues::{garbage, job, release, release_row, work};
+pub use queues::{garbage, job, release, release_row, work, work_row};
 pub use reservations::{Occupancy, Room, occupancy, reservation};
 pub use sessions::{outcome, session, sessions};
 pub use uploads::{

@@ -48,6 +48,11 @@ pub fn release_row(tables: &impl ReadTables, row: RowId) -> Result<Option<Releas
     rows::get(tables, &ReleaseKey { row })
 }
 
+/// The urgent work of a kind on one blob.
+pub fn work_row(tables: &impl ReadTables, kind: WorkKind, blob: BlobId) -> Result<Option<WorkRecord>, Fault> {
+    rows::get(tables, &WorkKey { kind, blob })
+}
+
 /// At most `limit` blobs that need urgent work of a kind, those after the blob `after`.
 pub fn work(
     tables: &impl ReadTables,

@@ -148,6 +148,16 @@ record! {
 }
 
 record! {
+    /// Ends the work on missing copies of a live blob of which fewer are wanted than when it was written.
+    pub struct EndShortage {
+        /// The blob.
+        1 => blob: BlobId,
+        /// Refused unless this many copies are present; at least one.
+        2 => wanted: u32,
+    }
+}
+
+record! {
     /// Notes that attempts were deleted from a backend, or were not there. At most
     /// [`limits::CONFIRM_ROWS`](crate::limits::CONFIRM_ROWS); rows that are gone already are passed over.
     pub struct ConfirmDeleted {

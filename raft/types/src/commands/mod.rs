@@ -22,8 +22,8 @@ mod upload;
 pub use backend::{AbandonReplicas, ActivateBackend, AttachBackend, DrainBackend, SetBackendState};
 pub use backup::{BeginBackup, CompleteBackup};
 pub use blob::{
-    AddReplica, ClearSuspect, ConfirmDeleted, GarbageRow, GiveUpAttempts, MarkSuspect, NewBlob, NewReplica,
-    Release, RemoveReplica, Written,
+    AddReplica, ClearSuspect, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts, MarkSuspect, NewBlob,
+    NewReplica, Release, RemoveReplica, Written,
 };
 pub use bucket::{CreateBucket, DeleteBucket, SetVersioning};
 pub use cluster::{
@@ -126,6 +126,8 @@ choice! {
         55 => ConfirmDeleted(ConfirmDeleted),
         /// Walks on over dead content.
         56 => Release(Release),
+        /// Ends the work on missing copies that are no longer wanted.
+        120 => EndShortage(EndShortage),
 
         /// Enters a backend.
         60 => AttachBackend(AttachBackend),
@@ -207,6 +209,7 @@ impl Command {
             Command::RemoveReplica(_) => "RemoveReplica",
             Command::ConfirmDeleted(_) => "ConfirmDeleted",
             Command::Release(_) => "Release",
+            Command::EndShortage(_) => "EndShortage",
             Command::AttachBackend(_) => "AttachBackend",
             Command::ActivateBackend(_) => "ActivateBackend",
             Command::SetBackendState(_) => "SetBackendState",

@@ -368,6 +368,19 @@ proptest! {
 }
 
 #[test]
+fn the_encoding_of_the_end_of_a_shortage_is_the_one_that_was_released() {
+    let command = Command::EndShortage(EndShortage {
+        blob: BlobId([7; 16]),
+        wanted: 2,
+    });
+    assert_eq!(
+        hex::encode(command.encode()),
+        format!("c207140a10{}1002", "07".repeat(16))
+    );
+    assert_eq!(Command::decode(command.encode()).unwrap(), command);
+}
+
+#[test]
 fn the_attempts_of_a_command_are_all_that_it_names_as_its_own() {
     let named: Vec<_> = commands()
         .iter()

@@ -1,7 +1,8 @@
 //! Replicas: added, suspected, removed, confirmed as deleted.
 
 use raft_types::commands::{
-    AddReplica, ClearSuspect, ConfirmDeleted, GarbageRow, GiveUpAttempts, MarkSuspect, RemoveReplica,
+    AddReplica, ClearSuspect, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts, MarkSuspect,
+    RemoveReplica,
 };
 use raft_types::records::{DeathCause, ReplicaState, WorkKind};
 use raft_types::{Attempt, BackendId, BlobId, Command, EpochId, Rejection};
@@ -292,4 +293,21 @@ fn nobody_gives_up_the_attempts_of_another_session() {
     assert!(machine.garbage(1).is_empty());
     machine.done(give_up(machine.session.epoch));
     assert_eq!(machine.garbage(1).len(), 1);
+}
+
+#[test]
+fn a_shortage_ends_only_with_as_many_copies_as_are_wanted_now() {
+    let mut machine = Machine::ready();
+    let new = machine.new_blob(10, &[1]);
+    let blob = new.blob;
+    let mut written = written_of(vec![new]);
+    written.wanted = 3;
+    let commit = machine.commit("key", written);
+    machine.committed(Command::CommitObject(Box::new(commit)));
+    let end = |wanted| Command::EndShortage(EndShortage { blob, wanted });
+    let row = |machine: &Machine| queries::work_row(&machine.tables, WorkKind::Missing, blob).unwrap();
+    assert_eq!(machine.rejection(end(2)), Rejection::TooFewReplicas);
+    assert!(row(&machine).is_some());
+    machine.done(end(1));
+    assert_eq!(row(&machine), None);
 }

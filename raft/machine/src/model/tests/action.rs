@@ -28,6 +28,7 @@ pub(super) enum Action {
     AddReplica,
     Suspect,
     Clear,
+    EndShortage,
     RemoveReplica,
     GiveUp,
     Release,
@@ -78,7 +79,7 @@ pub(super) enum Action {
 }
 
 /// All of them, and how often each comes.
-pub(super) const ACTIONS: [(u32, Action); 60] = [
+pub(super) const ACTIONS: [(u32, Action); 61] = [
     (30, Action::Put),
     (12, Action::Copy),
     (12, Action::Delete),
@@ -92,6 +93,7 @@ pub(super) const ACTIONS: [(u32, Action); 60] = [
     (10, Action::AddReplica),
     (8, Action::Suspect),
     (5, Action::Clear),
+    (4, Action::EndShortage),
     (8, Action::RemoveReplica),
     (5, Action::GiveUp),
     (16, Action::Release),

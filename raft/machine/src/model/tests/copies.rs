@@ -1,8 +1,8 @@
 //! Copies, epochs, and what is to be deleted.
 
 use raft_types::commands::{
-    AddReplica, ClearSuspect, CloseEpoch, Command, ConfirmDeleted, GarbageRow, GiveUpAttempts, MarkSuspect,
-    OpenEpoch, RecordSweep, Release, RemoveReplica, SealEpoch, SweepMark,
+    AddReplica, ClearSuspect, CloseEpoch, Command, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts,
+    MarkSuspect, OpenEpoch, RecordSweep, Release, RemoveReplica, SealEpoch, SweepMark,
 };
 use raft_types::records::SweepPass;
 use raft_types::{EpochId, RowId, SessionId};
@@ -43,6 +43,10 @@ impl History {
                 let (blob, address) = self.some_address(dice)?;
                 Command::ClearSuspect(ClearSuspect { blob, address })
             }
+            Action::EndShortage => Command::EndShortage(EndShortage {
+                blob: self.some_blob(dice),
+                wanted: dice.one(&[1, 0, 2]),
+            }),
             Action::RemoveReplica => {
                 let (blob, address) = self.some_address(dice)?;
                 Command::RemoveReplica(RemoveReplica {

@@ -13,7 +13,7 @@ use super::{live, steps};
 use crate::queries;
 
 /// What commands come to where they happen, and which they are.
-const HAPPENED: [(&str, &str); 53] = [
+const HAPPENED: [(&str, &str); 54] = [
     ("AbandonReplicas", "Done"),
     ("AbortUpload", "Done"),
     ("ActivateBackend", "Done"),
@@ -40,6 +40,7 @@ const HAPPENED: [(&str, &str); 53] = [
     ("DismissIncident", "Done"),
     ("DrainBackend", "Done"),
     ("EndQuarantine", "Done"),
+    ("EndShortage", "Done"),
     ("ExpireCompletions", "Released"),
     ("GiveUpAttempts", "Done"),
     ("IssueToken", "Done"),
