@@ -34,23 +34,49 @@ struct Status {
     held: BTreeMap<String, u64>,
     /// Its latest failure.
     failure: Option<String>,
+    /// The number of that pass.
+    current: Option<u64>,
+    /// Passes that are not dropped: work that an earlier one began may still run.
+    alive: usize,
 }
 
-/// One turn of a job; ends when it is dropped. What it holds back is shown until the next one has ended.
+impl Status {
+    fn end_current(&mut self) {
+        if self.current.take().is_none() {
+            return;
+        }
+        self.report.passes += 1;
+        self.report.last_pass_ms = Some(now().0);
+        self.report.held = std::mem::take(&mut self.held);
+        self.report
+            .held
+            .extend(self.failure.take().map(|failure| (failure, 0)));
+    }
+}
+
+/// One turn of a job; ends when it is dropped or the next one begins. What it holds back is shown until the next one
+/// has ended.
 #[derive(Debug)]
 pub(super) struct Pass {
     board: Arc<Board>,
     lane: Lane,
+    number: u64,
 }
 
 impl Board {
     pub(super) fn begin(self: &Arc<Self>, job: Job, backend: Option<BackendId>) -> Pass {
-        let pass = Pass {
+        let lane = (job, backend);
+        let mut lanes = self.lanes.lock();
+        let status = lanes.entry(lane).or_default();
+        status.end_current();
+        let number = status.report.passes;
+        status.current = Some(number);
+        status.alive += 1;
+        Pass {
             board: Arc::clone(self),
-            lane: (job, backend),
-        };
-        pass.update(|status| status.report.running = true);
-        pass
+            lane,
+            number,
+        }
     }
 
     /// Whether `requested` is more than was followed before.
@@ -68,6 +94,7 @@ impl Board {
         let report = |((job, backend), status): (&Lane, &Status)| {
             let mut report = status.report.clone();
             job.name().clone_into(&mut report.job);
+            report.running = status.alive > 0;
             report.backend = backend.map(|backend| backend.0);
             report.held.extend(status.held.clone());
             report
@@ -116,25 +143,34 @@ impl Pass {
 
 impl Drop for Pass {
     fn drop(&mut self) {
-        self.update(
-            |Status {
-                 report,
-                 held,
-                 failure,
-             }| {
-                report.running = false;
-                report.passes += 1;
-                report.last_pass_ms = Some(now().0);
-                report.held = std::mem::take(held);
-                report.held.extend(failure.take().map(|failure| (failure, 0)));
-            },
-        );
+        self.update(|status| {
+            // The board may have been cleared meanwhile.
+            status.alive = status.alive.saturating_sub(1);
+            if status.current == Some(self.number) {
+                status.end_current();
+            }
+        });
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn work_that_outlasts_its_pass_neither_doubles_nor_wipes_the_reasons() {
+        let board = Arc::new(Board::default());
+        let shown = || {
+            let report = board.reports().remove(0);
+            (report.running, report.held["full"])
+        };
+        let earlier = board.begin(Job::Repair, None);
+        earlier.hold("full", 3);
+        board.begin(Job::Repair, None).hold("full", 2);
+        assert_eq!(shown(), (true, 2));
+        drop(earlier);
+        assert_eq!(shown(), (false, 2));
+    }
 
     #[test]
     fn reasons_are_bounded_and_stay_until_a_whole_pass_has_not_met_them() {
