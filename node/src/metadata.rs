@@ -79,6 +79,11 @@ impl Metadata {
         *self.applied.borrow()
     }
 
+    /// How many requests this node has begun so far: each starts a barrier.
+    pub(crate) fn requests_begun(&self) -> u64 {
+        self.reads.begun()
+    }
+
     /// Starts a barrier. Registers the read first: its view is not older than what is applied now.
     pub(crate) fn barrier(&self) -> Barrier {
         let guard = self.reads.register(self.applied_index());

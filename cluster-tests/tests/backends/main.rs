@@ -10,3 +10,4 @@
 mod draining;
 mod job_board;
 mod provider;
+mod repair;

@@ -10,6 +10,7 @@ mod placement;
 mod read_order;
 mod readers;
 mod removal;
+pub mod repair;
 mod sweep;
 #[cfg(test)]
 mod testing;

@@ -641,6 +641,7 @@ fn epoch_limits(settings: &ClusterSettings) -> EpochLimits {
 fn job_times(settings: &ClusterSettings) -> JobTimes {
     JobTimes {
         tick: settings.garbage.interval,
+        repair_tick: settings.garbage.interval.min(JobTimes::default().repair_tick),
         min_age: settings.garbage.min_age,
         max_age: settings.garbage.max_age,
         backup_hold: settings.garbage.backup_hold,

@@ -1,6 +1,6 @@
 //! What keeps the backends free of bytes that nobody refers to.
 //!
-//! Lives here: the loops and executors of collection, release, sweeps, epochs, the session and reports.
+//! Lives here: the loops and executors of collection, release, sweeps, repair, epochs, the session and reports.
 //! May not: a decision of what is due (that is `node-planner`), a deletion that no row or sealed epoch
 //! allows.
 //!
@@ -23,6 +23,7 @@ mod keep_keyring;
 mod keep_session;
 mod per_backend;
 mod prove_keys;
+mod repair;
 mod report;
 mod seal_silent;
 #[cfg(test)]
@@ -73,6 +74,8 @@ const STOP_LIMIT: Duration = Duration::from_secs(2);
 pub(crate) struct JobTimes {
     /// How often a job looks for something due when nothing woke it.
     pub(crate) tick: Duration,
+    /// The same for the jobs that mend copies, which must not become slow with the collection of garbage.
+    pub(crate) repair_tick: Duration,
     /// How long the dead are kept at least.
     pub(crate) min_age: Duration,
     /// After how long they are deleted although a read still runs.
@@ -89,6 +92,7 @@ impl Default for JobTimes {
     fn default() -> Self {
         Self {
             tick: Duration::from_secs(1),
+            repair_tick: Duration::from_secs(1),
             min_age: Duration::from_secs(5 * 60),
             max_age: Duration::from_secs(24 * 60 * 60),
             backup_hold: Duration::from_secs(48 * 60 * 60),
@@ -133,6 +137,15 @@ enum JobError {
     /// An epoch did not move on.
     #[error(transparent)]
     Epoch(#[from] crate::replicas::AdvanceError),
+    /// No attempt could be begun.
+    #[error(transparent)]
+    Begin(#[from] crate::replicas::BeginError),
+    /// A backend was taken away after the plan was made.
+    #[error("backend {0} is not attached here")]
+    NotAttached(raft_types::BackendId),
+    /// The thread that read the state panicked, or the process is going down.
+    #[error("the state was not read")]
+    Reader(#[from] tokio::task::JoinError),
     /// The keyring was not written.
     #[error(transparent)]
     Keys(#[from] KeysError),
@@ -219,6 +232,7 @@ impl Jobs {
         tasks.spawn(keep_epochs::run(shared.clone(), stopped.clone()));
         tasks.spawn(discard::run(shared.clone(), discards, stopped.clone()));
         tasks.spawn(keep_keyring::run(shared.clone(), stopped.clone()));
+        tasks.spawn(repair::run(shared.clone(), stopped.clone()));
         tasks.spawn(report::run(shared.clone(), stopped.clone()));
         tasks.spawn(watch_backends::run(shared.clone(), stopped.clone()));
         tasks.spawn(activate::run(shared.clone(), stopped.clone()));

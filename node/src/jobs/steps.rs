@@ -6,6 +6,7 @@ use node_planner::SealedEpochs;
 use raft_types::limits::ATTEMPTS;
 use tokio::sync::{mpsc, watch};
 
+use super::repair::{Claims, Repair, Walk};
 use super::{JobError, JobParts, JobTimes, Shared};
 use crate::replicas::{Discarded, Suspicion};
 
@@ -114,6 +115,20 @@ impl Steps {
             self.shared.finish_drain(backend, &self.running).await;
         }
         self.shared.let_go_of_backends().unwrap();
+    }
+
+    /// One pass over the work rows, by a job that remembers no earlier one.
+    pub(crate) async fn repair(&self) {
+        let mut repair = Repair::new(&self.shared, &Claims::default(), &self.running);
+        repair.turn().await.unwrap();
+        repair.finish().await;
+    }
+
+    /// One pass of the walk over the blobs, from its cursor, by a job that remembers no earlier one.
+    pub(crate) async fn replicate(&self) {
+        let mut walk = Walk::new(&self.shared, &Claims::default(), &self.running);
+        walk.turn().await.unwrap();
+        walk.finish().await;
     }
 
     /// Forgets results of uploads that are old enough.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -9,6 +10,7 @@ use parking_lot::Mutex;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Reads {
     running: Arc<Mutex<BTreeMap<u64, usize>>>,
+    begun: Arc<AtomicU64>,
 }
 
 /// Keeps a read registered until it is dropped.
@@ -22,11 +24,17 @@ impl Reads {
     /// Registers a read. `applied` is what is applied now, **before** the read takes its snapshot, so
     /// that the snapshot is never older than what was registered.
     pub(crate) fn register(&self, applied: u64) -> ReadGuard {
+        self.begun.fetch_add(1, Ordering::Relaxed);
         *self.running.lock().entry(applied).or_default() += 1;
         ReadGuard {
             running: Arc::clone(&self.running),
             index: applied,
         }
+    }
+
+    /// How many were registered so far.
+    pub(crate) fn begun(&self) -> u64 {
+        self.begun.load(Ordering::Relaxed)
     }
 
     /// Everything that died up to this index is no longer needed by any read: the smaller of

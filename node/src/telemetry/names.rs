@@ -83,6 +83,16 @@ pub(crate) const DRAIN_ACTIVE: &str = "s3o_drain_active";
 pub(crate) const JOB_PAUSED: &str = "s3o_job_paused";
 pub(crate) const BLOBS_LOST: &str = "s3o_blobs_lost";
 pub(crate) const CONFIG_DRIFT: &str = "s3o_config_drift";
+pub(crate) const BLOBS_SHORT: &str = "s3o_replication_pending";
+pub(crate) const BLOBS_SUSPECT: &str = "s3o_blobs_suspect";
+pub(crate) const BLOBS_HELD: &str = "s3o_replication_held";
+pub(crate) const MASS_SUSPICION: &str = "s3o_mass_suspicion";
+pub(crate) const COPIES_CREATED: &str = "s3o_replication_copies_created_total";
+pub(crate) const COPIED_BYTES: &str = "s3o_replication_bytes_total";
+pub(crate) const COPY_ERRORS: &str = "s3o_replication_errors_total";
+pub(crate) const COPIES_REMOVED: &str = "s3o_over_replication_removed_total";
+pub(crate) const COPIES_DRAINED: &str = "s3o_drain_objects_moved_total";
+pub(crate) const DRAINED_BYTES: &str = "s3o_drain_bytes_moved_total";
 pub(crate) const CLOCK_AHEAD: &str = "s3o_replicated_clock_ahead_seconds";
 pub(crate) const CLEANUP_QUEUE_PROCESSED: &str = "s3o_cleanup_queue_processed_total";
 pub(crate) const ENCRYPTION_OPERATIONS: &str = "s3o_encryption_operations_total";
@@ -411,6 +421,44 @@ pub const CATALOGUE: &[Metric] = &[
         &[],
         "Replicas whose bytes were missing or wrong when they were read.",
     ),
+    gauge(
+        BLOBS_SHORT,
+        &[],
+        "Blobs that were committed with too few copies and still lack some; told by the leader.",
+    ),
+    gauge(
+        BLOBS_SUSPECT,
+        &[],
+        "Blobs with a copy that was found missing or damaged; told by the leader.",
+    ),
+    gauge(
+        BLOBS_HELD,
+        &["job"],
+        "Blobs that the last pass of repair or replicate could not help; `holdfast admin jobs` says why.",
+    ),
+    gauge(
+        MASS_SUSPICION,
+        &[],
+        "1 while repair is paused because too many copies were suspected within an hour.",
+    ),
+    counter(COPIES_CREATED, &[], "Copies that jobs made."),
+    counter(COPIED_BYTES, &[], "Their bytes as stored."),
+    counter(
+        COPY_ERRORS,
+        &[],
+        "Reads, writes and commands that failed while jobs worked on copies.",
+    ),
+    counter(
+        COPIES_REMOVED,
+        &[],
+        "Copies that were removed as surplus, replaced suspects included.",
+    ),
+    counter(
+        COPIES_DRAINED,
+        &[],
+        "Copies that were taken off draining backends.",
+    ),
+    counter(DRAINED_BYTES, &[], "Their bytes as stored."),
     counter(
         "s3o_job_failures_total",
         &["job"],

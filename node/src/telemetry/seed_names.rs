@@ -29,7 +29,7 @@ enum Fate {
 use Fate::{Differs, Instead, Later, Same, Without};
 
 const QUOTAS: &str = "quotas and budgets";
-const COPIES: &str = "copies on several backends";
+const NO_RUNS: &str = "copies are mended continuously, not in runs";
 const LIMITS: &str = "limits on requests";
 const REBALANCING: &str = "rebalancing";
 
@@ -102,17 +102,29 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     ("rebalance_duration_seconds", &["strategy"], Later(REBALANCING)),
     ("rebalance_skipped_total", &["reason"], Later(REBALANCING)),
     ("rebalance_pending", &[], Later(REBALANCING)),
-    ("replication_pending", &[], Later(COPIES)),
-    ("replication_copies_created_total", &[], Later(COPIES)),
-    ("replication_errors_total", &[], Later(COPIES)),
-    ("replication_duration_seconds", &[], Later(COPIES)),
-    ("replication_runs_total", &["status"], Later(COPIES)),
-    ("replication_health_copies_total", &[], Later(COPIES)),
-    ("over_replication_pending", &[], Later(COPIES)),
-    ("over_replication_removed_total", &[], Later(COPIES)),
-    ("over_replication_errors_total", &[], Later(COPIES)),
-    ("over_replication_runs_total", &["status"], Later(COPIES)),
-    ("over_replication_duration_seconds", &[], Later(COPIES)),
+    ("replication_pending", &[], Same),
+    ("replication_copies_created_total", &[], Same),
+    ("replication_errors_total", &[], Same),
+    ("replication_duration_seconds", &[], Without(NO_RUNS)),
+    ("replication_runs_total", &["status"], Without(NO_RUNS)),
+    (
+        "replication_health_copies_total",
+        &[],
+        Instead("`s3o_replication_copies_created_total`, whatever the cause"),
+    ),
+    (
+        "over_replication_pending",
+        &[],
+        Instead("`s3o_replication_held`: a surplus that can be removed is removed when it is found"),
+    ),
+    ("over_replication_removed_total", &[], Same),
+    (
+        "over_replication_errors_total",
+        &[],
+        Instead("`s3o_replication_errors_total`"),
+    ),
+    ("over_replication_runs_total", &["status"], Without(NO_RUNS)),
+    ("over_replication_duration_seconds", &[], Without(NO_RUNS)),
     ("circuit_breaker_state", &["name"], Same),
     ("circuit_breaker_transitions_total", &["name", "from", "to"], Same),
     (
@@ -146,8 +158,8 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     ("lifecycle_failed_total", &[], Later("lifecycle rules")),
     ("lifecycle_runs_total", &["status"], Later("lifecycle rules")),
     ("audit_events_total", &["event"], Same),
-    ("drain_objects_moved_total", &[], Later("draining")),
-    ("drain_bytes_moved_total", &[], Later("draining")),
+    ("drain_objects_moved_total", &[], Same),
+    ("drain_bytes_moved_total", &[], Same),
     ("drain_active", &[], Same),
     ("encryption_operations_total", &["op"], Same),
     ("encryption_errors_total", &["op", "error_type"], Same),

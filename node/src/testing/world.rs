@@ -78,6 +78,7 @@ impl Default for Options {
             epochs: EpochLimits::default(),
             times: JobTimes {
                 tick: Duration::from_millis(1),
+                repair_tick: Duration::from_millis(1),
                 min_age: Duration::ZERO,
                 max_age: Duration::from_secs(60 * 60),
                 backup_hold: Duration::from_secs(60 * 60),

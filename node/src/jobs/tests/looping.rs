@@ -4,12 +4,12 @@ use api::port::{BodyError, Error, WriteConditions};
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::{ErrorKind, Operation};
 use raft::OpenSessionError;
-use raft_types::commands::{OpenSession, Proposal};
+use raft_types::commands::{JobChange, OpenSession, Proposal};
 use raft_types::records::ReplicaState;
 use raft_types::{BootNonce, Envelope, Record};
 
-use crate::jobs::Jobs;
 use crate::jobs::keep_session::SessionLost;
+use crate::jobs::{Job, Jobs};
 use crate::lifecycle::Failure;
 use crate::testing::{Options, TestBody, World, bytes, until};
 
@@ -60,6 +60,8 @@ async fn running_jobs_clean_up_after_everything() {
 #[tokio::test]
 async fn running_jobs_report_what_reads_find() {
     let mut world = World::with(Options::two_copies()).await;
+    let pause = JobChange::Pause("it would clear the suspect at once".to_owned());
+    world.metadata.execute(Job::Repair.control(pause)).await.unwrap();
     let jobs = Jobs::start(world.take_jobs());
     world.put("k", &bytes(1, 9_000)).await.unwrap();
     let blob = world.blobs_of("k")[0];

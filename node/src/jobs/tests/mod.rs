@@ -3,5 +3,6 @@
 mod collecting;
 mod discarding;
 mod looping;
+mod repairing;
 mod sessions;
 mod sweeping;

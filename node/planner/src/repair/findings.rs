@@ -1,0 +1,54 @@
+//! What an executor has learnt of one blob since it began to work on it.
+
+use raft_types::records::Replica;
+use raft_types::{AttemptAddress, BackendId};
+
+/// What came of handling the bytes of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Finding {
+    /// It was just written and verified.
+    Written,
+    /// It was read to its end, and has the length and the checksum of its blob.
+    Sound,
+    /// It is missing, or holds other bytes.
+    Damaged,
+    /// Its backend failed, which says nothing about the bytes.
+    Unreadable,
+}
+
+/// What was learnt of one blob. Never stored: after a crash it is learnt again.
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    replicas: Vec<(AttemptAddress, Finding)>,
+    pub(super) refusing: Vec<BackendId>,
+    pub(super) removed: usize,
+}
+
+impl Findings {
+    /// Notes what was found of a replica. The latest finding holds.
+    pub fn note(&mut self, address: AttemptAddress, finding: Finding) {
+        self.replicas.push((address, finding));
+    }
+
+    /// Notes that a backend did not take a copy.
+    pub fn note_refusal(&mut self, backend: BackendId) {
+        self.refusing.push(backend);
+    }
+
+    /// Notes that a replica was removed.
+    pub fn note_removal(&mut self) {
+        self.removed += 1;
+    }
+
+    pub(super) fn of(&self, replica: &Replica) -> Option<Finding> {
+        let latest = self
+            .replicas
+            .iter()
+            .rfind(|(address, _)| *address == replica.address());
+        latest.map(|(_, finding)| *finding)
+    }
+
+    pub(super) fn has_failed(&self, replica: &Replica) -> bool {
+        matches!(self.of(replica), Some(Finding::Damaged | Finding::Unreadable))
+    }
+}

@@ -1,0 +1,142 @@
+//! Which blobs have a next step: one page of the work index, or of the table of blobs.
+
+use std::collections::BTreeMap;
+
+use raft_machine::queries::{self, EpochState};
+use raft_machine::{Fault, ReadTables};
+use raft_types::records::{BlobRecord, ReplicaState, WorkKind};
+use raft_types::{BackendId, BlobId, MillisUtc};
+
+use super::{Findings, Obstacle, Policy, next_step};
+
+/// Where blobs are looked for, the most urgent first. A blob is worked on by the first lane that lists it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lane {
+    /// Work rows of blobs with a suspect copy.
+    Suspect,
+    /// Work rows of blobs that were committed with too few copies.
+    Missing,
+    /// All blobs.
+    Walk,
+}
+
+impl Lane {
+    /// The first lane that lists a blob.
+    pub fn of(record: &BlobRecord) -> Self {
+        if record
+            .replicas
+            .iter()
+            .any(|replica| replica.state == ReplicaState::Suspect)
+        {
+            return Self::Suspect;
+        }
+        if record.short { Self::Missing } else { Self::Walk }
+    }
+}
+
+/// What a page of a lane holds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Page {
+    /// Blobs that have a next step.
+    pub due: Vec<BlobId>,
+    /// How many need something that cannot be done now.
+    pub held: BTreeMap<Obstacle, u64>,
+    /// All work rows of the page, each with the time since which it stands.
+    pub work: Vec<(MillisUtc, BlobId)>,
+    /// After which blob the next page begins; `None` at the end.
+    pub next: Option<BlobId>,
+}
+
+/// Looks at `limit` rows of a lane, those after the blob `after`.
+///
+/// # Errors
+/// The state could not be read.
+pub fn plan_page(
+    tables: &impl ReadTables,
+    policy: &Policy,
+    lane: Lane,
+    after: Option<BlobId>,
+    limit: usize,
+) -> Result<Page, Fault> {
+    let kind = match lane {
+        Lane::Suspect => WorkKind::Suspect,
+        Lane::Missing => WorkKind::Missing,
+        Lane::Walk => return plan_walk(tables, policy, after, limit),
+    };
+    let rows = queries::work(tables, kind, after, limit)?;
+    let mut page = Page::of(&rows, limit);
+    for (blob, work) in rows {
+        page.work.push((work.since, blob));
+        if let Some(record) = queries::blob(tables, blob)?.filter(|record| Lane::of(record) == lane) {
+            page.add(policy, blob, &record, &pending_backends(tables, blob, &record)?);
+        }
+    }
+    Ok(page)
+}
+
+fn plan_walk(
+    tables: &impl ReadTables,
+    policy: &Policy,
+    after: Option<BlobId>,
+    limit: usize,
+) -> Result<Page, Fault> {
+    let rows = queries::blobs_after(tables, after, limit)?;
+    let mut page = Page::of(&rows, limit);
+    for (blob, record) in rows {
+        match Lane::of(&record) {
+            Lane::Walk => page.add(policy, blob, &record, &[]),
+            Lane::Suspect | Lane::Missing => page.hold(Obstacle::AwaitsRepair),
+        }
+    }
+    Ok(page)
+}
+
+/// The backends to which the request that wrote a blob may still add a copy. That ends with the attempt's epoch,
+/// and so with its session at the latest.
+///
+/// # Errors
+/// The state could not be read.
+pub fn pending_backends(
+    tables: &impl ReadTables,
+    blob: BlobId,
+    record: &BlobRecord,
+) -> Result<Vec<BackendId>, Fault> {
+    let mut backends = Vec::new();
+    if !record.short {
+        return Ok(backends);
+    }
+    let work = queries::work_row(tables, WorkKind::Missing, blob)?;
+    for attempt in work.iter().flat_map(|work| &work.pending) {
+        if let Some(epoch) = queries::epoch(tables, attempt.address.epoch)?
+            && matches!(
+                queries::epoch_state(tables, &epoch)?,
+                EpochState::Open | EpochState::Closing
+            )
+        {
+            backends.push(attempt.address.backend);
+        }
+    }
+    Ok(backends)
+}
+
+impl Page {
+    fn of<R>(rows: &[(BlobId, R)], limit: usize) -> Self {
+        let last = rows.last().filter(|_| rows.len() >= limit);
+        Self {
+            next: last.map(|(blob, _)| *blob),
+            ..Self::default()
+        }
+    }
+
+    fn add(&mut self, policy: &Policy, blob: BlobId, record: &BlobRecord, pending: &[BackendId]) {
+        match next_step(policy, record, pending, &Findings::default()) {
+            Ok(Some(_)) => self.due.push(blob),
+            Ok(None) => {}
+            Err(obstacle) => self.hold(obstacle),
+        }
+    }
+
+    fn hold(&mut self, obstacle: Obstacle) {
+        *self.held.entry(obstacle).or_default() += 1;
+    }
+}

@@ -1,0 +1,102 @@
+//! How many copies are wanted, and which backends can hold them.
+
+use raft_types::BackendId;
+use raft_types::records::{BackendState, BlobRecord, Replica, ReplicaState};
+
+use crate::{Availability, Candidate, Domain, RoutingStrategy};
+
+/// The settings and the backends at one moment.
+#[derive(Clone, Debug)]
+pub struct Policy {
+    /// Copies of every blob; at least one.
+    pub factor: usize,
+    /// Where a new copy goes.
+    pub strategy: RoutingStrategy,
+    /// All backends that are not removed.
+    pub backends: Vec<Candidate>,
+    /// Those that have been down for so long that their copies no longer count.
+    pub away: Vec<BackendId>,
+    /// Those that have refused copies lately, and are offered none for the moment.
+    pub refusing: Vec<BackendId>,
+}
+
+impl Policy {
+    /// Whether something has changed since `earlier` for which all blobs deserve another look at once. The bytes
+    /// that are used change with every write, and do not count.
+    pub fn differs_from(&self, earlier: &Self) -> bool {
+        let outline = |of: &Candidate| {
+            let is_down = of.availability == Availability::Down;
+            (of.backend, of.state, of.domain, of.quota, is_down)
+        };
+        self.factor != earlier.factor
+            || self.away != earlier.away
+            || self
+                .backends
+                .iter()
+                .map(outline)
+                .ne(earlier.backends.iter().map(outline))
+    }
+
+    /// Whether a backend is being drained.
+    pub fn has_drain(&self) -> bool {
+        self.backends
+            .iter()
+            .any(|backend| backend.state == BackendState::Draining)
+    }
+
+    /// Whether a blob has too few copies, as opposed to copies in the wrong places.
+    pub fn is_at_risk(&self, record: &BlobRecord) -> bool {
+        self.counted(record).count() < self.factor
+    }
+
+    pub(super) fn is_reachable(&self, backend: BackendId) -> bool {
+        self.backend(backend)
+            .is_some_and(|found| found.availability != Availability::Down)
+    }
+
+    pub(super) fn is_active(&self, backend: BackendId) -> bool {
+        self.backend(backend)
+            .is_some_and(|found| found.state == BackendState::Active)
+    }
+
+    /// Whether one of `others` lies in the failure domain of `backend`.
+    pub(super) fn shares_domain(&self, backend: BackendId, others: &[&Replica]) -> bool {
+        let domain = self.domain(backend);
+        others.iter().any(|other| self.domain(other.backend) == domain)
+    }
+
+    /// The copies that stay, `factor` at most: in as many domains as can be, then those that can be reached, then
+    /// the oldest. So what was made for a backend that was away goes when that returns.
+    pub(super) fn keepers<'a>(&self, record: &'a BlobRecord) -> Vec<&'a Replica> {
+        let mut counted: Vec<_> = self
+            .counted(record)
+            .filter(|replica| self.is_active(replica.backend))
+            .collect();
+        counted.sort_by_key(|replica| !self.is_reachable(replica.backend));
+        let (mut keepers, mut doubled) = (Vec::new(), Vec::new());
+        for replica in counted {
+            if self.shares_domain(replica.backend, &keepers) {
+                doubled.push(replica);
+            } else {
+                keepers.push(replica);
+            }
+        }
+        keepers.append(&mut doubled);
+        keepers.truncate(self.factor);
+        keepers
+    }
+
+    fn counted<'a>(&self, record: &'a BlobRecord) -> impl Iterator<Item = &'a Replica> {
+        let replicas = record.replicas.iter();
+        replicas
+            .filter(|replica| replica.state == ReplicaState::Present && !self.away.contains(&replica.backend))
+    }
+
+    fn domain(&self, backend: BackendId) -> Option<Domain> {
+        self.backend(backend).map(|found| found.domain)
+    }
+
+    fn backend(&self, backend: BackendId) -> Option<&Candidate> {
+        self.backends.iter().find(|found| found.backend == backend)
+    }
+}

@@ -1,0 +1,273 @@
+//! The next step for one blob.
+
+use std::fmt;
+
+use raft_types::records::{BlobRecord, Replica, ReplicaState};
+use raft_types::{AttemptAddress, BackendId, limits};
+
+use super::{Finding, Findings, Policy};
+use crate::{Placement, place};
+
+/// Dead attempts of one blob on one backend after which it gets no other until they are deleted. They stand in the
+/// blob's row, which holds [`limits::REPLICAS`]: one backend that fails must not fill it for all.
+pub(super) const DEAD_ATTEMPTS: usize = 8;
+
+/// One thing to do for a blob. After it the next is planned, on the row as it is then.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Read a replica to its end and note the finding.
+    Verify(AttemptAddress),
+    /// Make a suspect present again.
+    Clear(AttemptAddress),
+    /// Add a copy.
+    Copy {
+        /// Any of these serves; at least one.
+        sources: Vec<Replica>,
+        /// Where it goes.
+        target: BackendId,
+    },
+    /// Remove a replica.
+    Remove {
+        /// The replica.
+        address: AttemptAddress,
+        /// All others that are present now: apply refuses the removal if there are fewer by then.
+        keep: u32,
+    },
+    /// End a shortage that was recorded under a higher factor.
+    EndShortage {
+        /// The copies that are wanted now.
+        wanted: u32,
+    },
+}
+
+/// Why a blob that needs something does not get it now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    /// The request that wrote it still makes the copies.
+    Pending,
+    /// No backend takes a copy.
+    NoTarget,
+    /// No present copy can be read.
+    NoSource,
+    /// No copy is present.
+    NoSoundCopy,
+    /// A copy has to be verified, and cannot be read.
+    Unverified,
+    /// It belongs to a more urgent lane.
+    AwaitsRepair,
+    /// A command did not get through, or was rejected.
+    NotRecorded,
+    /// The cluster's feature level lacks the command.
+    FeatureLevel,
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Pending => "the node that took the upload is still writing the copy",
+            Self::NoTarget => {
+                "no backend takes another copy: the others are down, draining, full or refusing"
+            }
+            Self::NoSource => "no backend that has a copy can be read",
+            Self::NoSoundCopy => "every copy is missing or damaged",
+            Self::Unverified => "a copy has to be verified on a backend that cannot be read",
+            Self::AwaitsRepair => "a copy is missing or suspect, which the job `repair` mends first",
+            Self::NotRecorded => "the last change was not recorded and is tried again",
+            Self::FeatureLevel => {
+                "a shortage under an earlier factor ends after `holdfast admin upgrade finalize`"
+            }
+        })
+    }
+}
+
+/// What to do next for a blob; `None` where it needs nothing. `pending` are the backends to which the request that
+/// wrote it still writes.
+///
+/// # Errors
+/// It needs something that cannot be done now.
+pub fn next_step(
+    policy: &Policy,
+    record: &BlobRecord,
+    pending: &[BackendId],
+    findings: &Findings,
+) -> Result<Option<Step>, Obstacle> {
+    let Some(content) = record.content.as_ref().filter(|_| record.is_live()) else {
+        return Ok(None);
+    };
+    let copies = Copies {
+        policy,
+        record,
+        findings,
+        stored: content.stored,
+        keepers: policy.keepers(record),
+    };
+    if let Some(step) = copies.examine_suspect() {
+        return Ok(Some(step));
+    }
+    if copies.keepers.len() < policy.factor {
+        return copies
+            .add_missing(pending)
+            .or_else(|obstacle| copies.remove_replaced().ok_or(obstacle))
+            .map(Some);
+    }
+    if record.short {
+        let wanted = u32::try_from(policy.factor).unwrap_or(u32::MAX);
+        return Ok(Some(Step::EndShortage { wanted }));
+    }
+    if let Some(surplus) = copies.surplus() {
+        return copies.remove(surplus).map(Some);
+    }
+    if copies.in_state(ReplicaState::Suspect).next().is_some() {
+        return Err(Obstacle::Unverified);
+    }
+    copies
+        .target_in_another_domain()
+        .map(|target| copies.copy_to(target))
+        .transpose()
+}
+
+/// The copies of one blob in the light of the policy.
+struct Copies<'a> {
+    policy: &'a Policy,
+    record: &'a BlobRecord,
+    findings: &'a Findings,
+    stored: u64,
+    keepers: Vec<&'a Replica>,
+}
+
+impl Copies<'_> {
+    /// A report may come of a bad wire or a bad node, so the bytes are asked first.
+    fn examine_suspect(&self) -> Option<Step> {
+        self.in_state(ReplicaState::Suspect)
+            .filter(|suspect| {
+                self.policy.is_reachable(suspect.backend) && !self.is_present_on(suspect.backend)
+            })
+            .find_map(|suspect| match self.findings.of(suspect) {
+                None | Some(Finding::Written) => Some(Step::Verify(suspect.address())),
+                Some(Finding::Sound) => Some(Step::Clear(suspect.address())),
+                Some(Finding::Damaged | Finding::Unreadable) => None,
+            })
+    }
+
+    fn add_missing(&self, pending: &[BackendId]) -> Result<Step, Obstacle> {
+        if self.keepers.len() + pending.len() >= self.policy.factor {
+            return Err(Obstacle::Pending);
+        }
+        let sources = self.sources()?;
+        let target = self.target(pending).ok_or(Obstacle::NoTarget)?;
+        Ok(Step::Copy { sources, target })
+    }
+
+    /// A suspect that was replaced on its own backend goes even while the blob is short.
+    fn remove_replaced(&self) -> Option<Step> {
+        let is_replaced =
+            |suspect: &&Replica| self.keepers.iter().any(|kept| kept.backend == suspect.backend);
+        self.remove(self.in_state(ReplicaState::Suspect).find(is_replaced)?)
+            .ok()
+    }
+
+    /// What lies on an active backend that is down is left alone: it cannot be deleted, and may be needed yet.
+    fn surplus(&self) -> Option<&Replica> {
+        self.in_state(ReplicaState::Suspect)
+            .chain(self.in_state(ReplicaState::Present))
+            .filter(|replica| !self.keepers.contains(replica))
+            .find(|replica| {
+                self.policy.is_reachable(replica.backend) || !self.policy.is_active(replica.backend)
+            })
+    }
+
+    /// No copy goes on the word of a row. Either one was just written in its place, or all that stay were just read.
+    fn remove(&self, replica: &Replica) -> Result<Step, Obstacle> {
+        let keepers = || self.keepers.iter().copied();
+        let written = keepers().filter(|kept| self.findings.of(kept) == Some(Finding::Written));
+        if written.count() <= self.findings.removed {
+            if !keepers().all(|kept| self.is_readable(kept)) {
+                return Err(Obstacle::Unverified);
+            }
+            if let Some(unread) = keepers().find(|kept| self.findings.of(kept).is_none()) {
+                return Ok(Step::Verify(unread.address()));
+            }
+        }
+        let others = self
+            .in_state(ReplicaState::Present)
+            .filter(|other| *other != replica);
+        Ok(Step::Remove {
+            address: replica.address(),
+            keep: u32::try_from(others.count()).unwrap_or(u32::MAX),
+        })
+    }
+
+    /// Copies share a domain where no other could be had when they were made.
+    fn target_in_another_domain(&self) -> Option<BackendId> {
+        // Those that share one stand last.
+        let (last, others) = self.keepers.split_last()?;
+        if !self.policy.shares_domain(last.backend, others) {
+            return None;
+        }
+        self.target(&[])
+            .filter(|target| !self.policy.shares_domain(*target, &self.keepers))
+    }
+
+    fn copy_to(&self, target: BackendId) -> Result<Step, Obstacle> {
+        let sources = self.sources()?;
+        Ok(Step::Copy { sources, target })
+    }
+
+    fn sources(&self) -> Result<Vec<Replica>, Obstacle> {
+        if self.record.present() == 0 {
+            return Err(Obstacle::NoSoundCopy);
+        }
+        let readable = self
+            .in_state(ReplicaState::Present)
+            .filter(|replica| self.is_readable(replica));
+        let sources: Vec<_> = readable.cloned().collect();
+        if sources.is_empty() {
+            return Err(Obstacle::NoSource);
+        }
+        Ok(sources)
+    }
+
+    fn target(&self, pending: &[BackendId]) -> Option<BackendId> {
+        if self.record.replicas.len() >= limits::REPLICAS {
+            return None;
+        }
+        let kept = self.keepers.iter().map(|kept| kept.backend);
+        let holders: Vec<_> = kept.chain(pending.iter().copied()).collect();
+        let all = self.policy.backends.iter().map(|candidate| candidate.backend);
+        let excluded: Vec<_> = all.filter(|backend| self.is_excluded(*backend)).collect();
+        let placement = Placement {
+            strategy: self.policy.strategy,
+            copies: 1,
+            bytes: self.stored,
+            holders: &holders,
+            excluded: &excluded,
+        };
+        place(&self.policy.backends, &placement).first().copied()
+    }
+
+    fn is_excluded(&self, backend: BackendId) -> bool {
+        let dead = self
+            .in_state(ReplicaState::Removing)
+            .filter(|replica| replica.backend == backend);
+        dead.count() >= DEAD_ATTEMPTS
+            || self.is_present_on(backend)
+            || self.policy.refusing.contains(&backend)
+            || self.findings.refusing.contains(&backend)
+    }
+
+    fn is_readable(&self, replica: &Replica) -> bool {
+        self.policy.is_reachable(replica.backend) && !self.findings.has_failed(replica)
+    }
+
+    fn is_present_on(&self, backend: BackendId) -> bool {
+        self.in_state(ReplicaState::Present)
+            .any(|replica| replica.backend == backend)
+    }
+
+    fn in_state(&self, state: ReplicaState) -> impl Iterator<Item = &Replica> {
+        self.record
+            .replicas
+            .iter()
+            .filter(move |replica| replica.state == state)
+    }
+}

@@ -1,0 +1,254 @@
+use raft_types::checksum::Crc64;
+use raft_types::records::ReplicaState::{Present, Removing, Suspect};
+use raft_types::records::{BackendState, BlobContent, BlobRecord, Frame, Replica, ReplicaState, Suite};
+use raft_types::{Attempt, AttemptAddress, BackendId, BucketId, EpochId, IncarnationCounter};
+
+use super::step::DEAD_ATTEMPTS;
+use super::*;
+use crate::{Availability, Candidate, Domain, RoutingStrategy};
+
+/// One blob, and an executor for which everything succeeds but reading what is damaged.
+#[derive(Clone, Debug)]
+struct Case {
+    policy: Policy,
+    record: BlobRecord,
+    pending: Vec<BackendId>,
+    damaged: Vec<AttemptAddress>,
+}
+
+impl Case {
+    /// Backends are numbered from 0.
+    fn new(factor: usize, backends: u32, replicas: &[(u32, ReplicaState)]) -> Self {
+        let frame = Frame {
+            suite: Suite::Clear,
+            chunk_log2: 12,
+            sealing: None,
+        };
+        let content = BlobContent {
+            bucket: BucketId(1),
+            size: 10,
+            stored: 110,
+            crc: Crc64(0),
+            frame,
+        };
+        let mut case = Self {
+            policy: Policy {
+                factor,
+                strategy: RoutingStrategy::Pack,
+                backends: (0..backends).map(BackendId).map(Candidate::new).collect(),
+                away: Vec::new(),
+                refusing: Vec::new(),
+            },
+            record: BlobRecord {
+                content: Some(content),
+                references: 1,
+                replicas: Vec::new(),
+                short: false,
+            },
+            pending: Vec::new(),
+            damaged: Vec::new(),
+        };
+        for (backend, state) in replicas {
+            case.add(BackendId(*backend), *state);
+        }
+        case
+    }
+
+    fn add(&mut self, backend: BackendId, state: ReplicaState) -> AttemptAddress {
+        let replica = Replica {
+            backend,
+            incarnation: IncarnationCounter(1),
+            epoch: EpochId(1),
+            attempt: Attempt(self.record.replicas.len() as u32),
+            state,
+            provider_version: None,
+        };
+        let address = replica.address();
+        self.record.replicas.push(replica);
+        address
+    }
+
+    fn damage(&mut self, replica: usize) {
+        self.damaged.push(self.record.replicas[replica].address());
+    }
+
+    fn set(&mut self, address: AttemptAddress, state: ReplicaState) {
+        self.record.replicas[address.attempt.0 as usize].state = state;
+    }
+
+    fn read(&mut self, address: AttemptAddress, findings: &mut Findings) -> bool {
+        assert!(self.policy.is_reachable(address.backend), "{self:?}");
+        if self.damaged.contains(&address) {
+            findings.note(address, Finding::Damaged);
+            self.set(address, Suspect);
+            return false;
+        }
+        findings.note(address, Finding::Sound);
+        true
+    }
+
+    fn sound(&self) -> usize {
+        let is_sound =
+            |replica: &&Replica| replica.state != Removing && !self.damaged.contains(&replica.address());
+        self.record.replicas.iter().filter(is_sound).count()
+    }
+
+    /// Takes steps to the end and names them. None may cost a sound copy that is wanted.
+    fn run(&mut self) -> Vec<String> {
+        let (mut findings, mut taken) = (Findings::default(), Vec::new());
+        let least = self.sound().min(self.policy.factor);
+        loop {
+            match next_step(&self.policy, &self.record, &self.pending, &findings) {
+                Ok(Some(step)) => taken.push(self.take(step, &mut findings)),
+                Ok(None) => return taken,
+                Err(obstacle) => {
+                    taken.push(format!("{obstacle:?}"));
+                    return taken;
+                }
+            }
+            assert!(self.sound() >= least && taken.len() < 32, "{taken:?} {self:?}");
+        }
+    }
+
+    fn take(&mut self, step: Step, findings: &mut Findings) -> String {
+        match step {
+            Step::Verify(address) => {
+                self.read(address, findings);
+                format!("verify {}", address.backend.0)
+            }
+            Step::Clear(address) => {
+                assert!(!self.damaged.contains(&address), "{self:?}");
+                self.set(address, Present);
+                format!("clear {}", address.backend.0)
+            }
+            Step::Copy { sources, target } => {
+                if self.read(sources[0].address(), findings) {
+                    findings.note(self.add(target, Present), Finding::Written);
+                }
+                format!("copy {} to {}", sources[0].backend.0, target.0)
+            }
+            Step::Remove { address, keep } => {
+                self.set(address, Removing);
+                assert_eq!(self.record.present(), keep.max(1) as usize, "{self:?}");
+                findings.note_removal();
+                format!("remove {}", address.backend.0)
+            }
+            Step::EndShortage { wanted } => {
+                self.record.short = false;
+                format!("want {wanted}")
+            }
+        }
+    }
+}
+
+const NOTHING: [&str; 0] = [];
+
+#[test]
+fn a_dead_blob_needs_nothing() {
+    let mut case = Case::new(2, 2, &[(0, Removing)]);
+    case.record.references = 0;
+    assert_eq!(case.run(), NOTHING);
+}
+
+#[test]
+fn only_what_is_missing_beyond_pending_attempts_is_made() {
+    let mut case = Case::new(3, 4, &[(0, Present)]);
+    case.pending.push(BackendId(1));
+    assert_eq!(case.run(), ["copy 0 to 2", "Pending"]);
+}
+
+#[test]
+fn a_copy_counts_while_its_backend_is_down_is_replaced_when_it_is_away_and_stays_when_it_returns() {
+    let mut case = Case::new(2, 3, &[(0, Present), (1, Present)]);
+    case.policy.backends[0].availability = Availability::Down;
+    assert_eq!(case.run(), NOTHING);
+    case.policy.away.push(BackendId(0));
+    assert_eq!(case.run(), ["copy 1 to 2"]);
+    // A new leader has not seen it down for long.
+    case.policy.away.clear();
+    assert_eq!(case.run(), NOTHING);
+    case.policy.backends[0].availability = Availability::Up;
+    assert_eq!(case.run(), ["verify 0", "verify 1", "remove 2"]);
+}
+
+#[test]
+fn a_move_reads_the_bytes_once() {
+    let mut case = Case::new(2, 3, &[(0, Present), (1, Present)]);
+    case.policy.backends[0].state = BackendState::Draining;
+    assert_eq!(case.run(), ["copy 0 to 2", "remove 0"]);
+    case.policy.backends[1].state = BackendState::Draining;
+    assert_eq!(case.run(), ["NoTarget"]);
+}
+
+#[test]
+fn a_suspect_that_was_replaced_in_place_goes_although_the_blob_stays_short() {
+    let mut case = Case::new(3, 2, &[(0, Suspect), (1, Present)]);
+    case.damage(0);
+    assert_eq!(case.run(), ["verify 0", "copy 1 to 0", "remove 0", "NoTarget"]);
+}
+
+#[test]
+fn m4_suspects_never_remove_each_other() {
+    let mut case = Case::new(1, 3, &[(0, Suspect), (1, Suspect)]);
+    case.damage(0);
+    case.damage(1);
+    assert_eq!(case.run(), ["verify 0", "verify 1", "NoSoundCopy"]);
+}
+
+#[test]
+fn copies_of_one_domain_part_once_another_can_be_had() {
+    let mut case = Case::new(2, 4, &[(0, Present), (1, Present)]);
+    for backend in &mut case.policy.backends[..3] {
+        backend.domain = Domain(0);
+    }
+    case.policy.backends[3].availability = Availability::Down;
+    assert_eq!(case.run(), NOTHING);
+    case.policy.backends[3].availability = Availability::Up;
+    assert_eq!(case.run(), ["copy 0 to 3", "remove 1"]);
+}
+
+#[test]
+fn a_backend_that_fails_does_not_fill_the_row() {
+    let mut case = Case::new(2, 3, &[(1, Removing); DEAD_ATTEMPTS]);
+    case.add(BackendId(0), Present);
+    assert_eq!(case.run(), ["copy 0 to 2"]);
+}
+
+/// Five kinds of copy on five kinds of backend, for each of three backends and each factor, beside an empty one.
+#[test]
+fn from_every_state_the_steps_come_to_rest_and_lose_nothing() {
+    for number in 0..25_u32.pow(3) * 3 {
+        let mut case = Case::new(number as usize % 3 + 1, 4, &[]);
+        for index in 0..3 {
+            let digit = number / 3 / 25_u32.pow(index) % 25;
+            let backend = &mut case.policy.backends[index as usize];
+            match digit / 5 {
+                0 => {}
+                1 => backend.domain = Domain(0),
+                2 => backend.state = BackendState::Draining,
+                3 => backend.availability = Availability::Down,
+                _ => {
+                    backend.availability = Availability::Down;
+                    case.policy.away.push(BackendId(index));
+                }
+            }
+            let copy = digit as usize % 5;
+            if let Some(state) = [Present, Suspect, Present, Suspect].get(copy) {
+                let address = case.add(BackendId(index), *state);
+                case.damaged.extend((copy >= 2).then_some(address));
+            }
+        }
+        let can_heal = case.sound() > 0
+            && (0..3)
+                .map(BackendId)
+                .all(|backend| case.policy.is_active(backend) && case.policy.is_reachable(backend));
+        case.run();
+        let rested = case.record.clone();
+        let again = case.run();
+        assert_eq!(case.record, rested, "case {number}: {again:?}");
+        if can_heal {
+            assert_eq!(again, NOTHING, "case {number}");
+            assert_eq!(rested.present(), case.policy.factor, "case {number}");
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! The visits of one job: how many run at once, and which blobs and backends rest.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use node_planner::repair::{Findings, Lane, Obstacle, Page, Policy};
+use parking_lot::Mutex;
+use raft::View;
+use raft_machine::Fault;
+use raft_types::{BackendId, BlobId};
+use tokio::sync::{Semaphore, watch};
+use tokio::task::{JoinError, JoinSet};
+
+use super::backoff::Backoff;
+use super::claims::Claims;
+use super::pace::Pace;
+use super::visit::Visit;
+use crate::config::ReplicationSettings;
+use crate::jobs::{Job, Pass, Shared};
+
+/// Visits for each transfer that may run. The others wait for their commands, which share syncs of the log.
+const VISITS_PER_TRANSFER: usize = 4;
+
+/// The longest rest of a blob, in ticks: an hour by default. Each try may read a gigabyte in vain.
+const BLOB_REST: u32 = 3_600;
+
+/// The longest rest of a backend that refuses copies, in ticks: a minute by default. All blobs may wait for it.
+const TARGET_REST: u32 = 60;
+
+/// Failures in a row that a backend may have without a rest: providers fail now and then.
+const TARGET_FAILURES: u32 = 2;
+
+/// What a job shares with its visits.
+#[derive(Debug)]
+pub(super) struct Context {
+    pub(super) shared: Shared,
+    pub(super) pace: Mutex<Pace>,
+    /// Backends that refuse copies. Their breakers stay closed where they answer that they are full or forbid it.
+    pub(super) targets: Mutex<Backoff<BackendId>>,
+    blobs: Mutex<Backoff<(Lane, BlobId)>>,
+    job: Job,
+    stopped: watch::Receiver<bool>,
+}
+
+impl Context {
+    pub(super) fn may_run(&self) -> bool {
+        !self.is_stopping() && self.shared.may_run(self.job)
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        *self.stopped.borrow()
+    }
+
+    pub(super) fn settings(&self) -> ReplicationSettings {
+        self.shared.backends.policy().replication
+    }
+
+    pub(super) fn policy(&self, view: &View) -> Result<Policy, Fault> {
+        let settings = self.shared.backends.policy();
+        let backends = self.shared.backends.candidates(view)?;
+        let ids = || backends.iter().map(|candidate| candidate.backend);
+        let is_away = |backend: &BackendId| {
+            let away_for = self.shared.backends.health(*backend).away_for;
+            away_for.is_some_and(|time| time >= settings.replication.unhealthy_threshold)
+        };
+        let now = Instant::now();
+        Ok(Policy {
+            factor: settings.replication.factor.max(1) as usize,
+            strategy: settings.routing,
+            away: ids().filter(is_away).collect(),
+            refusing: ids()
+                .filter(|backend| self.targets.lock().obstacle(*backend, now).is_some())
+                .collect(),
+            backends,
+        })
+    }
+}
+
+/// Owns the visits of a job. They outlast the pass that began them, so that a slow one holds up no other.
+#[derive(Debug)]
+pub(super) struct Crew {
+    pub(super) context: Arc<Context>,
+    claims: Claims,
+    visits: JoinSet<()>,
+    transfers: Arc<Semaphore>,
+    concurrency: usize,
+    /// The policy at the last look.
+    policy: Option<Policy>,
+}
+
+impl Crew {
+    pub(super) fn new(job: Job, shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+        let tick = shared.times.repair_tick;
+        let context = Context {
+            shared: shared.clone(),
+            pace: Mutex::new(Pace::new(shared.metadata.requests_begun(), Instant::now())),
+            targets: Mutex::new(Backoff::new(tick, tick * TARGET_REST, TARGET_FAILURES)),
+            blobs: Mutex::new(Backoff::new(tick, tick * BLOB_REST, 0)),
+            job,
+            stopped: stopped.clone(),
+        };
+        Self {
+            context: Arc::new(context),
+            claims: claims.clone(),
+            visits: JoinSet::new(),
+            transfers: Arc::new(Semaphore::new(0)),
+            concurrency: 0,
+            policy: None,
+        }
+    }
+
+    /// Whether the policy has changed or an operator has asked for a run since the last call. Either ends all rests.
+    pub(super) fn take_news(&mut self) -> Result<bool, Fault> {
+        let Context {
+            shared,
+            pace,
+            blobs,
+            targets,
+            job,
+            ..
+        } = &*self.context;
+        pace.lock()
+            .observe(shared.metadata.requests_begun(), Instant::now());
+        let policy = self.context.policy(&shared.metadata.local())?;
+        let has_changed = self
+            .policy
+            .as_ref()
+            .is_none_or(|earlier| policy.differs_from(earlier));
+        self.policy = Some(policy);
+        if !shared.take_run_request(*job) && !has_changed {
+            return Ok(false);
+        }
+        blobs.lock().clear();
+        targets.lock().clear();
+        Ok(true)
+    }
+
+    /// The job does not run for now. Whatever it finds when it does again is news.
+    pub(super) fn stand_by(&mut self) {
+        self.policy = None;
+    }
+
+    pub(super) fn sees_drain(&self) -> bool {
+        self.policy.as_ref().is_some_and(Policy::has_drain)
+    }
+
+    /// Begins a visit for each blob of the page that is due, waiting for room. Those that rest become held.
+    pub(super) async fn dispatch(&mut self, lane: Lane, page: &mut Page, pass: &Arc<Pass>) {
+        let now = Instant::now();
+        page.due.retain(|blob| {
+            let obstacle = self.context.blobs.lock().obstacle((lane, *blob), now);
+            if let Some(obstacle) = obstacle {
+                *page.held.entry(obstacle).or_default() += 1;
+            }
+            obstacle.is_none()
+        });
+        self.follow_settings();
+        for blob in &page.due {
+            while self.visits.len() >= self.concurrency * VISITS_PER_TRANSFER
+                && let Some(ended) = self.visits.join_next().await
+            {
+                note_end(ended);
+            }
+            self.begin(lane, *blob, pass);
+        }
+    }
+
+    /// Ends a pass, and returns how long the job has to rest at least: where more blobs fail than can rest each for
+    /// itself, all do.
+    pub(super) fn end_pass(&self) -> Duration {
+        let mut blobs = self.context.blobs.lock();
+        blobs.prune(Instant::now());
+        if blobs.is_full() {
+            self.context.settings().worker_interval
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Waits for all visits.
+    pub(super) async fn finish(&mut self) {
+        while let Some(ended) = self.visits.join_next().await {
+            note_end(ended);
+        }
+    }
+
+    /// Visits that are under way end under the bound with which they began.
+    fn follow_settings(&mut self) {
+        let concurrency = self
+            .context
+            .settings()
+            .concurrency
+            .clamp(1, Semaphore::MAX_PERMITS);
+        if concurrency != self.concurrency {
+            self.concurrency = concurrency;
+            self.transfers = Arc::new(Semaphore::new(concurrency));
+        }
+    }
+
+    fn begin(&mut self, lane: Lane, blob: BlobId, pass: &Arc<Pass>) {
+        let Some(claim) = self.claims.claim(blob) else {
+            return;
+        };
+        let context = Arc::clone(&self.context);
+        let visit = Visit {
+            context: Arc::clone(&context),
+            pass: Arc::clone(pass),
+            transfers: Arc::clone(&self.transfers),
+            lane,
+            blob,
+            findings: Findings::default(),
+            permit: None,
+        };
+        self.visits.spawn(async move {
+            match Box::pin(visit.run()).await {
+                // What waits for an upload costs no request, and is due as soon as that gives up.
+                None | Some(Obstacle::Pending) => context.blobs.lock().succeed((lane, blob)),
+                Some(obstacle) => context.blobs.lock().fail((lane, blob), obstacle, Instant::now()),
+            }
+            drop(claim);
+        });
+    }
+}
+
+fn note_end(ended: Result<(), JoinError>) {
+    if let Err(error) = ended {
+        tracing::error!(%error, "work on a blob ended with a panic");
+    }
+}

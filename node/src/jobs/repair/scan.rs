@@ -1,0 +1,82 @@
+//! Reads a lane page by page, off the threads that serve clients, and with a bounded share of a processor.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use node_planner::repair::{Lane, Page, plan_page};
+use raft_types::BlobId;
+
+use super::crew::Context;
+use crate::jobs::{JobError, Pass};
+
+/// A scan pauses after so much reading, for as long as that took.
+const BURST: Duration = Duration::from_millis(2);
+
+/// A scan is repeated after so many times its reading at the earliest: a million rows that cannot be helped take a
+/// tenth of one processor.
+const REST_PER_READING: u32 = 9;
+
+/// One reading of a lane. Each page is read from the state and under the policy of its own moment.
+#[derive(Debug)]
+pub(super) struct Scan {
+    context: Arc<Context>,
+    lane: Lane,
+    /// After which blob the next page begins; `None` at both ends.
+    after: Option<BlobId>,
+    has_ended: bool,
+    /// Work rows so far.
+    pub(super) rows: u64,
+    reading: Duration,
+    burst: Duration,
+}
+
+impl Scan {
+    pub(super) fn new(context: &Arc<Context>, lane: Lane, after: Option<BlobId>) -> Self {
+        Self {
+            context: Arc::clone(context),
+            lane,
+            after,
+            has_ended: false,
+            rows: 0,
+            reading: Duration::ZERO,
+            burst: Duration::ZERO,
+        }
+    }
+
+    /// The next page; `None` after the last, and when the node stops.
+    pub(super) async fn next(&mut self) -> Result<Option<Page>, JobError> {
+        if self.has_ended || self.context.is_stopping() {
+            return Ok(None);
+        }
+        if self.burst >= BURST {
+            tokio::time::sleep(std::mem::take(&mut self.burst)).await;
+        }
+        let (context, lane, after) = (Arc::clone(&self.context), self.lane, self.after);
+        let read = tokio::task::spawn_blocking(move || {
+            let began = Instant::now();
+            let view = context.shared.metadata.local();
+            let limit = context.settings().batch_size.max(1);
+            plan_page(&view, &context.policy(&view)?, lane, after, limit).map(|page| (page, began.elapsed()))
+        });
+        let (page, took) = read.await??;
+        self.reading += took;
+        self.burst += took;
+        self.rows += page.work.len() as u64;
+        self.after = page.next;
+        self.has_ended = page.next.is_none();
+        Ok(Some(page))
+    }
+
+    /// How long to wait at least before the lane is read again.
+    pub(super) fn rest(&self) -> Duration {
+        self.reading * REST_PER_READING
+    }
+}
+
+/// Tells operators what a page holds back; returns how many blobs that is.
+pub(super) fn show_held(page: &Page, pass: &Pass) -> u64 {
+    for (obstacle, blobs) in &page.held {
+        pass.hold(obstacle, *blobs);
+    }
+    page.held.values().sum()
+}

@@ -1,0 +1,171 @@
+//! Moves the stored bytes of one blob, verbatim and verified.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use node_backend::capabilities::EvidenceSupport;
+use node_backend::{BackendKey, Body, BodyWriter, Error, ErrorKind, Operation};
+use raft_machine::queries;
+use raft_types::records::BlobContent;
+use raft_types::{AttemptAddress, BackendId, BlobId, Incarnation, PhysicalKey};
+
+use super::checked::CheckedBody;
+use super::crew::Context;
+use super::pace::Cost;
+use crate::jobs::JobError;
+use crate::replicas::{AttachedBackend, BeginError, Destination, VerifiedCopy};
+
+/// A blob up to this many bytes is verified before its put begins, and put in one piece. A streamed one holds more
+/// than that in buffers.
+const IN_MEMORY: u64 = 1 << 20;
+
+/// Why no copy was made.
+#[derive(Debug)]
+pub(super) enum CopyError {
+    /// The source failed, or is damaged.
+    Source(JobError),
+    /// No attempt could be begun on the target.
+    Begin(BeginError),
+    /// The target failed, or does not have what it took.
+    Target(JobError),
+}
+
+/// Whether work makes way for clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Urgency {
+    /// The blob has too few copies.
+    AtRisk,
+    /// Its copies only lie in the wrong places.
+    CanWait,
+}
+
+/// Reads and writes of one blob.
+#[derive(Debug)]
+pub(super) struct Transfer<'a> {
+    pub(super) context: &'a Context,
+    pub(super) blob: BlobId,
+    pub(super) content: &'a BlobContent,
+    pub(super) urgency: Urgency,
+}
+
+impl Transfer<'_> {
+    /// Reads a replica to its end.
+    pub(super) async fn verify(&self, address: AttemptAddress) -> Result<(), JobError> {
+        let mut body = self.open(address).await?;
+        while let Some(piece) = body.next().await? {
+            self.make_way(Cost::Bytes(piece.len())).await;
+        }
+        Ok(())
+    }
+
+    /// Copies a replica, as an attempt of this node's epoch. One that fails is given up by its ticket.
+    pub(super) async fn copy(
+        &self,
+        source: AttemptAddress,
+        target: BackendId,
+    ) -> Result<VerifiedCopy, CopyError> {
+        let BlobContent { stored, crc, .. } = *self.content;
+        let of_source = |error: Error| CopyError::Source(error.into());
+        // The source first: one that fails at once costs no attempt.
+        let source = self.open(source).await.map_err(CopyError::Source)?;
+        let put = if stored <= IN_MEMORY {
+            let bytes = source.collect().await.map_err(of_source)?;
+            self.make_way(Cost::Bytes(bytes.len())).await;
+            self.begin(target).await?.put(Body::from_bytes(bytes), crc).await
+        } else {
+            let destination = self.begin(target).await?;
+            let (writer, body) = Body::channel(stored);
+            let (fed, put) = tokio::join!(self.feed(source, writer), destination.put(body, crc));
+            fed.map_err(of_source)?;
+            put
+        };
+        let copy = put.map_err(|failed| CopyError::Target(failed.cause.into()))?;
+        self.confirm(copy.replica.address())
+            .await
+            .map_err(CopyError::Target)?;
+        Ok(copy)
+    }
+
+    async fn begin(&self, target: BackendId) -> Result<Destination, CopyError> {
+        let attached = self.attached(target).map_err(CopyError::Target)?;
+        let begun = Destination::begin(
+            &self.context.shared.epochs,
+            attached,
+            self.blob,
+            self.content.stored,
+        );
+        begun.await.map_err(CopyError::Begin)
+    }
+
+    /// Fails only for the source. Where the put takes no more, it says why itself.
+    async fn feed(&self, mut source: CheckedBody, mut writer: BodyWriter) -> Result<(), Error> {
+        while let Some(piece) = source.next().await? {
+            self.make_way(Cost::Bytes(piece.len())).await;
+            if writer.write(piece).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Another copy may be removed for this one, so the answer to its put is not enough: the backend has to find
+    /// it, and to give it back whole where it proves nothing of what it takes.
+    async fn confirm(&self, address: AttemptAddress) -> Result<(), JobError> {
+        let (attached, key) = self.locate(address)?;
+        if attached.backend.capabilities().evidence == EvidenceSupport::None {
+            return self.verify(address).await;
+        }
+        let (found, stored) = (attached.backend.head(&key).await?.size, self.content.stored);
+        if found == stored {
+            return Ok(());
+        }
+        let kind = ErrorKind::corrupt(format!("{found} bytes are stored instead of {stored}"));
+        Err(Error::new(kind, Operation::Head, attached.backend.name())
+            .with_key(&key)
+            .into())
+    }
+
+    async fn open(&self, address: AttemptAddress) -> Result<CheckedBody, JobError> {
+        self.make_way(Cost::Blob).await;
+        let (attached, key) = self.locate(address)?;
+        Ok(CheckedBody::open(&*attached.backend, key, self.content).await?)
+    }
+
+    fn locate(&self, address: AttemptAddress) -> Result<(Arc<AttachedBackend>, BackendKey), JobError> {
+        let shared = &self.context.shared;
+        let counter = address.incarnation;
+        let life = queries::incarnation(&shared.metadata.local(), counter)?;
+        let tag = life.ok_or(JobError::UnknownIncarnation(counter))?.tag;
+        let attached = self.attached(address.backend)?;
+        let key = attached.key(&PhysicalKey {
+            cluster: shared.cluster,
+            incarnation: Incarnation { counter, tag },
+            epoch: address.epoch,
+            blob: self.blob,
+            attempt: address.attempt,
+        })?;
+        Ok((attached, key))
+    }
+
+    fn attached(&self, backend: BackendId) -> Result<Arc<AttachedBackend>, JobError> {
+        self.context
+            .shared
+            .backends
+            .get(backend)
+            .ok_or(JobError::NotAttached(backend))
+    }
+
+    async fn make_way(&self, cost: Cost) {
+        if self.urgency == Urgency::AtRisk {
+            return;
+        }
+        let wait = {
+            let (mut pace, now) = (self.context.pace.lock(), Instant::now());
+            pace.observe(self.context.shared.metadata.requests_begun(), now);
+            pace.charge(cost, self.context.settings().concurrency, now)
+        };
+        if !wait.is_zero() {
+            tokio::time::sleep(wait).await;
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! The job `replicate`: a walk over all blobs, for what no row announces (H13). That is a changed factor or domain, a
+//! backend that is away or back, and a drain.
+//!
+//! The walk goes in circles and plans each page under the policy of its moment. So a change in mid-pass needs no
+//! restart, only another pass, and a backend that flaps does not keep it from the end of the table.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use node_planner::repair::Lane;
+use raft_types::BlobId;
+use tokio::sync::watch;
+
+use super::claims::Claims;
+use super::crew::Crew;
+use super::scan::{Scan, show_held};
+use crate::jobs::{Job, JobError, Shared, next_turn};
+use crate::telemetry::names;
+
+/// Ticks between two savings of the cursor. A pass that is shorter writes nothing into the log.
+const SAVE_EVERY: u32 = 30;
+
+/// Ticks between two passes at most during a drain: uploads that began before it still add copies.
+const DRAIN_PAUSE: u32 = 4;
+
+/// A pass that found all in order rests so many times longer than a scan has to: it takes a hundredth of a processor.
+const IDLE_REST: u32 = 11;
+
+/// Walks at once when the policy changes, and then at pauses that double while it finds nothing to do.
+#[derive(Debug)]
+pub(in crate::jobs) struct Walk {
+    shared: Shared,
+    crew: Crew,
+    pause: Duration,
+    due: Instant,
+}
+
+impl Walk {
+    pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+        Self {
+            shared: shared.clone(),
+            crew: Crew::new(Job::Replicate, shared, claims, stopped),
+            pause: Duration::ZERO,
+            due: Instant::now(),
+        }
+    }
+
+    pub(super) async fn run(mut self, mut stopped: watch::Receiver<bool>) {
+        while next_turn(&mut stopped, self.shared.times.repair_tick).await {
+            if let Err(error) = self.turn().await {
+                self.shared.begin_pass(Job::Replicate, None).fail(&error);
+            }
+        }
+        self.finish().await;
+    }
+
+    /// Makes a pass if one is due.
+    pub(in crate::jobs) async fn turn(&mut self) -> Result<(), JobError> {
+        if !self.crew.context.may_run() {
+            self.crew.stand_by();
+            metrics::gauge!(names::BLOBS_HELD, "job" => Job::Replicate.name()).set(0.0);
+            return Ok(());
+        }
+        if self.crew.take_news()? {
+            (self.pause, self.due) = (Duration::ZERO, Instant::now());
+        }
+        if self.due <= Instant::now() {
+            let rest = self.pass().await?;
+            self.due = Instant::now() + rest.max(self.crew.end_pass());
+        }
+        Ok(())
+    }
+
+    /// Waits for the visits that are under way.
+    pub(in crate::jobs) async fn finish(&mut self) {
+        self.crew.finish().await;
+    }
+
+    /// Walks from the replicated cursor to the end of the table. Returns how long to rest.
+    async fn pass(&mut self) -> Result<Duration, JobError> {
+        let pass = Arc::new(self.shared.begin_pass(Job::Replicate, None));
+        let cursor = self.shared.job_record(Job::Replicate)?.cursor;
+        let resumed = cursor.as_ref().try_into().ok().map(BlobId);
+        let mut scan = Scan::new(&self.crew.context, Lane::Walk, resumed);
+        let (mut due, mut held) = (0, 0);
+        let mut saved = Instant::now();
+        while let Some(mut page) = scan.next().await? {
+            if !self.crew.context.may_run() {
+                self.crew.stand_by();
+                return Ok(Duration::ZERO);
+            }
+            self.crew.dispatch(Lane::Walk, &mut page, &pass).await;
+            due += page.due.len();
+            held += show_held(&page, &pass);
+            if page.next.is_none() || saved.elapsed() >= self.shared.times.repair_tick * SAVE_EVERY {
+                self.save(page.next).await?;
+                saved = Instant::now();
+            }
+        }
+        if resumed.is_some() {
+            // Nothing is known of what lies before the cursor.
+            return Ok(Duration::ZERO);
+        }
+        metrics::gauge!(names::BLOBS_HELD, "job" => Job::Replicate.name()).set(held as f64);
+        self.pause = if due > 0 {
+            Duration::ZERO
+        } else {
+            self.longer_pause()
+        };
+        let is_idle = due == 0 && held == 0 && !self.crew.sees_drain();
+        Ok(self.pause.max(scan.rest() * if is_idle { IDLE_REST } else { 1 }))
+    }
+
+    fn longer_pause(&self) -> Duration {
+        let tick = self.shared.times.repair_tick;
+        let longest = if self.crew.sees_drain() {
+            tick * DRAIN_PAUSE
+        } else {
+            self.crew.context.settings().worker_interval
+        };
+        (self.pause * 2).max(tick).min(longest)
+    }
+
+    async fn save(&self, after: Option<BlobId>) -> Result<(), JobError> {
+        let from = self.shared.job_record(Job::Replicate)?.cursor;
+        let to = after.map_or_else(Bytes::new, |blob| Bytes::copy_from_slice(&blob.0));
+        if from != to {
+            // Where another leader has moved it meanwhile, its place in the circle is as good as this one.
+            self.shared.save_cursor(Job::Replicate, from, to).await?;
+        }
+        Ok(())
+    }
+}

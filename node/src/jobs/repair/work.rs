@@ -1,0 +1,163 @@
+//! The job `repair`: blobs that the work index lists as suspect or short.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use node_planner::repair::{Lane, Page};
+use raft_machine::Effect;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::{broadcast, watch};
+
+use super::alarm::Alarm;
+use super::claims::Claims;
+use super::crew::Crew;
+use super::scan::{Scan, show_held};
+use crate::jobs::{Job, JobError, Pass, Shared, next_turn};
+use crate::telemetry::names;
+
+/// From one pass to the next at least: while a backend is down every upload announces work.
+const SHORTEST_REST: Duration = Duration::from_millis(20);
+
+/// The lanes of the work index, and the gauges of their rows.
+const GAUGES: [(Lane, &str); 2] = [
+    (Lane::Suspect, names::BLOBS_SUSPECT),
+    (Lane::Missing, names::BLOBS_SHORT),
+];
+
+/// Goes through all work rows in every pass. One that cannot be helped costs a look at its blob and no request.
+#[derive(Debug)]
+pub(in crate::jobs) struct Repair {
+    shared: Shared,
+    crew: Crew,
+    alarm: Alarm,
+    /// When the rest after the last pass ends.
+    due: Instant,
+    /// When the suspects may be read again within a pass.
+    suspects_due: Instant,
+}
+
+impl Repair {
+    pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+        Self {
+            shared: shared.clone(),
+            crew: Crew::new(Job::Repair, shared, claims, stopped),
+            alarm: Alarm::default(),
+            due: Instant::now(),
+            suspects_due: Instant::now(),
+        }
+    }
+
+    pub(super) async fn run(mut self, mut stopped: watch::Receiver<bool>) {
+        let tick = self.shared.times.repair_tick;
+        loop {
+            let effects = self.shared.metadata.handle().effects();
+            if let Err(error) = self.turn().await {
+                self.shared.begin_pass(Job::Repair, None).fail(&error);
+                self.due = Instant::now() + tick;
+            }
+            let goes_on = tokio::select! {
+                goes_on = next_turn(&mut stopped, tick) => goes_on,
+                () = work_announced(effects, self.due), if self.crew.context.may_run() => true,
+            };
+            if !goes_on {
+                return self.finish().await;
+            }
+        }
+    }
+
+    /// Makes a pass if one is due.
+    pub(in crate::jobs) async fn turn(&mut self) -> Result<(), JobError> {
+        self.alarm.show(&self.shared)?;
+        if !self.crew.context.may_run() {
+            self.crew.stand_by();
+            return self.count().await;
+        }
+        if self.crew.take_news()? || self.due <= Instant::now() {
+            let rest = self.pass().await?;
+            self.due = Instant::now() + rest.max(self.crew.end_pass()).max(SHORTEST_REST);
+        }
+        Ok(())
+    }
+
+    /// Waits for the visits that are under way.
+    pub(in crate::jobs) async fn finish(&mut self) {
+        self.crew.finish().await;
+    }
+
+    /// Returns how long to rest.
+    async fn pass(&mut self) -> Result<Duration, JobError> {
+        let pass = Arc::new(self.shared.begin_pass(Job::Repair, None));
+        let mut held = 0;
+        let suspects = self
+            .mend_suspects(&pass, |page| held += show_held(page, &pass))
+            .await?;
+        let mut missing = Scan::new(&self.crew.context, Lane::Missing, None);
+        while let Some(mut page) = missing.next().await? {
+            if !self.may_mend() {
+                return Ok(Duration::ZERO);
+            }
+            self.crew.dispatch(Lane::Missing, &mut page, &pass).await;
+            held += show_held(&page, &pass);
+            // After an outage this pass may take hours. What the suspects hold back was shown at its beginning.
+            if self.suspects_due <= Instant::now() {
+                self.mend_suspects(&pass, |_| {}).await?;
+            }
+        }
+        pass.set_remaining(suspects.rows + missing.rows);
+        metrics::gauge!(names::BLOBS_SUSPECT).set(suspects.rows as f64);
+        metrics::gauge!(names::BLOBS_SHORT).set(missing.rows as f64);
+        metrics::gauge!(names::BLOBS_HELD, "job" => Job::Repair.name()).set(held as f64);
+        Ok(suspects.rest() + missing.rest())
+    }
+
+    async fn mend_suspects(
+        &mut self,
+        pass: &Arc<Pass>,
+        mut dispatched: impl FnMut(&Page),
+    ) -> Result<Scan, JobError> {
+        let mut scan = Scan::new(&self.crew.context, Lane::Suspect, None);
+        while let Some(mut page) = scan.next().await? {
+            self.alarm.observe(&self.shared, &page.work, pass).await?;
+            if !self.may_mend() {
+                break;
+            }
+            self.crew.dispatch(Lane::Suspect, &mut page, pass).await;
+            dispatched(&page);
+        }
+        self.suspects_due = Instant::now() + scan.rest().max(self.shared.times.repair_tick);
+        Ok(scan)
+    }
+
+    fn may_mend(&self) -> bool {
+        !self.alarm.is_raised() && self.crew.context.may_run()
+    }
+
+    /// Keeps the gauges true while the job does not run: a leader counts the rows, other nodes say nothing.
+    async fn count(&mut self) -> Result<(), JobError> {
+        if self.due > Instant::now() {
+            return Ok(());
+        }
+        let mut rest = Duration::ZERO;
+        for (lane, gauge) in GAUGES {
+            let mut scan = Scan::new(&self.crew.context, lane, None);
+            while self.shared.metadata.leads() && scan.next().await?.is_some() {}
+            metrics::gauge!(gauge).set(scan.rows as f64);
+            rest += scan.rest();
+        }
+        metrics::gauge!(names::BLOBS_HELD, "job" => Job::Repair.name()).set(0.0);
+        self.due = Instant::now() + rest;
+        Ok(())
+    }
+}
+
+/// Completes when apply has announced work, and not before `due`. A hint: the next tick finds the rows as well.
+async fn work_announced(mut effects: broadcast::Receiver<Effect>, due: Instant) {
+    tokio::time::sleep_until(due.into()).await;
+    loop {
+        match effects.recv().await {
+            Ok(Effect::Work | Effect::SessionSealed(_)) | Err(RecvError::Lagged(_)) => return,
+            Ok(_) => {}
+            Err(RecvError::Closed) => return std::future::pending().await,
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Copies against which something speaks.
+
+use raft_types::commands::MarkSuspect;
+
+use super::*;
+
+async fn suspect(world: &World, blob: BlobId, backend: usize) {
+    let replicas = world.blob(blob).replicas;
+    let replica = replicas
+        .iter()
+        .find(|replica| replica.backend == world.backends[backend].id);
+    let address = replica.unwrap().address();
+    execute(world, Command::MarkSuspect(MarkSuspect { blob, address })).await;
+}
+
+#[tokio::test]
+async fn what_a_read_finds_missing_or_damaged_is_replaced_from_another_copy() {
+    for damage in [lose, flip] {
+        let mut world = world(2, 2).await;
+        let blob = put(&world, "k", SMALL).await;
+        damage(&world, blob, 0);
+        // Whichever copy is read first, the read comes to the damaged one.
+        let other = on_reads(&world, blob, 1, FULL);
+        world.get("k").await.unwrap_err();
+        world.backends[1].script.end(other);
+        assert_eq!(world.jobs.report().await, 1);
+        world.jobs.repair().await;
+        assert_eq!(present(&world, blob), [0, 1]);
+        assert_eq!(holders(&world, blob, ReplicaState::Removing), [0]);
+        assert!(world.rows().work.is_empty());
+        world.finish().await;
+    }
+}
+
+#[tokio::test]
+async fn a_sound_suspect_is_present_again_and_mends_the_other() {
+    let world = world(2, 2).await;
+    let blob = put(&world, "k", SMALL).await;
+    flip(&world, blob, 0);
+    suspect(&world, blob, 0).await;
+    suspect(&world, blob, 1).await;
+    world.jobs.repair().await;
+    assert_eq!(present(&world, blob), [0, 1]);
+    assert_eq!(holders(&world, blob, ReplicaState::Removing), [0]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn m4_a_suspect_stays_until_its_replacement_was_added() {
+    let world = world(2, 2).await;
+    let blob = put(&world, "k", SMALL).await;
+    flip(&world, blob, 0);
+    suspect(&world, blob, 0).await;
+    let refusal = world.backends[0].script.on(Operation::Put, When::Always, FULL);
+    world.jobs.repair().await;
+    assert_eq!(holders(&world, blob, ReplicaState::Suspect), [0]);
+    world.backends[0].script.end(refusal);
+    world.jobs.repair().await;
+    assert!(world.rows().work.is_empty());
+    world.finish().await;
+}
+
+/// Each step is that of a job without memory, as on a new leader.
+#[tokio::test]
+async fn m4_mass_suspicion_pauses_repair_until_an_operator_resumes_it() {
+    let world = world(2, 2).await;
+    let blobs = put_many(&world, 33).await;
+    for blob in &blobs {
+        lose(&world, *blob, 0);
+        suspect(&world, *blob, 0).await;
+    }
+    world.jobs.repair().await;
+    world.jobs.replicate().await;
+    let record = job_record(&world, Job::Repair);
+    assert!(
+        record.paused && record.pause_reason.contains("mass suspicion"),
+        "{record:?}"
+    );
+    assert_eq!((world.rows().work.len(), world.attempts_on(0).len()), (33, 0));
+    resume(&world, Job::Repair).await;
+    world.jobs.repair().await;
+    assert!(!job_record(&world, Job::Repair).paused);
+    assert!(world.rows().work.is_empty());
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn m4_suspects_that_were_mended_at_once_count_too() {
+    let mut world = world(2, 2).await;
+    let blobs = put_many(&world, 33).await;
+    let jobs = Jobs::start(world.take_jobs());
+    for blob in &blobs[1..] {
+        suspect(&world, *blob, 0).await;
+    }
+    until_present(&world, &blobs, &[0, 1]).await;
+    suspect(&world, blobs[0], 0).await;
+    until("the pause", || async {
+        let record = job_record(&world, Job::Repair);
+        record.paused.then_some(()).ok_or(format!("{record:?}"))
+    })
+    .await;
+    assert_eq!(present(&world, blobs[0]), [1]);
+    resume(&world, Job::Repair).await;
+    until_present(&world, &blobs, &[0, 1]).await;
+    jobs.stop().await;
+    world.finish().await;
+}

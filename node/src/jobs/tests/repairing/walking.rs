@@ -1,0 +1,162 @@
+//! What a change of the policy or of the backends calls for.
+
+use raft_types::commands::SetBackendState;
+use raft_types::records::BackendState::{self, Active, Draining};
+
+use super::*;
+
+async fn set_state(world: &World, backend: usize, from: BackendState, to: BackendState) {
+    let backend = world.backends[backend].id;
+    execute(
+        world,
+        Command::SetBackendState(SetBackendState { backend, from, to }),
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn running_jobs_follow_the_factor_up_and_down() {
+    let mut world = world(3, 1).await;
+    world.change_policy(|policy| policy.replication.batch_size = 3);
+    let blobs = put_many(&world, 9).await;
+    let jobs = Jobs::start(world.take_jobs());
+    set_factor(&world, 3);
+    until_present(&world, &blobs, &[0, 1, 2]).await;
+    set_factor(&world, 1);
+    until_present(&world, &blobs, &[0]).await;
+    jobs.stop().await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn copies_are_replaced_after_the_threshold_and_the_surplus_goes_when_the_backend_returns() {
+    let world = world(3, 2).await;
+    let (kept, lost) = (put(&world, "kept", SMALL).await, put(&world, "lost", SMALL).await);
+    world.take_down(1).await;
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, kept), [0, 1]);
+    world.change_policy(|policy| policy.replication.unhealthy_threshold = Duration::ZERO);
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, kept), [0, 1, 2]);
+    lose(&world, lost, 1);
+    world.bring_up(1).await;
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, kept), [0, 1]);
+    assert_eq!(
+        present(&world, lost),
+        [0, 2],
+        "what the backend has lost displaces nothing"
+    );
+    world.jobs.repair().await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_lowered_factor_never_leaves_only_a_copy_that_has_decayed() {
+    for decayed in 0..2 {
+        let world = world(2, 2).await;
+        let blob = put(&world, "k", SMALL).await;
+        flip(&world, blob, decayed);
+        set_factor(&world, 1);
+        world.jobs.replicate().await;
+        world.jobs.repair().await;
+        assert_eq!(present(&world, blob), [1 - decayed]);
+        world.finish().await;
+    }
+}
+
+#[tokio::test]
+async fn the_only_copy_does_not_leave_a_draining_backend_for_one_that_lies() {
+    let world = world(2, 1).await;
+    let blob = put(&world, "k", SMALL).await;
+    set_state(&world, 0, Active, Draining).await;
+    world.backends[1]
+        .script
+        .on(Operation::Put, When::First(1), Fault::Lie);
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, blob), [0]);
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, blob), [1]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn c1_a_copy_that_moves_back_outlives_the_garbage_of_its_first_stay() {
+    let mut world = world(2, 1).await;
+    let blob = put(&world, "k", SMALL).await;
+    for backend in 0..2 {
+        set_state(&world, backend, Active, Draining).await;
+        world.jobs.replicate().await;
+        set_state(&world, backend, Draining, Active).await;
+    }
+    assert_eq!(holders(&world, blob, ReplicaState::Removing), [0, 1]);
+    world.settle().await;
+    assert!(world.get("k").await.unwrap() == bytes(1, SMALL));
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_move_that_was_cut_off_before_its_removal_ends_without_another_copy() {
+    let world = world(2, 1).await;
+    let blob = put(&world, "k", SMALL).await;
+    set_state(&world, 0, Active, Draining).await;
+    world.wire.next("RemoveReplica", Fate::NotTaken);
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, blob), [0, 1]);
+    world.jobs.replicate().await;
+    assert_eq!((present(&world, blob), world.attempts_on(1).len()), (vec![1], 1));
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn h13_another_leader_goes_on_at_the_cursor_and_comes_round_to_the_rest() {
+    let mut world = world(2, 1).await;
+    // The cursor is saved after every page.
+    world.jobs.set_times(JobTimes {
+        repair_tick: Duration::ZERO,
+        ..Options::default().times
+    });
+    world.change_policy(|policy| policy.replication.batch_size = 2);
+    let blobs = put_many(&world, 5).await;
+    world.wire.next("ControlJob", Fate::AnswerHeld);
+    tokio::select! {
+        () = world.jobs.replicate() => panic!("the walk has saved no cursor"),
+        () = until("the cursor", || async {
+            let cursor = job_record(&world, Job::Replicate).cursor;
+            (cursor[..] == blobs[1].0).then_some(()).ok_or(format!("{cursor:?}"))
+        }) => {}
+    }
+    set_factor(&world, 2);
+    for expected in [[1, 1, 2, 2, 2], [2; 5]] {
+        world.jobs.replicate().await;
+        let copies: Vec<_> = blobs.iter().map(|blob| world.blob(*blob).present()).collect();
+        assert_eq!(copies, expected);
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn passes_that_find_nothing_send_no_request_and_no_command() {
+    let mut world = world(2, 2).await;
+    put_many(&world, 3).await;
+    world.quiet().await;
+    let any = Rule {
+        operation: None,
+        key: KeyFilter::Any,
+        when: When::Always,
+        fault: FULL,
+    };
+    let rules: Vec<_> = world
+        .backends
+        .iter()
+        .map(|backend| backend.script.add(any.clone()))
+        .collect();
+    let applied = world.metadata.local().applied_index();
+    world.jobs.repair().await;
+    world.jobs.replicate().await;
+    assert_eq!(world.metadata.local().applied_index(), applied);
+    for (backend, rule) in world.backends.iter().zip(rules) {
+        assert_eq!(backend.script.fired(rule), 0);
+    }
+    world.finish().await;
+}
