@@ -10,7 +10,7 @@
 //! | 1 | nothing: the first data directories |
 //! | 2 | [`Feature::NodeAddresses`] |
 //! | 3 | [`Feature::WholeLifeSweeps`] |
-//! | 4 | [`Feature::Copies`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Drains`], [`Feature::JobControl`] |
+//! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
 //!
 //! To add one: a variant of [`Feature`] with the next level, [`FeatureLevel::NEWEST`], this table, and that of
 //! `docs/guides/upgrade.md`. What a level has switched on stays as it is: logs are applied anew.
@@ -41,6 +41,8 @@ pub enum Feature {
     Quotas,
     /// The settings may name backends of type `s3`.
     S3Backends,
+    /// Rebuilds from the backends: their findings, and that nothing is written or deleted until one is accepted.
+    Rebuild,
 }
 
 /// The cluster is at a level with which this release cannot work.
@@ -99,6 +101,7 @@ impl Feature {
         Self::S3Backends,
         Self::Drains,
         Self::JobControl,
+        Self::Rebuild,
     ];
 
     /// The level that switches it on.
@@ -107,9 +110,12 @@ impl Feature {
         match self {
             Self::NodeAddresses => FeatureLevel(2),
             Self::WholeLifeSweeps => FeatureLevel(3),
-            Self::Copies | Self::Quotas | Self::S3Backends | Self::Drains | Self::JobControl => {
-                FeatureLevel(4)
-            }
+            Self::Copies
+            | Self::Quotas
+            | Self::S3Backends
+            | Self::Drains
+            | Self::JobControl
+            | Self::Rebuild => FeatureLevel(4),
         }
     }
 
@@ -121,6 +127,7 @@ impl Feature {
                 "nodes tell the cluster where they are reached, each from its next start on"
             }
             Self::WholeLifeSweeps => "`holdfast admin quarantine end`",
+            Self::Rebuild => "`holdfast admin rebuild`; a rebuild raises the level by itself",
             Self::Quotas => "`quota_bytes`",
             Self::Drains => "`holdfast admin backends attach`, `drain` and `remove`",
             Self::JobControl => "`holdfast admin jobs pause` and `run`",

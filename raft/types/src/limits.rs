@@ -66,6 +66,9 @@ pub const COMPLETION_KEPT_MILLIS: u64 = 24 * 60 * 60 * 1000;
 /// Incident rows that may stand; further ones are only counted.
 pub const INCIDENTS: u32 = 1_000;
 
+/// Findings of a rebuild that one command forgets: well within the bound of rows.
+pub const FINDINGS_FORGOTTEN: usize = 500;
+
 /// Nodes of a cluster, learners included: a new life takes all of an earlier one out in one command.
 pub const NODES: usize = 200;
 

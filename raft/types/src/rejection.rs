@@ -109,6 +109,9 @@ choice! {
 
         /// The quota of the backend leaves no room.
         100 => QuotaExceeded(BackendId),
+
+        /// The cluster was rebuilt, and no operator has accepted that yet.
+        130 => RebuildPending,
     }
 }
 

@@ -25,7 +25,9 @@ pub(super) fn commit_object<T: ReadTables>(
         conditions,
         order,
     } = command;
-    check_order(context, order)?;
+    if !context.adopts() {
+        check_order(context, order)?;
+    }
     let bucket = bucket::open(context, id)?;
     let place = Place {
         bucket: id,
@@ -36,7 +38,10 @@ pub(super) fn commit_object<T: ReadTables>(
     conditions::check(conditions.as_ref(), existing.as_ref().map(subject))?;
     let pieces = written::commit(context, id, &bucket, &written, object.size)?;
     let version = context.next_version()?;
-    let record = new_record(context, &place, version, object, written::content_of(pieces));
+    let mut record = new_record(context, &place, version, object, written::content_of(pieces));
+    if context.adopts() {
+        record.modified = order.time.min(context.now);
+    }
     versions::put_current(context, &place, existing, &record)?;
     Ok(Outcome::Committed(committed(&record, bucket.versioning)))
 }

@@ -73,6 +73,11 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
         }
     }
 
+    /// Whether the blobs of this command were found by a rebuild: nobody else names any without a session.
+    pub(super) fn adopts(&self) -> bool {
+        self.session == SessionId(0)
+    }
+
     pub(super) fn get<K: RowKey>(&self, key: &K) -> Result<Option<K::Record>, Fault> {
         rows::get(&*self.tx, key)
     }

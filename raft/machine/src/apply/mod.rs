@@ -4,6 +4,7 @@
 //! returns an outcome, or stops: then everything that it wrote is taken back. Reference counts and derived
 //! counters are gathered and written once, at the end of the command.
 
+mod adopt;
 mod attempts;
 mod backend;
 mod backup;
@@ -23,6 +24,7 @@ mod key;
 mod life;
 mod member;
 mod numbered;
+mod rebuild;
 mod references;
 mod release;
 mod reservation;
@@ -86,6 +88,7 @@ pub fn apply<T: ReadTables>(
         Proposal::BeginLife(begin) => {
             unnumbered(transaction, &moment, |context| life::begin(context, begin))?
         }
+        Proposal::Adopt(step) => unnumbered(transaction, &moment, |context| adopt::apply(context, step))?,
         Proposal::Member(change) => {
             unnumbered(transaction, &moment, |context| member::change(context, change))?
         }

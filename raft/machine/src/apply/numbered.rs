@@ -10,7 +10,7 @@ use super::context::{Context, Moment};
 use super::stop::Stop;
 use super::{
     Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, copy, delete,
-    drain, job, keep_time, key, life, member, release, reservation, session, upload,
+    drain, job, keep_time, key, life, member, rebuild, release, reservation, session, upload,
 };
 use crate::effect::Applied;
 use crate::fault::Fault;
@@ -146,6 +146,7 @@ fn dispatch<T: ReadTables>(
     floor: u64,
     command: Command,
 ) -> Result<Outcome, Stop> {
+    rebuild::check_allowed(context, &command)?;
     match command {
         Command::RegisterNode(command) => cluster::register_node(context, command),
         Command::RemoveNode(command) => cluster::remove_node(context, &command),
@@ -195,6 +196,8 @@ fn dispatch<T: ReadTables>(
         Command::ActivateKey(command) => key::activate(context, &command),
         Command::RecordKeyring(command) => key::record_keyring(context, command),
         Command::EndQuarantine(command) => life::end_quarantine(context, command),
+        Command::AcceptRebuild(_) => rebuild::accept(context),
+        Command::ForgetRebuild(_) => rebuild::forget(context),
         Command::BeginBackup(_) => backup::begin(context),
         Command::CompleteBackup(command) => backup::complete(context, command),
         Command::RaiseFeatureLevel(command) => cluster::raise_feature_level(context, &command),

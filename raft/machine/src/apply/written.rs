@@ -8,6 +8,7 @@ use raft_types::records::{
 };
 use raft_types::{BlobAttempt, BlobId, BucketId, Rejection, limits};
 
+use super::adopt;
 use super::attempts::{self, Discarded};
 use super::context::Context;
 use super::numbered::required;
@@ -141,6 +142,8 @@ fn check_frame<T: ReadTables>(
     }
     match (frame.suite, &frame.sealing) {
         (Suite::Clear, None) if settings.key_version.is_none() => Ok(()),
+        // Written before the bucket had a key.
+        (Suite::Clear, None) if context.adopts() => Ok(()),
         (Suite::Clear, None) => Err(Rejection::Unsealed.into()),
         (Suite::Aes256Gcm, Some(sealing)) if sealing.wrapped.is_empty() => {
             Err(Stop::malformed("a sealed blob has a wrapped key"))
@@ -166,6 +169,9 @@ pub(super) fn check_replica<T: ReadTables>(
     context: &Context<'_, '_, T>,
     replica: &NewReplica,
 ) -> Result<(), Stop> {
+    if context.adopts() {
+        return adopt::check_replica(context, replica);
+    }
     let closed = Rejection::EpochNotOpen(replica.epoch);
     let epoch = required(context.get(&EpochKey { epoch: replica.epoch })?, closed.clone())?;
     if epoch.session != context.session || epoch.incarnation != replica.incarnation {

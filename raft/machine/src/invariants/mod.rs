@@ -137,6 +137,11 @@ pub const ALL: &[Invariant] = &[
         sentence: "a reservation belongs to a known epoch, which has claimed and spent no more than was granted",
         check: sessions::i20_reservations,
     },
+    Invariant {
+        id: "I21",
+        sentence: "findings stand only beside their rebuild, and until that is accepted exactly those that it counts",
+        check: names::i21_findings,
+    },
 ];
 
 /// Where invariants do not hold. A row that cannot be read is a fault.

@@ -1,7 +1,7 @@
 //! Invariants of names, ids, backends and time.
 
 use raft_types::keys::{BackendCountersKey, BackendNameKey, BucketNameKey, NodeNameKey};
-use raft_types::records::BackendState;
+use raft_types::records::{BackendState, FindingKind};
 
 use super::World;
 
@@ -117,4 +117,21 @@ pub(super) fn i17_time(world: &World) -> Vec<String> {
         .values()
         .for_each(|row| check(row.since, "a release"));
     found
+}
+
+pub(super) fn i21_findings(world: &World) -> Vec<String> {
+    let differs = |&kind: &FindingKind| {
+        let rows = world
+            .findings
+            .keys()
+            .filter(|key| key.kind == kind.number())
+            .count() as u64;
+        let fits = match &world.rebuild {
+            None => rows == 0,
+            Some(rebuild) if rebuild.accepted.is_some() => rows <= rebuild.count(kind),
+            Some(rebuild) => rows == rebuild.count(kind),
+        };
+        (!fits).then(|| format!("{rows} findings of kind {kind:?} beside {:?}", world.rebuild))
+    };
+    FindingKind::ALL.iter().filter_map(differs).collect()
 }

@@ -3,16 +3,17 @@ use std::collections::BTreeMap;
 use raft_types::Outcome;
 use raft_types::keys::{
     BackendCountersKey, BackendKey, BackendNameKey, BlobKey, BucketCountersKey, BucketKey, BucketNameKey,
-    CompletionDueKey, CompletionKey, CurrentKey, EpochKey, GarbageKey, IncarnationKey, IncidentKey, KeyRange,
-    KeyVersionKey, ManifestKey, NodeKey, NodeNameKey, NullVersionKey, OutcomeKey, PartKey, ReleaseKey,
-    ReservationKey, RowKey, SessionKey, TokenKey, UploadKey, VersionKey, WorkKey, WrapKey,
+    CompletionDueKey, CompletionKey, CurrentKey, EpochKey, FindingKey, GarbageKey, IncarnationKey,
+    IncidentKey, KeyRange, KeyVersionKey, ManifestKey, NodeKey, NodeNameKey, NullVersionKey, OutcomeKey,
+    PartKey, ReleaseKey, ReservationKey, RowKey, SessionKey, TokenKey, UploadKey, VersionKey, WorkKey,
+    WrapKey,
 };
 use raft_types::records::{
     BackendCounters, BackendNameRecord, BackendRecord, BlobRecord, BucketCounters, BucketNameRecord,
-    BucketRecord, CompletionDueRecord, CompletionRecord, CountersRecord, EpochRecord, GarbageRecord,
-    Identity, IncarnationRecord, IncidentRecord, KeyRecord, ManifestRecord, NodeNameRecord, NodeRecord,
-    NullVersionRecord, ObjectRecord, PartRecord, ReleaseRecord, ReservationRecord, SessionRecord,
-    TokenRecord, UploadRecord, VersionEntry, WorkRecord, WrapRecord,
+    BucketRecord, CompletionDueRecord, CompletionRecord, CountersRecord, EpochRecord, FindingRecord,
+    GarbageRecord, Identity, IncarnationRecord, IncidentRecord, KeyRecord, ManifestRecord, NodeNameRecord,
+    NodeRecord, NullVersionRecord, ObjectRecord, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord,
+    SessionRecord, TokenRecord, UploadRecord, VersionEntry, WorkRecord, WrapRecord,
 };
 
 use crate::fault::Fault;
@@ -56,6 +57,8 @@ pub struct World {
     pub node_names: BTreeMap<NodeNameKey, NodeNameRecord>,
     pub tokens: BTreeMap<TokenKey, TokenRecord>,
     pub incidents: BTreeMap<IncidentKey, IncidentRecord>,
+    pub rebuild: Option<RebuildRecord>,
+    pub findings: BTreeMap<FindingKey, FindingRecord>,
 }
 
 fn list<K: RowKey>(tables: &impl ReadTables) -> Result<Vec<(K, K::Record)>, Fault> {
@@ -102,6 +105,8 @@ impl World {
             node_names: map(tables)?,
             tokens: map(tables)?,
             incidents: map(tables)?,
+            rebuild: queries::rebuild(tables)?,
+            findings: map(tables)?,
         })
     }
 

@@ -30,6 +30,7 @@ mod listing;
 mod member;
 mod object;
 mod queue;
+mod rebuild;
 mod replica;
 mod reservation;
 mod session;
@@ -45,8 +46,9 @@ use raft_types::commands::{Command, Numbered, Proposal, Settle};
 use raft_types::keys::Table;
 use raft_types::records::{
     BackendRecord, BackupsRecord, BucketRecord, CompletionRecord, Content, CountersRecord, DeathCause,
-    EpochRecord, Identity, IncarnationRecord, IncidentKind, JobRecord, KeyRecord, KeyringRecord, NodeRecord,
-    PartRecord, ReleaseRecord, ReservationRecord, SettingsRecord, TokenRecord, UploadRecord, VersionEntry,
+    EpochRecord, FindingKind, FindingRecord, Identity, IncarnationRecord, IncidentKind, JobRecord, KeyRecord,
+    KeyringRecord, NodeRecord, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord, SettingsRecord,
+    TokenRecord, UploadRecord, VersionEntry,
 };
 use raft_types::{
     AttemptAddress, BackendId, BlobAttempt, BlobId, BucketId, Envelope, EpochId, IncarnationCounter,
@@ -73,6 +75,8 @@ pub struct Model {
     tokens: BTreeMap<TokenId, TokenRecord>,
     settings: Option<SettingsRecord>,
     backups: BackupsRecord,
+    rebuild: Option<RebuildRecord>,
+    findings: BTreeMap<(FindingKind, u64), FindingRecord>,
     sessions: BTreeMap<SessionId, Session>,
     epochs: BTreeMap<EpochId, EpochRecord>,
     reservations: BTreeMap<(BackendId, EpochId), ReservationRecord>,
@@ -158,6 +162,8 @@ impl Model {
             tokens: BTreeMap::new(),
             settings: None,
             backups: BackupsRecord::default(),
+            rebuild: None,
+            findings: BTreeMap::new(),
             sessions: BTreeMap::new(),
             epochs: BTreeMap::new(),
             reservations: BTreeMap::new(),
@@ -202,6 +208,11 @@ impl Model {
             Proposal::BeginLife(command) => {
                 self.begin(at, SessionId(0));
                 self.attempt(|model| model.begin_life(command))
+                    .unwrap_or_else(Outcome::Rejected)
+            }
+            Proposal::Adopt(step) => {
+                self.begin(at, SessionId(0));
+                self.attempt(|model| model.adopt(step))
                     .unwrap_or_else(Outcome::Rejected)
             }
             Proposal::Member(change) => {
@@ -356,6 +367,7 @@ impl Model {
 
     fn perform(&mut self, seq: u64, floor: u64, command: &Command) -> Result<Outcome, No> {
         match command {
+            _ if self.waits_for_rebuild(command) => Err(Rejection::RebuildPending.into()),
             Command::RegisterNode(command) => self.register_node(command),
             Command::RemoveNode(command) => self.remove_node(command),
             Command::ProposeSettings(command) => self.propose_settings(command),
@@ -404,6 +416,8 @@ impl Model {
             Command::ActivateKey(command) => self.activate_key(command),
             Command::RecordKeyring(command) => self.record_keyring(command),
             Command::EndQuarantine(command) => self.end_quarantine(*command),
+            Command::AcceptRebuild(_) => self.accept_rebuild(),
+            Command::ForgetRebuild(_) => Ok(self.forget_rebuild()),
             Command::BeginBackup(_) => self.begin_backup(),
             Command::CompleteBackup(command) => self.complete_backup(*command),
             Command::RaiseFeatureLevel(command) => self.raise_feature_level(command),

@@ -69,7 +69,8 @@ impl Model {
             conditions,
             order,
         } = command;
-        if order.incarnation != self.incarnation_now() || order.read_index >= self.moment.index {
+        let is_of_now = order.incarnation == self.incarnation_now() && order.read_index < self.moment.index;
+        if !is_of_now && !self.adopts() {
             return malformed("the request began in another life, or in the future");
         }
         self.bucket_or_none(*bucket)?;

@@ -70,7 +70,9 @@ impl Model {
             return malformed("a chunk has 4 KiB to 1 MiB");
         }
         match (frame.suite, &frame.sealing) {
-            (Suite::Clear, None) if bucket.key_version.is_some() => Err(Rejection::Unsealed.into()),
+            (Suite::Clear, None) if bucket.key_version.is_some() && !self.adopts() => {
+                Err(Rejection::Unsealed.into())
+            }
             (Suite::Clear, None) => Ok(()),
             (Suite::Aes256Gcm, Some(sealing)) if !sealing.wrapped.is_empty() => {
                 match self.keys.get(&(id, sealing.key_version)) {
@@ -92,6 +94,9 @@ impl Model {
     /// A replica is added under an epoch that is not sealed, by the session that opened it (C1), on a backend
     /// that is active, or that drains since after the epoch was opened (C7).
     pub(super) fn check_replica(&self, replica: &NewReplica) -> Result<(), No> {
+        if self.adopts() {
+            return self.check_adopted(replica);
+        }
         let not_open = Rejection::EpochNotOpen(replica.epoch);
         let epoch = self.epochs.get(&replica.epoch).ok_or(not_open.clone())?;
         let takes = matches!(self.epoch_state(epoch), EpochState::Open | EpochState::Closing);

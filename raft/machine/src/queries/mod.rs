@@ -17,6 +17,7 @@ mod losses;
 mod manifest_part;
 mod objects;
 mod queues;
+mod rebuild;
 mod reservations;
 mod sessions;
 mod uploads;
@@ -39,6 +40,7 @@ pub use losses::{Loss, LossPage, LostContent, losses};
 pub use manifest_part::{ManifestPart, has_due_completion, manifest_part};
 pub use objects::{Lookup, current, lookup};
 pub use queues::{garbage, job, release, release_row, work, work_row};
+pub use rebuild::{findings, rebuild, rebuild_pending};
 pub use reservations::{Occupancy, Room, occupancy, reservation};
 pub use sessions::{outcome, session, sessions};
 pub use uploads::{

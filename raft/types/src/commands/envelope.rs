@@ -1,4 +1,4 @@
-use super::{BeginLife, BindCluster, Command, MemberChange, OpenSession};
+use super::{Adopt, BeginLife, BindCluster, Command, MemberChange, OpenSession};
 use crate::codec::{choice, record};
 use crate::ids::SessionId;
 
@@ -48,6 +48,8 @@ choice! {
         4 => Member(MemberChange),
         /// Begins a new life on a restored or recovered state. A repetition finds it begun.
         5 => BeginLife(BeginLife),
+        /// A step of a rebuild. Applied offline, and so never repeated.
+        6 => Adopt(Adopt),
     }
 }
 

@@ -15,6 +15,7 @@ mod key;
 mod life;
 mod member;
 mod object;
+mod rebuild;
 mod reservation;
 mod session;
 mod upload;
@@ -39,6 +40,7 @@ pub use object::{
     CommitObject, Conditions, CopyReference, DeleteObjects, DeleteTarget, ETagCondition, ETags, NewObject,
     OrderStamp,
 };
+pub use rebuild::{AcceptRebuild, Adopt, AdoptBackend, AdoptBucket, BeginRebuild, ForgetRebuild, NewFinding};
 pub use reservation::{Reserve, TrimReservation};
 pub use session::{
     CloseEpoch, CloseSession, OpenEpoch, OpenSession, RecordSweep, SealEpoch, SealSession, Settle, SweepMark,
@@ -166,6 +168,11 @@ choice! {
         100 => Reserve(Reserve),
         /// Gives back what is idle of a reservation.
         101 => TrimReservation(TrimReservation),
+
+        /// Lets a rebuilt cluster write and delete.
+        130 => AcceptRebuild(AcceptRebuild),
+        /// Forgets findings of an accepted rebuild.
+        131 => ForgetRebuild(ForgetRebuild),
     }
 }
 
@@ -221,6 +228,8 @@ impl Command {
             Command::ActivateKey(_) => "ActivateKey",
             Command::RecordKeyring(_) => "RecordKeyring",
             Command::EndQuarantine(_) => "EndQuarantine",
+            Command::AcceptRebuild(_) => "AcceptRebuild",
+            Command::ForgetRebuild(_) => "ForgetRebuild",
             Command::BeginBackup(_) => "BeginBackup",
             Command::CompleteBackup(_) => "CompleteBackup",
             Command::RaiseFeatureLevel(_) => "RaiseFeatureLevel",

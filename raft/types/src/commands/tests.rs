@@ -381,6 +381,17 @@ fn the_encoding_of_the_end_of_a_shortage_is_the_one_that_was_released() {
 }
 
 #[test]
+fn the_encoding_of_the_ends_of_a_rebuild_is_the_one_that_was_released() {
+    for (command, encoded) in [
+        (Command::AcceptRebuild(AcceptRebuild {}), "920800"),
+        (Command::ForgetRebuild(ForgetRebuild {}), "9a0800"),
+    ] {
+        assert_eq!(hex::encode(command.encode()), encoded);
+        assert_eq!(Command::decode(command.encode()).unwrap(), command);
+    }
+}
+
+#[test]
 fn the_attempts_of_a_command_are_all_that_it_names_as_its_own() {
     let named: Vec<_> = commands()
         .iter()

@@ -44,6 +44,7 @@
 //! | `tokens` | token | [`TokenRecord`](crate::records::TokenRecord) |
 //! | `jobs` | name | [`JobRecord`](crate::records::JobRecord) |
 //! | `incidents` | index u64, position u32, ordinal u32 | [`IncidentRecord`](crate::records::IncidentRecord) |
+//! | `findings` | kind u8, number u64 | [`FindingRecord`](crate::records::FindingRecord) |
 //!
 //! A layout never changes once released; a new meaning gets a new table.
 
@@ -58,10 +59,10 @@ pub use part::KeyPart;
 pub use reader::{KeyError, KeyReader};
 pub use rows::{
     BackendCountersKey, BackendKey, BackendNameKey, BackupsKey, BlobKey, BucketCountersKey, BucketKey,
-    BucketNameKey, ClockKey, CompletionDueKey, CompletionKey, CountersKey, EpochKey, GarbageKey, GrantKey,
-    IdentityKey, IncarnationKey, IncidentKey, JobKey, KeyVersionKey, KeyringKey, ManifestKey, NativeKey,
-    NodeKey, NodeNameKey, OutcomeKey, PartKey, PrincipalKey, ReleaseKey, ReservationKey, RevisionKey,
-    SessionKey, SettingsKey, TokenKey, UsageKey, WorkKey, WrapKey,
+    BucketNameKey, ClockKey, CompletionDueKey, CompletionKey, CountersKey, EpochKey, FindingKey, GarbageKey,
+    GrantKey, IdentityKey, IncarnationKey, IncidentKey, JobKey, KeyVersionKey, KeyringKey, ManifestKey,
+    NativeKey, NodeKey, NodeNameKey, OutcomeKey, PartKey, PrincipalKey, RebuildKey, ReleaseKey,
+    ReservationKey, RevisionKey, SessionKey, SettingsKey, TokenKey, UsageKey, WorkKey, WrapKey,
 };
 pub use table::Table;
 

@@ -10,9 +10,10 @@ use crate::outcome::Outcome;
 use crate::records::{
     BackendCounters, BackendNameRecord, BackendRecord, BackupsRecord, BlobRecord, BucketCounters,
     BucketNameRecord, BucketRecord, ClockRecord, CompletionDueRecord, CompletionRecord, CountersRecord,
-    EpochRecord, GarbageRecord, Identity, IncarnationRecord, IncidentRecord, JobRecord, KeyRecord,
-    KeyringRecord, ManifestRecord, NodeNameRecord, NodeRecord, PartRecord, ReleaseRecord, ReservationRecord,
-    RevisionRecord, SessionRecord, SettingsRecord, TokenRecord, WorkKind, WorkRecord, WrapRecord,
+    EpochRecord, FindingRecord, GarbageRecord, Identity, IncarnationRecord, IncidentRecord, JobRecord,
+    KeyRecord, KeyringRecord, ManifestRecord, NodeNameRecord, NodeRecord, PartRecord, RebuildRecord,
+    ReleaseRecord, ReservationRecord, RevisionRecord, SessionRecord, SettingsRecord, TokenRecord, WorkKind,
+    WorkRecord, WrapRecord,
 };
 use crate::time::MillisUtc;
 
@@ -95,6 +96,10 @@ singleton_key! {
 singleton_key! {
     /// The newest backups.
     BackupsKey in Cluster at 0x05 holds BackupsRecord
+}
+singleton_key! {
+    /// The last rebuild.
+    RebuildKey in Cluster at 0x06 holds RebuildRecord
 }
 singleton_key! {
     /// The cluster-wide settings.
@@ -378,4 +383,14 @@ row_key! {
         row: RowId,
     }
     holds IncidentRecord
+}
+row_key! {
+    /// Something that a rebuild has found.
+    FindingKey in Findings {
+        /// The number of its [`FindingKind`](crate::records::FindingKind).
+        kind: u8,
+        /// Its place among those of the kind, from 0.
+        number: u64,
+    }
+    holds FindingRecord
 }

@@ -78,6 +78,8 @@ numbered! {
         0x50 => Jobs,
         /// Broken invariants that were found.
         0x51 => Incidents,
+        /// What the last rebuild has found.
+        0x52 => Findings,
     }
 }
 
@@ -122,6 +124,7 @@ impl Table {
             Table::Tokens => "tokens",
             Table::Jobs => "jobs",
             Table::Incidents => "incidents",
+            Table::Findings => "findings",
         }
     }
 }

@@ -499,6 +499,10 @@ fn the_bytes_of_every_layout_are_those_that_were_released() {
             IncidentKey { row }.to_bytes(),
             "5100000000000000020000000300000004".to_owned(),
         ),
+        (
+            FindingKey { kind: 2, number: 3 }.to_bytes(),
+            "52020000000000000003".to_owned(),
+        ),
     ];
     for (found, expected) in &layouts {
         assert_eq!(hex::encode(found), *expected);

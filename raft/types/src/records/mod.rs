@@ -10,6 +10,7 @@ mod job;
 mod node;
 mod object;
 mod queue;
+mod rebuild;
 mod reservation;
 mod session;
 mod upload;
@@ -34,6 +35,7 @@ pub use queue::{
     BlobList, DeadUpload, DeathCause, GarbageRecord, PendingAttempt, ReleaseRecord, ReleaseSubject, WorkKind,
     WorkRecord,
 };
+pub use rebuild::{FindingKind, FindingRecord, RebuildRecord};
 pub use reservation::ReservationRecord;
 pub use session::{Closing, EpochRecord, Seal, SealCause, SessionRecord, Sweep, SweepPass};
 pub use upload::{CompletionDueRecord, CompletionRecord, PartRecord, UploadRecord};

@@ -486,6 +486,14 @@ fn i20_finds_reservations_of_nobody_and_overdrawn_ones() {
 }
 
 #[test]
+fn i21_finds_a_finding_without_a_rebuild() {
+    breaks("I21", |state| {
+        let key = raft_types::keys::FindingKey { kind: 0, number: 0 };
+        state.put(&key, &raft_types::records::FindingRecord::default());
+    });
+}
+
+#[test]
 fn a_row_that_cannot_be_read_is_a_fault() {
     let mut state = sound();
     let row = raft_types::keys::TableKey::to_bytes(&BlobKey { blob: BLOB });

@@ -238,8 +238,9 @@ fn random_histories_come_by_everything_that_can_happen() {
         "Upload",
     ];
     assert_eq!(seen.releases, subjects.map(str::to_owned).into());
-    // Nothing writes these yet, but for reservations, which have histories of their own.
+    // Nothing writes these yet, but for reservations and findings, which have histories of their own.
     let later = [
+        Table::Findings,
         Table::Reservations,
         Table::Usage,
         Table::Native,

@@ -214,6 +214,7 @@ fn name_of(envelope: &Envelope) -> &'static str {
         Proposal::BindCluster(_) => "BindCluster",
         Proposal::OpenSession(_) => "OpenSession",
         Proposal::BeginLife(_) => "BeginLife",
+        Proposal::Adopt(_) => "Adopt",
         Proposal::Member(MemberChange::Join(_)) => "Join",
         Proposal::Member(MemberChange::Remove(_)) => "Remove",
         Proposal::Numbered(numbered) => numbered.command.name(),

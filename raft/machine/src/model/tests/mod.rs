@@ -14,6 +14,7 @@ mod history;
 mod members;
 mod objects;
 mod operating;
+mod rebuilds;
 mod reservations;
 mod written;
 
