@@ -114,7 +114,7 @@ pub enum Error {
         what: String,
     },
     /// The directory holds a node, so no backup is restored into it.
-    #[error("{} holds a node already; a backup is restored into an empty data directory", path.display())]
+    #[error("{} holds a node already; a restore or a rebuild needs an empty data directory", path.display())]
     NotEmpty {
         /// The data directory.
         path: PathBuf,

@@ -67,7 +67,7 @@ pub use handle::{
     Applied, BarrierError, Boot, Leadership, Member, MemberRole, MetadataHandle, NodeIdentity, Overview,
     OverviewError, ProposeError, ReadIndex, Report, ReportError, Role, TransferError,
 };
-pub use life::{Beginning, NewLife, OtherNode, Survey, Whereabouts};
+pub use life::{Beginning, NewLife, OtherNode, Rebuilding, Scratch, ScratchRow, Survey, Whereabouts};
 pub use network::{Admission, Dial, PeerIo, PeerStream, Peering};
 pub use node::{Join, Node, NodeOptions, Witness};
 pub use session::{ExecuteError, OpenSessionError, Session, SessionOptions};

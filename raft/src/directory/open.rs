@@ -113,6 +113,10 @@ impl Store {
 
         let left_over = path.join(life::FOLDER);
         files::remove_directory(&left_over).map_err(Error::io("remove", &left_over))?;
+        if identity.life_phase() == Phase::Member {
+            let scratch = path.join(life::SCRATCH);
+            files::remove_directory(&scratch).map_err(Error::io("remove", &scratch))?;
+        }
         let state = StateStore::open(&path, Arc::clone(&lock))?;
         if has_other_name {
             match known_name(&path, &identity, &state, &name)? {

@@ -337,9 +337,9 @@ impl MetadataHandle {
 fn check_readable(envelope: &Bytes) -> Result<(), ProposeError> {
     match Envelope::decode(envelope.clone()) {
         // Applied by a node that is stopped, and only by that; in a log it would end the life of everybody.
-        Ok(decoded) if matches!(decoded.proposal, Proposal::BeginLife(_)) => Err(ProposeError::Unreadable(
-            "a life does not begin in a log".to_owned(),
-        )),
+        Ok(decoded) if matches!(decoded.proposal, Proposal::BeginLife(_) | Proposal::Adopt(_)) => Err(
+            ProposeError::Unreadable("a life does not begin in a log".to_owned()),
+        ),
         Ok(decoded) if decoded.version == Envelope::VERSION => Ok(()),
         Ok(decoded) => Err(ProposeError::Unreadable(format!(
             "it has version {}",

@@ -12,12 +12,15 @@
 //! | folder by folder takes the place of the old one | `raftlog`, `state`, `snapshots` | the same |
 //! | phase *member* | `IDENTITY` | done |
 //!
-//! Until the commit point nothing of the earlier life is changed.
+//! Until the commit point nothing of the earlier life is changed. A rebuild ([`Rebuilding`]) applies steps of its own
+//! between the second and the third of these.
 //!
 //! Lives here: those steps. May not: who else is alive (the caller asks, [`survey`]), backends, secrets.
 //!
 //! [`BeginLife`]: raft_types::commands::BeginLife
 
+mod rebuild;
+mod scratch;
 mod stage;
 mod survey;
 mod switch;
@@ -35,8 +38,11 @@ use std::io::Read;
 use raft_machine::queries;
 use raft_types::{ClusterId, Incarnation, IncarnationCounter, NodeId};
 
+pub use rebuild::Rebuilding;
+pub use scratch::{Scratch, ScratchRow};
 pub use survey::{OtherNode, Survey, Whereabouts};
 
+pub(crate) use scratch::FOLDER as SCRATCH;
 pub(crate) use stage::FOLDER;
 pub(crate) use switch::put_in_place;
 
@@ -44,7 +50,7 @@ use crate::copy;
 use crate::directory::{Condition, Phase, Store};
 use crate::error::Error;
 use crate::state::StateStore;
-use stage::Stage;
+use stage::{Begun, Stage};
 
 /// The steps after which a test may let the process die.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -171,10 +177,21 @@ impl Store {
     ) -> Result<NewLife, Error> {
         let begun = stage.begin_life(&state, &self.name, self.disk_id(), beginning)?;
         after(Step::LifeBegun)?;
+        self.commit_life(stage, state, &begun, after)
+    }
+
+    /// Puts a life that has begun in the place of what this directory holds.
+    fn commit_life(
+        self,
+        stage: &Stage,
+        state: StateStore,
+        begun: &Begun,
+        after: After<'_>,
+    ) -> Result<NewLife, Error> {
         let mut identity = self.identity.clone();
         identity.enter(&begun.membership, begun.life.node.0);
         identity.set_life_phase(Phase::Renewing);
-        stage.prepare(state, &identity, &begun)?;
+        stage.prepare(state, &identity, begun)?;
         after(Step::StagePrepared)?;
 
         let Self {

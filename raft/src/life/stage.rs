@@ -33,7 +33,7 @@ pub(super) struct Begun {
     pub(super) life: NewLife,
     pub(super) membership: Membership,
     /// The last of them.
-    last: LogId,
+    pub(super) last: LogId,
 }
 
 impl Stage {
@@ -69,6 +69,12 @@ impl Stage {
                 path: folder,
                 message: error.into_string(),
             })
+    }
+
+    /// Makes a state without any row.
+    pub(super) fn create_state(&self) -> Result<StateStore, Error> {
+        Generation::create(&self.path.join(state::FOLDER), FIRST)?;
+        self.open_state()
     }
 
     /// Opens the state that was put there.

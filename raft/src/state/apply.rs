@@ -133,6 +133,21 @@ impl StateStore {
         let entries = entries.into_iter().map(|entry| (entry, None)).collect();
         apply_entries(self, entries).map_err(|error| Error::NewLife(error.to_string()))
     }
+
+    /// Applies the next entry of a node that is not running, and says what became of its commands.
+    pub(crate) fn answer_offline(&self, entry: Entry) -> Result<Answers, Error> {
+        let failed = |error: ApplyError| Error::NewLife(error.to_string());
+        let generation = self.generation();
+        let tables = Tables::live(&generation.db);
+        let mut transaction = Transaction::new(&tables);
+        let mut pending = Pending {
+            applied: Some(entry.log_id),
+            ..Pending::default()
+        };
+        let answers = apply_entry(&mut transaction, entry, &mut pending).map_err(failed)?;
+        perform(self, &generation, transaction, pending).map_err(failed)?;
+        Ok(answers)
+    }
 }
 
 fn apply_entries(store: &StateStore, entries: Vec<ToApply>) -> Result<(), ApplyError> {

@@ -1,0 +1,153 @@
+//! A new life whose state the caller completes, step by step, before its commit point.
+
+use std::io::Read;
+
+use openraft::EntryPayload;
+use raft_types::commands::{Adopt, BeginRebuild};
+use raft_types::{Envelope, MillisUtc, Outcome, Proposal as Command, Record, Released};
+
+use super::scratch::Scratch;
+use super::stage::{Begun, Stage};
+use super::{Beginning, NewLife};
+use crate::clock::{Clock, SystemClock};
+use crate::consensus::{Entry, LogId, Proposal, log_id, term_of};
+use crate::copy;
+use crate::directory::{Condition, Store};
+use crate::error::Error;
+use crate::log::batch::CommandBatch;
+use crate::state::{StateStore, View};
+
+/// A life that has begun on the stage and is not committed. Dropped, it leaves the data directory empty but for
+/// its [`Scratch`]. All calls block on the disk.
+pub struct Rebuilding {
+    state: StateStore,
+    stage: Stage,
+    begun: Begun,
+    /// Stamps all its entries.
+    now: MillisUtc,
+    store: Store,
+}
+
+impl Store {
+    /// The life that was cut off after its commit point, and that the opening of this directory has completed.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn completed_life(&self) -> Result<Option<NewLife>, Error> {
+        self.renewed.then(|| self.present_life()).transpose()
+    }
+
+    /// Begins to rebuild a cluster in this empty directory, on the state of a backup or on none. Returns the state of
+    /// that backup, too, before anything was done to it; that view is to be dropped before the commit.
+    ///
+    /// # Errors
+    /// As [`Store::restore`].
+    pub fn rebuild(
+        self,
+        backup: Option<&mut dyn Read>,
+        begin: BeginRebuild,
+        beginning: &Beginning,
+    ) -> Result<(Rebuilding, View), Error> {
+        if self.condition() != Condition::Pristine {
+            return Err(Error::NotEmpty { path: self.path });
+        }
+        let stage = Stage::begin(&self.path, &self.lock)?;
+        let state = match backup {
+            Some(backup) => {
+                let about = copy::receive(backup, &stage.state_folder())?;
+                let state = stage.open_state()?;
+                about.compare(&state.generation())?;
+                state
+            }
+            None => stage.create_state()?,
+        };
+        let before = state.view();
+        let last = state.generation().last_applied();
+        let last = last.map_err(|damage| Error::damaged(&self.path, damage))?;
+        let mut last = last.unwrap_or(log_id(1, 0));
+        // Unlike a restore this needs a clock: what was written after the backup must not lie in the future.
+        let now = SystemClock.now();
+        while let Outcome::Released(Released { finished: false, .. }) =
+            apply(&state, &mut last, now, Adopt::Forget)?
+        {}
+        match apply(&state, &mut last, now, Adopt::Begin(begin))? {
+            Outcome::Done => {}
+            outcome => {
+                return Err(Error::NewLife(format!(
+                    "the state refuses a rebuild: {outcome:?}"
+                )));
+            }
+        }
+        let begun = stage.begin_life(&state, &self.name, self.disk_id(), beginning)?;
+        Ok((
+            Rebuilding {
+                state,
+                stage,
+                begun,
+                now,
+                store: self,
+            },
+            before,
+        ))
+    }
+}
+
+impl Rebuilding {
+    /// Opens the rows that a rebuild keeps for itself, once; to be dropped before the commit. They are removed when the
+    /// directory is opened next after that.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn scratch(&self) -> Result<Scratch, Error> {
+        Scratch::open(&self.store.path)
+    }
+
+    /// The state as it is now, to be dropped before the commit.
+    #[must_use]
+    pub fn view(&self) -> View {
+        self.state.view()
+    }
+
+    /// Applies a step.
+    ///
+    /// # Errors
+    /// The disk fails or is full.
+    pub fn adopt(&mut self, step: Adopt) -> Result<Outcome, Error> {
+        apply(&self.state, &mut self.begun.last, self.now, step)
+    }
+
+    /// Puts the new life in place.
+    ///
+    /// # Errors
+    /// The disk fails or is full.
+    pub fn commit(mut self) -> Result<NewLife, Error> {
+        self.begun.life.index = self.begun.last.index();
+        self.store
+            .commit_life(&self.stage, self.state, &self.begun, &mut |_| Ok(()))
+    }
+}
+
+impl std::fmt::Debug for Rebuilding {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Rebuilding")
+            .field("life", &self.begun.life)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Applies a step as the entry after `last`, which then is that one.
+fn apply(state: &StateStore, last: &mut LogId, now: MillisUtc, step: Adopt) -> Result<Outcome, Error> {
+    *last = log_id(term_of(last), last.index() + 1);
+    let batch = CommandBatch {
+        now: now.0,
+        commands: vec![Envelope::new(Command::Adopt(step)).encode()],
+    };
+    let mut answers = state.answer_offline(Entry {
+        log_id: *last,
+        payload: EntryPayload::Normal(Proposal(batch.to_bytes())),
+    })?;
+    answers
+        .0
+        .pop()
+        .ok_or_else(|| Error::NewLife("a step of the rebuild has no outcome".into()))
+}
