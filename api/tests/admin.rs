@@ -12,10 +12,11 @@ use std::sync::{Arc, Mutex};
 use api::admin::{AdminClient, AdminStream, CallError, serve};
 use api::port::admin::{
     Admin, AdminGateway, ApplyMode, ApplySettings, Backend, BackendAction, BackendState, Backup,
-    ChangeBackend, ClusterStatus, ControlJob, Difference, Drain, Error, Garbage, Hold, Incident, IssueToken,
-    IssuedToken, Job, JobAction, LevelFeature, ListLosses, LossPage, NodeLevels, NodeReport, NodeStatus,
-    ObjectStat, Problem, Quarantine, RemoveNode, ReplaceNode, ReplicaState, Role, SetVote, Settings,
-    SettingsApplied, StatObject, StoredBlob, StoredReplica, Token, TransferLeadership, Upgrade, Vote,
+    ChangeBackend, ClusterStatus, ControlJob, Difference, Drain, Error, Finding, FindingCount, Garbage, Hold,
+    Incident, IssueToken, IssuedToken, Job, JobAction, LevelFeature, ListFindings, ListLosses, LossPage,
+    NodeLevels, NodeReport, NodeStatus, ObjectStat, Problem, Quarantine, Rebuild, RemoveNode, ReplaceNode,
+    ReplicaState, Role, SetVote, Settings, SettingsApplied, StatObject, StoredBlob, StoredReplica, Token,
+    TransferLeadership, Upgrade, Vote,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -242,6 +243,28 @@ fn upgrade() -> Upgrade {
     }
 }
 
+fn rebuild() -> Rebuild {
+    Rebuild {
+        began_ms: 1,
+        backup_index: Some(2),
+        accepted_ms: Some(3),
+        findings: vec![FindingCount {
+            kind: "part".to_owned(),
+            count: 4,
+            meaning: "back".to_owned(),
+        }],
+    }
+}
+
+fn finding(request: ListFindings) -> Finding {
+    Finding {
+        kind: request.kind,
+        number: request.after.map_or(0, |after| after + 1),
+        size: Some(0),
+        ..Finding::default()
+    }
+}
+
 fn quarantine() -> Quarantine {
     Quarantine {
         incarnation: 1,
@@ -376,6 +399,24 @@ impl AdminGateway for Double {
     async fn end_quarantine(&self, admin: Admin, incarnation: u32) -> Result<Quarantine, Error> {
         self.note(&admin, &incarnation)?;
         Ok(quarantine())
+    }
+
+    async fn rebuild(&self) -> Result<Rebuild, Error> {
+        self.answer(rebuild())
+    }
+
+    async fn findings(&self, request: ListFindings) -> Result<Vec<Finding>, Error> {
+        self.answer(vec![finding(request)])
+    }
+
+    async fn accept_rebuild(&self, admin: Admin) -> Result<Rebuild, Error> {
+        self.note(&admin, &"accept")?;
+        Ok(rebuild())
+    }
+
+    async fn forget_rebuild(&self, admin: Admin) -> Result<Rebuild, Error> {
+        self.note(&admin, &"forget")?;
+        Ok(rebuild())
     }
 
     async fn incidents(&self) -> Result<Vec<Incident>, Error> {
@@ -518,6 +559,27 @@ async fn jobs_and_drains_arrive_whole_and_are_steered_by_somebody() {
     client.control_job(pause).await.unwrap();
     client.change_backend(cancel).await.unwrap();
     assert_eq!(*double.asked.lock().unwrap(), asked);
+}
+
+#[tokio::test]
+async fn a_rebuild_arrives_whole_and_is_accepted_by_somebody() {
+    let double = Double::default();
+    let (mut client, _serving) = connected(double.clone()).await;
+    assert_eq!(client.rebuild().await.unwrap(), rebuild());
+    let request = ListFindings {
+        kind: "part".to_owned(),
+        after: Some(0),
+    };
+    assert_eq!(
+        client.findings(request.clone()).await.unwrap(),
+        [finding(request)]
+    );
+    assert_eq!(client.accept_rebuild().await.unwrap(), rebuild());
+    assert_eq!(client.forget_rebuild().await.unwrap(), rebuild());
+    assert_eq!(
+        *double.asked.lock().unwrap(),
+        ["ann: \"accept\"", "ann: \"forget\""]
+    );
 }
 
 #[tokio::test]

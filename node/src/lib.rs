@@ -34,6 +34,7 @@ mod keys;
 mod metadata;
 mod node_report;
 mod objects;
+mod rebuild;
 mod replicas;
 #[cfg(test)]
 #[allow(

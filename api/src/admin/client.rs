@@ -17,9 +17,10 @@ use super::translate::Spoken;
 use super::wire;
 use super::wire::admin_client::AdminClient as Calls;
 use crate::port::admin::{
-    ApplySettings, Backend, ChangeBackend, ClusterStatus, ControlJob, Drain, Error, Garbage, Incident,
-    IssueToken, IssuedToken, Job, ListLosses, LossPage, ObjectStat, Quarantine, RemoveNode, ReplaceNode,
-    SetVote, Settings, SettingsApplied, StatObject, Token, TransferLeadership, Upgrade,
+    ApplySettings, Backend, ChangeBackend, ClusterStatus, ControlJob, Drain, Error, Finding, Garbage,
+    Incident, IssueToken, IssuedToken, Job, ListFindings, ListLosses, LossPage, ObjectStat, Quarantine,
+    Rebuild, RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token,
+    TransferLeadership, Upgrade,
 };
 
 /// HTTP/2 wants to know whom it talks to; nobody looks at it.
@@ -289,6 +290,39 @@ impl AdminClient {
     pub async fn end_quarantine(&mut self, incarnation: u32) -> Result<Quarantine, CallError> {
         let request = wire::EndQuarantineRequest { incarnation };
         heard(self.0.end_quarantine(request).await)
+    }
+
+    /// The last rebuild of the metadata from the backends.
+    ///
+    /// # Errors
+    /// As every call.
+    pub async fn rebuild(&mut self) -> Result<Rebuild, CallError> {
+        heard(self.0.get_rebuild(wire::GetRebuildRequest {}).await)
+    }
+
+    /// A page of what it has found; empty after the last.
+    ///
+    /// # Errors
+    /// As every call.
+    pub async fn findings(&mut self, request: ListFindings) -> Result<Vec<Finding>, CallError> {
+        let list = self.0.list_findings(request.say()).await?;
+        Ok(Spoken::hear(list.into_inner().findings))
+    }
+
+    /// Lets the rebuilt cluster take writes and delete garbage.
+    ///
+    /// # Errors
+    /// As every call.
+    pub async fn accept_rebuild(&mut self) -> Result<Rebuild, CallError> {
+        heard(self.0.accept_rebuild(wire::AcceptRebuildRequest {}).await)
+    }
+
+    /// Removes an accepted rebuild and its findings from the metadata. Returns it once more.
+    ///
+    /// # Errors
+    /// As every call.
+    pub async fn forget_rebuild(&mut self) -> Result<Rebuild, CallError> {
+        heard(self.0.forget_rebuild(wire::ForgetRebuildRequest {}).await)
     }
 
     /// Broken invariants that were recorded, oldest first.

@@ -221,6 +221,37 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         Ok(Response::new(ended.say()))
     }
 
+    async fn get_rebuild(
+        &self,
+        _: Request<wire::GetRebuildRequest>,
+    ) -> Result<Response<wire::Rebuild>, Status> {
+        Ok(Response::new(self.0.rebuild().await?.say()))
+    }
+
+    async fn list_findings(
+        &self,
+        request: Request<wire::ListFindingsRequest>,
+    ) -> Result<Response<wire::FindingList>, Status> {
+        let findings = self.0.findings(Spoken::hear(request.into_inner())).await?.say();
+        Ok(Response::new(wire::FindingList { findings }))
+    }
+
+    async fn accept_rebuild(
+        &self,
+        request: Request<wire::AcceptRebuildRequest>,
+    ) -> Result<Response<wire::Rebuild>, Status> {
+        let admin = admin(&request)?;
+        Ok(Response::new(self.0.accept_rebuild(admin).await?.say()))
+    }
+
+    async fn forget_rebuild(
+        &self,
+        request: Request<wire::ForgetRebuildRequest>,
+    ) -> Result<Response<wire::Rebuild>, Status> {
+        let admin = admin(&request)?;
+        Ok(Response::new(self.0.forget_rebuild(admin).await?.say()))
+    }
+
     async fn list_incidents(
         &self,
         _: Request<wire::ListIncidentsRequest>,

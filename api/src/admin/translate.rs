@@ -362,6 +362,30 @@ message!(
 );
 message!(LevelFeature = LevelFeature { level, what });
 message!(
+    Rebuild = Rebuild {
+        began_ms,
+        backup_index,
+        accepted_ms,
+        findings
+    }
+);
+message!(FindingCount = FindingCount { kind, count, meaning });
+message!(ListFindings = ListFindingsRequest { kind, after });
+message!(
+    Finding = Finding {
+        kind,
+        number,
+        bucket,
+        key,
+        upload,
+        part,
+        write,
+        size,
+        written_ms,
+        detail
+    }
+);
+message!(
     Quarantine = Quarantine {
         incarnation,
         followed_by,

@@ -14,6 +14,7 @@ mod jobs;
 mod nodes;
 mod objects;
 mod quarantine;
+mod rebuild;
 mod settings;
 mod status;
 mod upgrade;
@@ -34,6 +35,7 @@ pub use jobs::{ControlJob, Hold, Job, JobAction};
 pub use nodes::{IssueToken, IssuedToken, RemoveNode, ReplaceNode, SetVote, Token, TransferLeadership, Vote};
 pub use objects::{ObjectStat, ReplicaState, StatObject, StoredBlob, StoredReplica};
 pub use quarantine::Quarantine;
+pub use rebuild::{Finding, FindingCount, ListFindings, Rebuild};
 pub use settings::{ApplyMode, ApplySettings, Difference, Settings, SettingsApplied};
 pub use status::{ClusterStatus, NodeReport, NodeStatus, Problem, Role};
 pub use upgrade::{LevelFeature, NodeLevels, Upgrade};
@@ -171,6 +173,18 @@ pub trait AdminGateway: Clone + Send + Sync + 'static {
         admin: Admin,
         incarnation: u32,
     ) -> impl Future<Output = Result<Quarantine, Error>> + Send;
+
+    /// The last rebuild of the metadata from the backends.
+    fn rebuild(&self) -> impl Future<Output = Result<Rebuild, Error>> + Send;
+
+    /// A page of what it has found; empty after the last.
+    fn findings(&self, request: ListFindings) -> impl Future<Output = Result<Vec<Finding>, Error>> + Send;
+
+    /// Lets the rebuilt cluster take writes and delete garbage.
+    fn accept_rebuild(&self, admin: Admin) -> impl Future<Output = Result<Rebuild, Error>> + Send;
+
+    /// Removes an accepted rebuild and its findings from the metadata. Returns it once more.
+    fn forget_rebuild(&self, admin: Admin) -> impl Future<Output = Result<Rebuild, Error>> + Send;
 
     /// Broken invariants that were recorded, oldest first.
     fn incidents(&self) -> impl Future<Output = Result<Vec<Incident>, Error>> + Send;

@@ -97,6 +97,9 @@ pub enum Error {
         /// When to try again.
         retry_after: Duration,
     },
+    /// The cluster takes no writes until an operator says so. Nothing was changed.
+    #[error("the cluster is read-only")]
+    ReadOnly,
     /// Something that should not happen did; logged where it did. The outcome of a write is unknown.
     #[error("internal error")]
     Internal,

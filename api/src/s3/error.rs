@@ -180,6 +180,10 @@ impl From<port::Error> for S3Error {
             E::Unavailable { retry_after } => {
                 Self::new(ErrorCode::ServiceUnavailable).retry_after(retry_after)
             }
+            E::ReadOnly => Self::with_message(
+                ErrorCode::ServiceUnavailable,
+                "The cluster was rebuilt and is read-only until an operator accepts the result.",
+            ),
             E::Internal => ErrorCode::InternalError.into(),
         }
     }

@@ -10,4 +10,5 @@
 mod draining;
 mod job_board;
 mod provider;
+mod rebuild;
 mod repair;

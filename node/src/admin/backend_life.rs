@@ -223,6 +223,9 @@ impl Named {
         let name = &self.row.name;
         match outcome {
             Outcome::Done => Ok(()),
+            Outcome::Rejected(Rejection::RebuildPending) => {
+                Err(Error::Refused(super::rebuild::PENDING.to_owned()))
+            }
             Outcome::Rejected(Rejection::Changed) => Err(Error::Changed(format!(
                 "the state of backend {name} has changed meanwhile; look at it again"
             ))),

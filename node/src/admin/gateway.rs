@@ -4,9 +4,9 @@ use std::sync::{Arc, OnceLock};
 
 use api::port::admin::{
     Admin, AdminGateway, ApplySettings, Backend, Backup, ChangeBackend, ClusterStatus, ControlJob, Drain,
-    Error, Garbage, Incident, IssueToken, IssuedToken, Job, ListLosses, LossPage, ObjectStat, Quarantine,
-    RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token, TransferLeadership,
-    Upgrade,
+    Error, Finding, Garbage, Incident, IssueToken, IssuedToken, Job, ListFindings, ListLosses, LossPage,
+    ObjectStat, Quarantine, Rebuild, RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject,
+    Token, TransferLeadership, Upgrade,
 };
 
 use bytes::Bytes;
@@ -126,6 +126,22 @@ impl AdminGateway for Administrator {
 
     async fn end_quarantine(&self, admin: Admin, incarnation: u32) -> Result<Quarantine, Error> {
         self.office()?.end_quarantine(&admin, incarnation).await
+    }
+
+    async fn rebuild(&self) -> Result<Rebuild, Error> {
+        self.office()?.rebuild().await
+    }
+
+    async fn findings(&self, request: ListFindings) -> Result<Vec<Finding>, Error> {
+        self.office()?.findings(request).await
+    }
+
+    async fn accept_rebuild(&self, admin: Admin) -> Result<Rebuild, Error> {
+        self.office()?.accept_rebuild(&admin).await
+    }
+
+    async fn forget_rebuild(&self, admin: Admin) -> Result<Rebuild, Error> {
+        self.office()?.forget_rebuild(&admin).await
     }
 
     async fn incidents(&self) -> Result<Vec<Incident>, Error> {

@@ -116,6 +116,11 @@ fn describe(
         paused: record.paused.then_some(record.pause_reason),
         ..admin::Job::default()
     };
+    sum.held
+        .extend(super::rebuild::problem(tables)?.map(|problem| Hold {
+            reason: problem.what,
+            ..Hold::default()
+        }));
     for report in reports.iter().filter(|report| report.job == job.name()) {
         sum.running |= report.running;
         sum.passes = sum.passes.max(report.passes);

@@ -25,6 +25,7 @@ mod nodes;
 mod objects;
 mod office;
 mod quarantine;
+mod rebuild;
 mod servers;
 mod settings;
 mod status;

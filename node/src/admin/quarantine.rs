@@ -15,6 +15,7 @@ impl Office {
     }
 
     pub(super) async fn end_quarantine(&self, admin: &Admin, life: u32) -> Result<Quarantine, Error> {
+        self.refuse_before_accept().await?;
         self.ask(move |tables| may_end(tables, life)).await?;
         let end = Command::EndQuarantine(commands::EndQuarantine {
             incarnation: IncarnationCounter(life),

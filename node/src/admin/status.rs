@@ -48,6 +48,7 @@ impl Office {
         let mut status = facts.status();
         status.problems.extend(super::losses::problem(&view)?);
         status.problems.extend(super::jobs::problems(&view)?);
+        status.problems.extend(super::rebuild::problem(&view)?);
         Ok(status)
     }
 }

@@ -438,7 +438,7 @@ async fn take_over_earlier(
     Ok(())
 }
 
-fn kind(kind: &BackendKind) -> &'static str {
+pub(super) fn kind(kind: &BackendKind) -> &'static str {
     match kind {
         BackendKind::Fs { .. } => "fs",
         BackendKind::S3(_) => "s3",
@@ -446,7 +446,7 @@ fn kind(kind: &BackendKind) -> &'static str {
     }
 }
 
-async fn open(
+pub(super) async fn open(
     settings: &BackendSettings,
     limit: Duration,
     memory: &BodyMemory,

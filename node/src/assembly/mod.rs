@@ -16,6 +16,7 @@ mod new_life;
 mod others;
 mod peering;
 mod read_probe;
+mod rebuild;
 mod running;
 mod secret;
 mod settings;
@@ -39,6 +40,7 @@ pub(crate) use house_rules::HouseRules;
 pub(crate) use house_rules::Unfit;
 pub use new_life::{NewLifeError, Recovery, Restore};
 pub use others::{LifeSign, Other, Others};
+pub(crate) use rebuild::rebuild;
 pub use running::RunningNode;
 #[cfg(test)]
 pub(crate) use settings::Agreed;

@@ -172,6 +172,11 @@ impl Restore {
         Ok(Self { file, secret, about })
     }
 
+    /// What the backup holds, from its beginning.
+    pub(super) fn copy(&self) -> Result<impl Read, NewLifeError> {
+        unseal(&self.file, &self.secret)
+    }
+
     /// Begins a new life of the cluster on the state of the backup, in the empty data directory of this node. Of `dead`
     /// an operator says that they are lost, whatever is found where they were reached.
     ///
@@ -203,21 +208,25 @@ fn read<T>(
     secret: &ClusterSecret,
     with: impl FnOnce(&mut dyn Read) -> Result<T, CopyError>,
 ) -> Result<T, NewLifeError> {
-    let file = File::open(path).map_err(|source| NewLifeError::File {
-        path: path.to_owned(),
-        source,
-    })?;
-    let opened = SealedReader::new(BufReader::with_capacity(BUFFER_BYTES, file), secret);
-    let read = opened
-        .map_err(CopyError::from)
-        .and_then(|mut copy| with(&mut copy));
-    read.map_err(|source| NewLifeError::Backup {
+    with(&mut unseal(path, secret)?).map_err(|source| NewLifeError::Backup {
         path: path.to_owned(),
         source,
     })
 }
 
-async fn open(local: &NodeConfig) -> Result<Store, NewLifeError> {
+fn unseal(path: &Path, secret: &ClusterSecret) -> Result<impl Read, NewLifeError> {
+    let file = File::open(path).map_err(|source| NewLifeError::File {
+        path: path.to_owned(),
+        source,
+    })?;
+    let opened = SealedReader::new(BufReader::with_capacity(BUFFER_BYTES, file), secret);
+    opened.map_err(|source| NewLifeError::Backup {
+        path: path.to_owned(),
+        source: source.into(),
+    })
+}
+
+pub(super) async fn open(local: &NodeConfig) -> Result<Store, NewLifeError> {
     let options = OpenOptions {
         path: local.data_dir.clone(),
         node_name: local.name.clone(),
@@ -246,7 +255,7 @@ async fn newest_life(
     newest
 }
 
-fn beginning(local: &NodeConfig, newest: Option<&(BackendName, Incarnation)>) -> Beginning {
+pub(super) fn beginning(local: &NodeConfig, newest: Option<&(BackendName, Incarnation)>) -> Beginning {
     let advertised = |cluster: &ClusterConfig| cluster.advertise_addr.clone();
     Beginning {
         address: local.cluster.as_ref().map(advertised).unwrap_or_default(),

@@ -315,6 +315,7 @@ impl Started<'_> {
             room: BodyRoom::new(memory.clone()),
             cluster: identity.cluster,
             incarnation: identity.incarnation.counter,
+            is_writable: false.into(),
             limits: ObjectLimits {
                 max_object_size: settings.max_object_size,
                 completed_retention: settings.uploads.completed_retention,

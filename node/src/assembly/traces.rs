@@ -92,8 +92,8 @@ async fn ask(backend: &BackendSettings, secrets: &BackendSecrets, limit: Duratio
     match found {
         Ok(Found::Missing) => Word::Free,
         Ok(Found::Identity(found)) => Word::Objection(format!(
-            "backend {name} belongs to cluster {}: this node has lost its disk; let it join, or restore a backup. A \
-             new cluster begins on empty backends",
+            "backend {name} belongs to cluster {}: this node has lost its disk; let it join, or restore a backup, \
+             or run `holdfast rebuild`. A new cluster begins on empty backends",
             found.cluster
         )),
         Ok(Found::Unreadable) => Word::Objection(format!(

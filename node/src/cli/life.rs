@@ -10,6 +10,7 @@ use raft_types::NodeName;
 use super::{CommandError, say};
 use crate::assembly::{LifeSign, NewLifeError, Others, Recovery, Restore};
 use crate::config::{Config, Loader, NodeConfig, Problems};
+use crate::rebuild::RebuildError;
 
 /// Why no new life began.
 #[derive(Debug, thiserror::Error)]
@@ -20,6 +21,8 @@ pub(super) enum LifeError {
     Runtime(io::Error),
     #[error(transparent)]
     NewLife(#[from] NewLifeError),
+    #[error(transparent)]
+    Rebuild(Box<RebuildError>),
 }
 
 #[derive(Args)]
@@ -48,11 +51,11 @@ pub(super) struct RestoreArgs {
     dead: Vec<NodeName>,
 }
 
-fn load(config: &Path) -> Result<Config, LifeError> {
+pub(super) fn load(config: &Path) -> Result<Config, LifeError> {
     Ok(Loader::new().file(config).load()?.config)
 }
 
-fn runtime() -> Result<tokio::runtime::Runtime, LifeError> {
+pub(super) fn runtime() -> Result<tokio::runtime::Runtime, LifeError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     runtime.map_err(LifeError::Runtime)
 }
@@ -93,7 +96,7 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn tell(local: &NodeConfig, begun: &NewLife) {
+pub(super) fn tell(local: &NodeConfig, begun: &NewLife) {
     eprintln!(
         "holdfast: the cluster begins its life {} with {} alone; `holdfast serve` goes on from here. Other nodes join \
          again with empty data directories, and with `cluster.join` and a new token in the place of `cluster.peers`",

@@ -16,6 +16,7 @@ mod admin;
 mod demo;
 mod life;
 mod pki;
+mod rebuild;
 mod serve;
 
 use std::ffi::OsString;
@@ -34,6 +35,7 @@ use demo::nodes::{self, NodesError};
 use demo::{Demo, DemoArgs, DemoError, DemoNodeArgs};
 use life::{LifeError, RecoverArgs, RestoreArgs};
 use pki::PkiCommand;
+use rebuild::RebuildArgs;
 use serve::StartError;
 
 const REFUSED: u8 = 1;
@@ -82,6 +84,12 @@ enum Command {
     /// The data directory must be empty, and the secret of the cluster in its place. The backup is read to its end
     /// before anything is changed. Objects stay where they are on the backends.
     Restore(RestoreArgs),
+    /// Begins a new life of a cluster from what lies on its backends, on top of a backup where there is one.
+    ///
+    /// Needs an empty data directory and the master key. Downloads every copy that the backup does not know, and changes
+    /// nothing on a backend. Run again after it was cut off, it reads only the rest. The cluster is read-only until
+    /// `holdfast admin rebuild accept`.
+    Rebuild(RebuildArgs),
     /// Asks a running cluster how it is, and changes it.
     Admin(AdminArgs),
     /// Says which version this is.
@@ -187,6 +195,7 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
         Command::Pki(command) => pki::pki(command)?,
         Command::Recover(arguments) => life::recover(&arguments)?,
         Command::Restore(arguments) => life::restore(&arguments)?,
+        Command::Rebuild(arguments) => rebuild::rebuild(arguments)?,
         Command::Version => say(&format!("holdfast {}", env!("CARGO_PKG_VERSION")))?,
     }
     Ok(ExitCode::SUCCESS)

@@ -65,10 +65,18 @@ impl Job {
 }
 
 impl Shared {
-    /// Whether this node leads and the job is not paused. Asked before every batch.
+    /// Whether this node leads, the job is not paused, and no rebuild waits to be accepted. Asked before every batch.
     pub(super) fn may_run(&self, job: Job) -> bool {
         if !self.metadata.leads() {
             return false;
+        }
+        match queries::rebuild_pending(&self.metadata.local()) {
+            Ok(false) => {}
+            Ok(true) => return false,
+            Err(fault) => {
+                JobError::from(fault).report(job.name());
+                return false;
+            }
         }
         let record = self.job_record(job).inspect_err(|error| error.report(job.name()));
         record.is_ok_and(|record| !record.paused)

@@ -105,6 +105,11 @@ async fn remove(attached: &AttachedBackend, contents: &KeyringContents, which: f
     }
 }
 
+/// Where the keyrings of a backend with this prefix lie.
+pub(crate) fn folder(prefix: &KeyPrefix) -> Result<KeyPrefix, KeyError> {
+    KeyPrefix::parse(&format!("{}{FOLDER}/", prefix.home()))
+}
+
 /// `<prefix>/.holdfast/keyring/<incarnation>-<revision>`, both of fixed width, so that the order of
 /// names is the order of the keyrings.
 fn key_of(prefix: &KeyPrefix, contents: &KeyringContents) -> Result<BackendKey, KeyError> {

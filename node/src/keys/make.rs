@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use bytes::Bytes;
 use futures_util::future::join_all;
 use node_crypto::keys::{ContentsError as InvalidContents, Keyring, KeyringContents, MasterEntry, MasterKey};
 use node_crypto::{DomainId, Encryption, EncryptionDisabled, KeyId, KeyRef, MasterVersion, NoEntropy};
 use raft::ExecuteError;
 use raft_machine::queries;
-use raft_types::commands::{ActivateKey, ProveKey, PutBucketKey, RecordKeyring};
+use raft_types::commands::{ActivateKey, ProveKey, RecordKeyring};
 use raft_types::keys::Table;
 use raft_types::records::{BlobContent, BucketRecord, Identity, KeyState};
 use raft_types::{BucketId, Command, KeyVersion, Outcome, Rejection, SessionId};
@@ -359,19 +358,13 @@ impl BucketKeys {
             version,
         };
         let wrapped = master.new_bucket_key(domain, entry.version, node_crypto::BucketId(bucket.0), key)?;
-        let name = format!("{}-{}", entry.provider, entry.version.0);
         let stored = WrappedBucketKey {
             key,
             wrapped,
             master: entry,
         };
         let version = KeyVersion(version.0);
-        let command = PutBucketKey {
-            bucket,
-            version,
-            wrapped: Bytes::from(stored.encode()),
-            master: name,
-        };
+        let command = stored.command(bucket);
         match self
             .expect_done("PutBucketKey", Command::PutBucketKey(command))
             .await
@@ -396,6 +389,10 @@ impl BucketKeys {
     /// # Errors
     /// It could not be written; the one that is there stays.
     pub(crate) async fn keep_keyring(&self) -> Result<(), KeysError> {
+        // A rebuild that is not accepted may be made again, from the keyring that is there.
+        if queries::rebuild_pending(&self.metadata.local()).map_err(ContentsError::from)? {
+            return Ok(());
+        }
         let moves = self
             .holders
             .should_change(&self.metadata.local(), &self.backends)

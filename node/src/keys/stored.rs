@@ -3,6 +3,8 @@
 use node_crypto::keys::{KeyCheck, MasterEntry, WRAPPED_KEY_LEN, WrappedKey};
 use node_crypto::{KeyId, KeyRef, KeyVersion, MasterVersion};
 use prost::Message;
+use raft_types::BucketId;
+use raft_types::commands::PutBucketKey;
 
 /// The value of `KeyRecord::wrapped`: a wrapped bucket key and the master key version that wraps it.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -44,6 +46,16 @@ pub(crate) struct WrappedBucketKey {
 }
 
 impl WrappedBucketKey {
+    /// What enters it as a key of `bucket`.
+    pub(crate) fn command(&self, bucket: BucketId) -> PutBucketKey {
+        PutBucketKey {
+            bucket,
+            version: raft_types::KeyVersion(self.key.version.0),
+            wrapped: self.encode().into(),
+            master: format!("{}-{}", self.master.provider, self.master.version.0),
+        }
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         StoredKey {
             key_id: self.key.id.as_bytes().to_vec(),

@@ -1,6 +1,7 @@
 //! The surface's view of this node: one method per use case, each in the file of its subject.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use api::port::{
@@ -44,6 +45,8 @@ pub(crate) struct GatewayParts {
     pub(crate) cluster: raft_types::ClusterId,
     pub(crate) incarnation: IncarnationCounter,
     pub(crate) limits: ObjectLimits,
+    /// Whether the state was seen to take writes.
+    pub(crate) is_writable: AtomicBool,
 }
 
 /// The use cases of this node. Cheap to clone.
@@ -107,6 +110,7 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: CreateBucket,
     ) -> Result<(), Error> {
+        self.check_writable(&view).await?;
         self.do_create_bucket(view, caller, request).await
     }
 
@@ -116,6 +120,7 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         bucket: BucketName,
     ) -> Result<(), Error> {
+        self.check_writable(&view).await?;
         self.do_delete_bucket(view, caller, bucket).await
     }
 
@@ -144,6 +149,7 @@ impl ObjectGateway for Gateway {
         request: PutObject,
         body: B,
     ) -> Result<StoredObject, Error> {
+        self.check_writable(&view).await?;
         self.do_put_object(view, caller, request, body).await
     }
 
@@ -166,6 +172,7 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: DeleteObject,
     ) -> Result<DeletedObject, Error> {
+        self.check_writable(&view).await?;
         self.do_delete_object(view, caller, request).await
     }
 
@@ -176,6 +183,7 @@ impl ObjectGateway for Gateway {
         bucket: BucketName,
         objects: Vec<DeleteObject>,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
+        self.check_writable(&view).await?;
         self.do_delete_objects(view, caller, bucket, objects).await
     }
 
@@ -198,6 +206,7 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: CreateUpload,
     ) -> Result<CreatedUpload, Error> {
+        self.check_writable(&view).await?;
         self.do_create_upload(view, caller, request).await
     }
 
@@ -208,6 +217,7 @@ impl ObjectGateway for Gateway {
         request: UploadPart,
         body: B,
     ) -> Result<StoredPart, Error> {
+        self.check_writable(&view).await?;
         self.do_upload_part(view, caller, request, body).await
     }
 
@@ -243,10 +253,12 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: CompleteUpload,
     ) -> Result<CompletedObject, Error> {
+        self.check_writable(&view).await?;
         self.do_complete_upload(view, caller, request).await
     }
 
     async fn abort_upload(&self, view: RequestView, caller: Caller, request: UploadRef) -> Result<(), Error> {
+        self.check_writable(&view).await?;
         self.do_abort_upload(view, caller, request).await
     }
 }

@@ -23,6 +23,7 @@ mod memory;
 mod multipart;
 mod put;
 mod read;
+mod read_only;
 mod sealed;
 #[cfg(test)]
 #[allow(
@@ -42,3 +43,4 @@ pub(crate) use errors::unavailable;
 pub(crate) use gateway::{Gateway, GatewayParts, ObjectLimits};
 pub(crate) use granted::{Access, Granted, ReadGranted};
 pub(crate) use memory::BodyRoom;
+pub(crate) use translate::headers_of_footer;

@@ -148,6 +148,24 @@ pub(crate) fn footer_headers(metadata: &ObjectMetadata) -> Vec<(String, String)>
     .collect()
 }
 
+/// The headers of which [`footer_headers`] has said this.
+pub(crate) fn headers_of_footer(pairs: &[(String, String)]) -> SystemHeaders {
+    let header = |wanted: &str| {
+        pairs
+            .iter()
+            .find(|(name, _)| name == wanted)
+            .map(|(_, value)| value.clone())
+    };
+    SystemHeaders {
+        content_type: header("content-type"),
+        content_encoding: header("content-encoding"),
+        content_disposition: header("content-disposition"),
+        content_language: header("content-language"),
+        cache_control: header("cache-control"),
+        expires: header("expires"),
+    }
+}
+
 /// The surface's algorithm.
 pub(crate) fn port_algorithm(algorithm: state::ChecksumAlgorithm) -> ChecksumAlgorithm {
     match algorithm {

@@ -49,4 +49,4 @@ pub(crate) use reader::{BlobReader, PieceStream, ReadError, Suspicion};
 pub(crate) use reads::{ReadGuard, Reads};
 pub(crate) use route::{PlaceError, Route};
 pub(crate) use ticket::{Discarded, Discards, Ticket};
-pub(crate) use writer::{BlobWriter, BodyFacts, WriteError, WrittenBody};
+pub(crate) use writer::{BlobWriter, BodyFacts, WriteError, WrittenBody, frame};

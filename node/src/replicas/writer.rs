@@ -307,7 +307,7 @@ impl OneBlob<'_> {
             mut fanout,
             whole,
         } = self;
-        let frame = frame(&encoder);
+        let frame = frame(encoder.layout().chunk(), encoder.protection());
         let results = FooterResults {
             content_len: size,
             body,
@@ -362,9 +362,10 @@ async fn next_piece<B: VerifiedBody>(
     Ok(rest.split_to(take))
 }
 
-fn frame(encoder: &Encoder) -> Frame {
-    let chunk_log2 = u32::from(encoder.layout().chunk().log2());
-    match encoder.protection() {
+/// How the row of a blob describes its frame.
+pub(crate) fn frame(chunk: ChunkSize, protection: &Protection) -> Frame {
+    let chunk_log2 = u32::from(chunk.log2());
+    match protection {
         Protection::Clear => Frame {
             suite: Suite::Clear,
             chunk_log2,

@@ -288,9 +288,16 @@ impl World {
 
     /// Where a replica lies on its backend.
     pub(crate) fn key_of_replica(&self, blob: BlobId, replica: &Replica) -> String {
+        let counter = replica.incarnation;
+        let life = raft_machine::queries::incarnation(&self.metadata.local(), counter)
+            .unwrap()
+            .unwrap();
         let physical = PhysicalKey {
             cluster: self.identity.cluster,
-            incarnation: self.identity.incarnation,
+            incarnation: raft_types::Incarnation {
+                counter,
+                tag: life.tag,
+            },
             epoch: replica.epoch,
             blob,
             attempt: replica.attempt,

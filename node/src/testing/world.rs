@@ -164,7 +164,7 @@ pub(crate) struct World {
     /// Stamps entries.
     pub(crate) clock: Arc<WrongClock>,
     pub(super) node: Node,
-    master: Option<[u8; 32]>,
+    pub(crate) master: Option<[u8; 32]>,
     _folder: TempDir,
 }
 
@@ -231,7 +231,7 @@ impl World {
     }
 
     /// A node in a folder, which founds a cluster where there is none.
-    async fn on(
+    pub(crate) async fn on(
         options: Options,
         folder: TempDir,
         backends: Vec<MemoryBackend>,
@@ -304,6 +304,7 @@ impl World {
             room: options.room.clone(),
             cluster: identity.cluster,
             incarnation: identity.incarnation.counter,
+            is_writable: false.into(),
             limits: ObjectLimits {
                 max_object_size: 1 << 30,
                 completed_retention: Duration::from_secs(24 * 3600),
@@ -425,7 +426,8 @@ impl World {
     }
 }
 
-fn open(folder: &TempDir) -> Store {
+/// The data directory in a folder.
+pub(crate) fn open(folder: &TempDir) -> Store {
     let store = Store::open(OpenOptions {
         path: folder.path().join("data"),
         node_name: NodeName::new("node-1").unwrap(),

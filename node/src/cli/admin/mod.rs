@@ -11,6 +11,7 @@ mod incidents;
 mod jobs;
 mod nodes;
 mod quarantine;
+mod rebuild;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 mod reference;
@@ -36,6 +37,7 @@ use incidents::IncidentsArgs;
 use jobs::JobsArgs;
 use nodes::NodesCommand;
 use quarantine::QuarantineArgs;
+use rebuild::RebuildArgs;
 use settings::SettingsCommand;
 use upgrade::UpgradeArgs;
 
@@ -92,6 +94,8 @@ enum AdminCommand {
     /// Shows of which earlier lives everything is kept on the backends, also what no object refers to. A restore or a
     /// recovery puts the life before it into quarantine.
     Quarantine(QuarantineArgs),
+    /// Shows what `holdfast rebuild` has found, and whether that is accepted.
+    Rebuild(RebuildArgs),
     /// Shows which feature levels the nodes know, what is switched on, and which node holds back the next level.
     Upgrade(UpgradeArgs),
     /// Shows broken invariants that were recorded. Each is a defect of Holdfast: please report it.
@@ -206,6 +210,7 @@ async fn execute(way: &Way, arguments: AdminArgs) -> Result<ExitCode, AdminError
         }
         AdminCommand::Backup(arguments) => arguments.at(&mut way.open().await?).await?,
         AdminCommand::Quarantine(arguments) => arguments.at(&mut way.open().await?, form).await?,
+        AdminCommand::Rebuild(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Upgrade(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Incidents(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Object(ObjectCommand::Stat { bucket, key, version }) => {

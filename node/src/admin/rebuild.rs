@@ -1,0 +1,140 @@
+//! `rebuild`: what `holdfast rebuild` has found, and the operator's word that the cluster may go on with it.
+
+use api::port::admin::{Admin, Error, Finding, FindingCount, ListFindings, Problem, Rebuild};
+use raft_machine::{ReadTables, queries};
+use raft_types::commands::{AcceptRebuild, ForgetRebuild};
+use raft_types::records::FindingKind;
+use raft_types::{Command, Outcome};
+
+use super::office::{Office, fault, no_outcome};
+
+/// Findings of one answer: under 2 MiB with the longest keys, half of what a message may hold.
+const PAGE: usize = 1_000;
+
+/// Why something waits, for admins.
+pub(super) const PENDING: &str =
+    "the cluster was rebuilt, and is read-only and deletes nothing until `holdfast admin rebuild accept`";
+
+impl Office {
+    pub(super) async fn rebuild(&self) -> Result<Rebuild, Error> {
+        self.ask(last_rebuild).await
+    }
+
+    pub(super) async fn findings(&self, request: ListFindings) -> Result<Vec<Finding>, Error> {
+        let Some(&kind) = FindingKind::ALL.iter().find(|kind| kind.name() == request.kind) else {
+            return Err(Error::Invalid(format!(
+                "{:?} is no kind of finding; `rebuild` shows them",
+                request.kind
+            )));
+        };
+        let page =
+            self.ask(move |tables| queries::findings(tables, kind, request.after, PAGE).map_err(fault));
+        let findings = page.await?.into_iter().map(|(number, record)| Finding {
+            kind: kind.name().to_owned(),
+            number,
+            bucket: record.bucket,
+            key: record.key,
+            upload: record.upload.map(|upload| upload.to_string()),
+            part: record.part.map(|part| part.get().into()),
+            write: record.blob.map(|blob| blob.to_string()),
+            size: record.size,
+            written_ms: record.written.map(|at| at.0),
+            detail: record.detail,
+        });
+        Ok(findings.collect())
+    }
+
+    pub(super) async fn accept_rebuild(&self, admin: &Admin) -> Result<Rebuild, Error> {
+        // Where there is a rebuild, the feature level is one that knows the command.
+        self.rebuild().await?;
+        let accepted = self
+            .metadata
+            .execute(Command::AcceptRebuild(AcceptRebuild {}))
+            .await;
+        match accepted.map_err(|error| no_outcome(&error))? {
+            Outcome::Done => {
+                tracing::warn!(%admin, "an admin has accepted the rebuild: writes and deletions begin")
+            }
+            outcome => {
+                return Err(Error::Internal(format!(
+                    "AcceptRebuild was answered with {outcome:?}"
+                )));
+            }
+        }
+        self.rebuild().await
+    }
+
+    pub(super) async fn forget_rebuild(&self, admin: &Admin) -> Result<Rebuild, Error> {
+        let rebuild = self.rebuild().await?;
+        self.refuse_before_accept().await?;
+        tracing::info!(%admin, "an admin has the findings of the rebuild forgotten");
+        // Each step takes some away, and nothing adds any.
+        loop {
+            let step = self
+                .metadata
+                .execute(Command::ForgetRebuild(ForgetRebuild {}))
+                .await;
+            match step.map_err(|error| no_outcome(&error))? {
+                Outcome::Released(step) if step.finished => return Ok(rebuild),
+                Outcome::Released(_) => {}
+                outcome => {
+                    return Err(Error::Internal(format!(
+                        "ForgetRebuild was answered with {outcome:?}"
+                    )));
+                }
+            }
+        }
+    }
+
+    /// Says in words what apply would reject.
+    pub(super) async fn refuse_before_accept(&self) -> Result<(), Error> {
+        if self
+            .ask(|tables| queries::rebuild_pending(tables).map_err(fault))
+            .await?
+        {
+            return Err(Error::Refused(PENDING.to_owned()));
+        }
+        Ok(())
+    }
+}
+
+/// A cluster that takes no writes is not well.
+pub(super) fn problem(tables: &impl ReadTables) -> Result<Option<Problem>, Error> {
+    let is_pending = queries::rebuild_pending(tables).map_err(fault)?;
+    Ok(is_pending.then(|| Problem {
+        node: None,
+        what: PENDING.to_owned(),
+    }))
+}
+
+fn last_rebuild(tables: &impl ReadTables) -> Result<Rebuild, Error> {
+    let Some(record) = queries::rebuild(tables).map_err(fault)? else {
+        return Err(Error::NotFound(
+            "this cluster was not rebuilt, or the rebuild is forgotten".to_owned(),
+        ));
+    };
+    let count = |&kind: &FindingKind| FindingCount {
+        kind: kind.name().to_owned(),
+        count: record.count(kind),
+        meaning: meaning(kind).to_owned(),
+    };
+    Ok(Rebuild {
+        began_ms: record.began.0,
+        backup_index: record.backup_index,
+        accepted_ms: record.accepted.map(|at| at.0),
+        findings: FindingKind::ALL.iter().map(count).collect(),
+    })
+}
+
+fn meaning(kind: FindingKind) -> &'static str {
+    match kind {
+        FindingKind::Object => "back by its footer; it may have been deleted, or refused by a condition",
+        FindingKind::Part => "back in an open upload, which may have been completed or aborted",
+        FindingKind::Superseded => "left out for a later write",
+        FindingKind::Skipped => "left out on the word of the backup or the operator",
+        FindingKind::Incomplete => "left out: a blob of it has no intact copy",
+        FindingKind::Unreadable => "a copy that is damaged, or whose key is gone",
+        FindingKind::Missing => "in the backup, and its bytes are gone: deleted since, or lost",
+        FindingKind::Bucket => "has an owner or name that it may not have had",
+    }
+}

@@ -1,0 +1,132 @@
+//! `holdfast admin rebuild`.
+
+use api::admin::AdminClient;
+use api::port::admin::{Finding, ListFindings, Rebuild};
+use clap::{Args, Subcommand};
+
+use super::consent;
+use super::show::UNKNOWN;
+use super::table::{bytes, moment, table, text};
+use super::{AdminError, Form};
+use crate::cli::write_line;
+
+#[derive(Args)]
+pub(super) struct RebuildArgs {
+    #[command(subcommand)]
+    command: Option<RebuildCommand>,
+}
+
+#[derive(Subcommand)]
+enum RebuildCommand {
+    /// Lists what the rebuild has found. With --json one object a line: there may be millions.
+    List {
+        /// Only findings of this kind, as `rebuild` shows them.
+        #[arg(value_name = "KIND")]
+        kind: Option<String>,
+    },
+    /// Lets the rebuilt cluster take writes and delete garbage. Asks before it does.
+    Accept {
+        /// Does not ask.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Removes the findings of an accepted rebuild from the metadata. Touches no object.
+    Forget,
+}
+
+impl RebuildArgs {
+    pub(super) async fn at(self, node: &mut AdminClient, form: Form) -> Result<(), AdminError> {
+        let known = node.rebuild().await?;
+        match self.command {
+            None => form.write(&known, show),
+            Some(RebuildCommand::List { kind: Some(kind) }) => list(node, kind, form).await,
+            Some(RebuildCommand::List { kind: None }) => {
+                for count in known.findings {
+                    list(node, count.kind, form).await?;
+                }
+                Ok(())
+            }
+            Some(RebuildCommand::Accept { yes }) => {
+                if known.accepted_ms.is_none() {
+                    eprintln!(
+                        "holdfast: from now on clients write, and garbage is deleted, with it the versions of the backup \
+                         that later writes have replaced. What the rebuild has left out stays in quarantine"
+                    );
+                    if !yes {
+                        consent::obtain("accept the rebuild").await?;
+                    }
+                }
+                form.write(&node.accept_rebuild().await?, show)
+            }
+            Some(RebuildCommand::Forget) => {
+                node.forget_rebuild().await?;
+                eprintln!("holdfast: the rebuild and its findings are forgotten");
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Writes each page as it comes.
+async fn list(node: &mut AdminClient, kind: String, form: Form) -> Result<(), AdminError> {
+    let mut request = ListFindings { kind, after: None };
+    loop {
+        let page = node.findings(request.clone()).await?;
+        let Some(last) = page.last() else {
+            return Ok(());
+        };
+        request.after = Some(last.number);
+        let lines = match form {
+            Form::Json => page
+                .iter()
+                .map(serde_json::to_string)
+                .collect::<Result<Vec<_>, _>>()?
+                .join("\n"),
+            Form::Tables => show_findings(&page),
+        };
+        write_line(lines.trim_end()).map_err(AdminError::Output)?;
+    }
+}
+
+fn show(rebuild: &Rebuild) -> String {
+    let from = match rebuild.backup_index {
+        Some(index) => format!("a backup up to entry {index} and the backends"),
+        None => "the backends alone".to_owned(),
+    };
+    let accepted = match rebuild.accepted_ms {
+        Some(at) => format!("accepted {}", moment(at)),
+        None => "not accepted: the cluster is read-only and deletes nothing".to_owned(),
+    };
+    let mut table = table(&["KIND", ">FOUND", "MEANING"]);
+    for count in &rebuild.findings {
+        table.add_row([count.kind.clone(), count.count.to_string(), count.meaning.clone()]);
+    }
+    format!(
+        "rebuilt {} from {from}\n{accepted}\n\n{}",
+        moment(rebuild.began_ms),
+        text(&table)
+    )
+}
+
+fn show_findings(findings: &[Finding]) -> String {
+    let mut table = table(&[
+        "KIND", "BUCKET", "KEY", "UPLOAD", ">PART", ">SIZE", "WRITTEN", "WRITE", "DETAIL",
+    ]);
+    // Clients choose keys, and a terminal obeys what is in them.
+    let escaped = |name: &Option<String>| name.as_ref().map(|name| name.escape_debug().to_string());
+    for finding in findings {
+        let cells = [
+            Some(finding.kind.clone()),
+            escaped(&finding.bucket),
+            escaped(&finding.key),
+            finding.upload.clone(),
+            finding.part.map(|part| part.to_string()),
+            finding.size.map(bytes),
+            finding.written_ms.map(moment),
+            finding.write.clone(),
+            Some(finding.detail.clone()),
+        ];
+        table.add_row(cells.map(|cell| cell.unwrap_or_else(|| UNKNOWN.to_owned())));
+    }
+    text(&table)
+}

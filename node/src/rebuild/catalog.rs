@@ -1,0 +1,156 @@
+//! What was found on the backends, sorted on the disk.
+//!
+//! | table | key | value | kept for the next run |
+//! |---|---|---|---|
+//! | verified | backend, size, physical key | [`Inspected`] | yes: the bytes under a key never change |
+//! | listed | blob, address | nothing | no |
+//! | copies | blob, address | [`NewBlob`] with that one replica | no |
+//! | footers | bucket, key, upload, part, order, first blob, index | the stored footer | no |
+
+use bytes::Bytes;
+use node_crypto::footer::FooterFacts;
+use prost::Message;
+use raft::Scratch;
+use raft_types::commands::NewBlob;
+use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, PhysicalKey, Record, limits};
+
+use super::RebuildError;
+use super::inspect::Inspected;
+
+const VERIFIED: u8 = 1;
+const LISTED: u8 = 2;
+const COPIES: u8 = 3;
+const FOOTERS: u8 = 4;
+
+/// An attempt as a backend lists it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Listed {
+    pub(super) backend: BackendId,
+    pub(super) key: PhysicalKey,
+    pub(super) size: u64,
+}
+
+impl Listed {
+    pub(super) fn address(&self) -> AttemptAddress {
+        AttemptAddress {
+            backend: self.backend,
+            incarnation: self.key.incarnation.counter,
+            epoch: self.key.epoch,
+            attempt: self.key.attempt,
+        }
+    }
+
+    fn name(&self) -> Vec<u8> {
+        format!("{} {} {}", self.backend, self.size, self.key).into_bytes()
+    }
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Catalog(Scratch);
+
+impl Catalog {
+    /// Keeps of an earlier run only what holds whatever its backup and choices were.
+    pub(super) fn open(scratch: Scratch) -> Result<Self, RebuildError> {
+        for table in [LISTED, COPIES, FOOTERS] {
+            scratch.clear(table)?;
+        }
+        Ok(Self(scratch))
+    }
+
+    pub(super) fn verified(&self, listed: &Listed) -> Result<Option<Inspected>, RebuildError> {
+        let row = self.0.get(VERIFIED, &listed.name())?;
+        Ok(row.and_then(|row| Inspected::decode(row.as_slice()).ok()))
+    }
+
+    pub(super) fn add_verified(&self, listed: &Listed, inspected: &Inspected) -> Result<(), RebuildError> {
+        Ok(self.0.put(VERIFIED, &listed.name(), &inspected.encode_to_vec())?)
+    }
+
+    pub(super) fn is_listed(&self, blob: BlobId, address: &AttemptAddress) -> Result<bool, RebuildError> {
+        Ok(self.0.get(LISTED, &copy_key(blob, address))?.is_some())
+    }
+
+    pub(super) fn add_listed(&self, listed: &Listed) -> Result<(), RebuildError> {
+        Ok(self
+            .0
+            .put(LISTED, &copy_key(listed.key.blob, &listed.address()), &[])?)
+    }
+
+    pub(super) fn add_copy(&self, listed: &Listed, copy: &NewBlob) -> Result<(), RebuildError> {
+        Ok(self.0.put(
+            COPIES,
+            &copy_key(copy.blob, &listed.address()),
+            &Record::encode(copy),
+        )?)
+    }
+
+    /// A blob with its intact copies that `fits` admits and that are alike, one for each backend.
+    pub(super) fn blob(
+        &self,
+        blob: BlobId,
+        fits: impl Fn(&NewBlob) -> bool,
+    ) -> Result<Option<NewBlob>, RebuildError> {
+        let mut found: Option<NewBlob> = None;
+        for row in self.0.rows(COPIES, &blob.0) {
+            let copy = <NewBlob as Record>::decode(Bytes::from(row?.1));
+            let copy = copy.map_err(|_| RebuildError::Lost("a copy"))?;
+            match &mut found {
+                _ if !fits(&copy) => {}
+                None => found = Some(copy),
+                Some(first) if first.crc == copy.crc => {
+                    first.replicas.extend(copy.replicas);
+                    // Those of one backend stand together.
+                    first.replicas.dedup_by_key(|replica| replica.backend);
+                    first.replicas.truncate(limits::REPLICAS);
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(found)
+    }
+
+    pub(super) fn add_footer(
+        &self,
+        bucket: BucketId,
+        facts: &FooterFacts,
+        stored: &[u8],
+    ) -> Result<(), RebuildError> {
+        Ok(self.0.put(FOOTERS, &footer_key(bucket, facts), stored)?)
+    }
+
+    /// All footers, each once: those of one key or part together, the oldest write first, its blobs in their order.
+    pub(super) fn footers(&self) -> impl Iterator<Item = Result<(BucketId, Box<[u8]>), RebuildError>> {
+        self.0.rows(FOOTERS, &[]).map(|row| {
+            let (key, stored) = row?;
+            let bucket = key.first_chunk().ok_or(RebuildError::Lost("a footer"))?;
+            Ok((BucketId(u64::from_be_bytes(*bucket)), stored))
+        })
+    }
+}
+
+fn copy_key(blob: BlobId, address: &AttemptAddress) -> Vec<u8> {
+    [&blob.0[..], &Record::encode(address)[..]].concat()
+}
+
+pub(super) fn footer_key(bucket: BucketId, facts: &FooterFacts) -> Vec<u8> {
+    let (upload, part) = match &facts.upload {
+        Some(part) => (part.upload_id.as_slice(), part.part_number),
+        None => (&[][..], 0),
+    };
+    let key: [&[u8]; 11] = [
+        &bucket.0.to_be_bytes(),
+        facts.object_key.as_bytes(),
+        // No text holds this byte.
+        &[0xff],
+        &upload.len().to_be_bytes(),
+        upload,
+        &part.to_be_bytes(),
+        &facts.order.incarnation.to_be_bytes(),
+        &facts.order.read_index.to_be_bytes(),
+        &facts.order.unix_ms.to_be_bytes(),
+        facts.place.body.as_bytes(),
+        &facts.place.index.to_be_bytes(),
+    ];
+    key.concat()
+}

@@ -1,0 +1,49 @@
+//! The state while it is being rebuilt.
+
+use std::fmt::Display;
+
+use raft::{NewLife, Rebuilding, View};
+use raft_types::commands::{Adopt, NewFinding};
+use raft_types::records::{FindingKind, FindingRecord};
+use raft_types::{Outcome, Rejection};
+
+use super::RebuildError;
+
+/// Takes the steps of a rebuild, and lets no rejection pass unseen.
+#[derive(Debug)]
+pub(super) struct Draft(Rebuilding);
+
+impl Draft {
+    pub(super) fn new(rebuilding: Rebuilding) -> Self {
+        Self(rebuilding)
+    }
+
+    pub(super) fn view(&self) -> View {
+        self.0.view()
+    }
+
+    /// Applies a step that the state may have a reason against.
+    pub(super) fn offer(&mut self, step: Adopt) -> Result<Result<(), Rejection>, RebuildError> {
+        Ok(match self.0.adopt(step)? {
+            Outcome::Rejected(rejection) => Err(rejection),
+            _ => Ok(()),
+        })
+    }
+
+    /// Applies a step without which the rebuild cannot go on. `what` names its subject.
+    pub(super) fn adopt(&mut self, step: Adopt, what: impl Display) -> Result<(), RebuildError> {
+        self.offer(step)?.map_err(|rejection| RebuildError::Rejected {
+            what: what.to_string(),
+            rejection,
+        })
+    }
+
+    /// Lists something for the operator.
+    pub(super) fn note(&mut self, kind: FindingKind, record: FindingRecord) -> Result<(), RebuildError> {
+        self.adopt(Adopt::Finding(NewFinding { kind, record }), "a finding")
+    }
+
+    pub(super) fn commit(self) -> Result<NewLife, RebuildError> {
+        Ok(self.0.commit()?)
+    }
+}

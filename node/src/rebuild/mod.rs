@@ -1,0 +1,170 @@
+//! Makes the metadata anew from what lies on the backends, on top of a backup where there is one (ADR 36).
+//!
+//! ```text
+//!  remains ──▶ buckets ──▶ scan ──────▶ catalog ──▶ backup ──────▶ writes ──────▶ commit
+//!  identities, rows of     lists, reads sorted on   its replicas   newest of each
+//!  keyring     the keyring, verifies    the disk    as they lie now key is adopted
+//! ```
+//!
+//! Lives here: what is read, and which write goes before which. May not: a request that changes a backend; anything in
+//! memory per object. It all runs in one task of a stopped node, which has nothing else to do while it waits for the
+//! disk.
+
+mod backup;
+mod buckets;
+mod catalog;
+mod draft;
+mod error;
+mod inspect;
+mod remains;
+mod scan;
+mod source;
+#[cfg(test)]
+#[allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking"
+)]
+mod tests;
+mod write;
+mod writes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+
+use node_crypto::DomainId;
+use node_crypto::keys::{MasterKey, ProviderError};
+use raft::{Beginning, CopyAbout, NewLife, Store};
+use raft_machine::queries;
+use raft_types::records::RebuildRecord;
+use raft_types::{BackendName, BlobId, BucketName, PrincipalName};
+
+use crate::config::EncryptionMode;
+use backup::Backup;
+use catalog::Catalog;
+use draft::Draft;
+pub(crate) use error::RebuildError;
+pub(crate) use remains::Remains;
+use scan::Scan;
+pub(crate) use source::Source;
+
+/// Obtains the master key of an encryption domain; `None` where none is configured.
+pub(crate) type LoadMaster<'a> = &'a dyn Fn(DomainId) -> Result<Option<MasterKey>, ProviderError>;
+
+/// What only the operator knows.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Choices {
+    /// Backends that are not read.
+    pub(crate) without: BTreeSet<BackendName>,
+    /// Owners of buckets that no backup knows.
+    pub(crate) owners: BTreeMap<BucketName, PrincipalName>,
+    /// Writes that are left out, by their first blob.
+    pub(crate) skip: BTreeSet<BlobId>,
+    /// What becomes of blobs in clear where encrypted ones are expected; unsaid, the first ends the rebuild.
+    pub(crate) unencrypted: Option<Unencrypted>,
+}
+
+/// What becomes of a blob that no key vouches for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Unencrypted {
+    /// It was written before encryption was switched on.
+    Adopt,
+    /// It is left out, and listed.
+    Skip,
+}
+
+/// How far the reading of the backends has come.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Progress {
+    /// Copies that were looked at.
+    pub(crate) copies: u64,
+    /// Their bytes.
+    pub(crate) bytes: u64,
+}
+
+/// A rebuild that is committed.
+#[derive(Debug)]
+pub(crate) struct Rebuilt {
+    pub(crate) life: NewLife,
+    /// `None` where only the end of an earlier run was left to do.
+    pub(crate) summary: Option<Summary>,
+}
+
+/// What a rebuild has come to.
+#[derive(Debug)]
+pub(crate) struct Summary {
+    pub(crate) record: RebuildRecord,
+    /// Whether the settings are those of the backup. Otherwise the node's file gives them.
+    pub(crate) keeps_settings: bool,
+}
+
+/// One run.
+pub(crate) struct Rebuild<'a> {
+    pub(crate) remains: &'a Remains,
+    pub(crate) master: LoadMaster<'a>,
+    pub(crate) encryption: EncryptionMode,
+    /// Copies that each blob should have.
+    pub(crate) factor: u32,
+    pub(crate) choices: &'a Choices,
+    /// Where peers reach this node.
+    pub(crate) address: String,
+    pub(crate) progress: &'a dyn Fn(Progress),
+}
+
+impl Rebuild<'_> {
+    /// Rebuilds into an empty data directory.
+    ///
+    /// # Errors
+    /// Whatever keeps it from knowing all that the backends hold. The directory is still empty then, and the next
+    /// run does not read again what this one has verified.
+    pub(crate) async fn run(
+        &self,
+        store: Store,
+        backup: Option<(&CopyAbout, &mut dyn Read)>,
+    ) -> Result<Rebuilt, RebuildError> {
+        let (about, copy) = backup.unzip();
+        let begin = self.remains.begin(about)?;
+        let beginning = Beginning {
+            address: self.address.clone(),
+            above: begin.incarnation.counter,
+        };
+        let (rebuilding, before) = store.rebuild(copy, begin, &beginning)?;
+        let catalog = Catalog::open(rebuilding.scratch()?)?;
+        let mut draft = Draft::new(rebuilding);
+        let summary = self.fill(&mut draft, catalog, Backup::new(before)?).await?;
+        Ok(Rebuilt {
+            life: draft.commit()?,
+            summary: Some(summary),
+        })
+    }
+
+    /// Takes catalog and backup for good: both hold databases open, which the commit moves or gives up.
+    async fn fill(
+        &self,
+        draft: &mut Draft,
+        catalog: Catalog,
+        backup: Backup,
+    ) -> Result<Summary, RebuildError> {
+        self.remains.adopt_backends(draft, &self.choices.without)?;
+        if let Some(keyring) = &self.remains.keyring {
+            buckets::adopt_keyring(draft, keyring, &backup, self.choices)?;
+        }
+        let keyring = buckets::unlock(draft, self.master)?;
+        let scan = Scan {
+            rebuild: self,
+            keyring: &keyring,
+            catalog: &catalog,
+            backup: &backup,
+        };
+        scan.read_backends(draft).await?;
+        backup.update_replicas(draft, &catalog, self.remains)?;
+        writes::adopt_all(&scan, draft)?;
+        backup.note_missing(draft)?;
+        let view = draft.view();
+        Ok(Summary {
+            record: queries::rebuild(&view)?.ok_or(RebuildError::Lost("its own record"))?,
+            keeps_settings: queries::settings(&view)?.is_some(),
+        })
+    }
+}

@@ -1,0 +1,170 @@
+//! What the system objects on the backends say of a lost cluster: who it was, and its keys.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use node_backend::{BackendKey, Entry};
+use node_crypto::DomainId;
+use node_crypto::keys::{KeyringContents, KeyringError, MAX_KEYRING_LEN, StoredKeyring};
+use raft::CopyAbout;
+use raft_machine::queries;
+use raft_types::commands::{Adopt, AdoptBackend, AttachBackend, BeginRebuild};
+use raft_types::{BackendId, BackendName, ClusterId, EncryptionDomain, Feature, FeatureLevel, Incarnation};
+
+use super::draft::Draft;
+use super::{LoadMaster, RebuildError, Source};
+use crate::keys::keyring_folder;
+
+/// Backends of one cluster.
+#[derive(Debug)]
+pub(crate) struct Remains {
+    pub(crate) cluster: ClusterId,
+    /// The newest life that has used any of them.
+    life: Incarnation,
+    pub(super) sources: Vec<Source>,
+    /// The newest keyring, for which the master key vouches; `None` where nothing was ever encrypted.
+    pub(super) keyring: Option<KeyringContents>,
+}
+
+impl Remains {
+    /// Compares the identities and reads the keyring.
+    ///
+    /// # Errors
+    /// The backends are not of one cluster, or the master key is not that one's.
+    pub(crate) async fn read(sources: Vec<Source>, master: LoadMaster<'_>) -> Result<Self, RebuildError> {
+        let first = sources.first().ok_or(RebuildError::NoBackend)?.identity;
+        let mut life = first.incarnation;
+        for source in &sources {
+            same_cluster(
+                &format!("backend {}", source.name()),
+                source.identity.cluster,
+                first.cluster,
+            )?;
+            life = std::cmp::max_by_key(life, source.identity.incarnation, |life| life.counter);
+        }
+        let keyring = newest_keyring(&sources, master).await?;
+        if let Some(keyring) = &keyring {
+            same_cluster("the keyring", ClusterId(keyring.cluster.0), first.cluster)?;
+        }
+        Ok(Self {
+            cluster: first.cluster,
+            life,
+            sources,
+            keyring,
+        })
+    }
+
+    /// The first step of the rebuild.
+    pub(super) fn begin(&self, backup: Option<&CopyAbout>) -> Result<BeginRebuild, RebuildError> {
+        if let Some(backup) = backup {
+            same_cluster("the backup", backup.cluster, self.cluster)?;
+        }
+        let domain = match &self.keyring {
+            Some(keyring) => keyring.domain,
+            None => DomainId::generate()?,
+        };
+        Ok(BeginRebuild {
+            cluster: self.cluster,
+            incarnation: self.life,
+            domain: EncryptionDomain(domain.0),
+            feature_level: backup.map_or(FeatureLevel::NEWEST, |_| Feature::Rebuild.since()),
+            backup_index: backup.map(|backup| backup.index),
+        })
+    }
+
+    /// Whether a backend is read, so that what it does not list is not there.
+    pub(super) fn reads(&self, backend: BackendId) -> bool {
+        self.sources
+            .iter()
+            .any(|source| source.identity.backend == backend)
+    }
+
+    /// Enters the backends, and makes sure that none of the backup's is left out by mistake.
+    pub(super) fn adopt_backends(
+        &self,
+        draft: &mut Draft,
+        without: &BTreeSet<BackendName>,
+    ) -> Result<(), RebuildError> {
+        for source in &self.sources {
+            let step = Adopt::Backend(AdoptBackend {
+                backend: source.identity.backend,
+                attach: AttachBackend {
+                    name: source.name().clone(),
+                    kind: source.kind.to_owned(),
+                    spec: Bytes::new(),
+                    prefix: source.prefix.as_str().trim_end_matches('/').to_owned(),
+                    nonce: source.identity.nonce,
+                },
+            });
+            draft.adopt(
+                step,
+                format_args!("name or identity of backend {}", source.name()),
+            )?;
+        }
+        for (id, row) in queries::backends(&draft.view())? {
+            if row.state.takes_replicas() && !self.reads(id) && !without.contains(&row.name) {
+                return Err(RebuildError::UnnamedBackend(row.name));
+            }
+        }
+        // Before any other life of its number is met.
+        draft.adopt(Adopt::Life(self.life), format_args!("life {}", self.life))
+    }
+}
+
+fn same_cluster(what: &str, found: ClusterId, expected: ClusterId) -> Result<(), RebuildError> {
+    if found == expected {
+        return Ok(());
+    }
+    Err(RebuildError::OtherCluster {
+        what: what.to_owned(),
+        found,
+        expected,
+    })
+}
+
+/// Any good copy of the newest keyring. An older one never stands in for it: that would lack keys, and hold some
+/// that were destroyed.
+async fn newest_keyring(
+    sources: &[Source],
+    master: LoadMaster<'_>,
+) -> Result<Option<KeyringContents>, RebuildError> {
+    let mut copies = Vec::new();
+    for source in sources {
+        let mut newest: Option<Entry> = None;
+        let mut pages = source.list(keyring_folder(&source.prefix)?);
+        while let Some(page) = pages.next().await? {
+            newest = page.into_iter().chain(newest).max_by(|a, b| a.key.cmp(&b.key));
+        }
+        if let Some(entry) = newest {
+            copies.push((source, BackendKey::parse(&entry.key)?, entry.size));
+        }
+    }
+    let newest = copies.iter().map(|(_, key, _)| key.name()).max();
+    let mut failure = None;
+    for (source, key, size) in copies.iter().filter(|(_, key, _)| Some(key.name()) == newest) {
+        match read_keyring(source, key, *size, master).await {
+            Ok(contents) => return Ok(Some(contents)),
+            Err(error) => failure = Some(error),
+        }
+    }
+    failure.map_or(Ok(None), Err)
+}
+
+async fn read_keyring(
+    from: &Source,
+    key: &BackendKey,
+    size: u64,
+    master: LoadMaster<'_>,
+) -> Result<KeyringContents, RebuildError> {
+    let unusable = |source| RebuildError::Keyring {
+        backend: from.name().clone(),
+        key: key.as_str().to_owned(),
+        source,
+    };
+    if size > MAX_KEYRING_LEN as u64 {
+        return Err(unusable(KeyringError::NotAKeyring));
+    }
+    let stored = StoredKeyring::parse(&from.read(key).await?).map_err(unusable)?;
+    let master = master(stored.claims().domain)?;
+    stored.authenticate(master.as_slice()).map_err(unusable)
+}

@@ -1,0 +1,226 @@
+//! Lists every backend, reads what the backup does not know, and enters it into the catalog.
+
+use futures_util::{StreamExt, stream};
+use node_backend::{BackendKey, Entry};
+use node_crypto::footer::Footer;
+use node_crypto::frame::Protection;
+use node_crypto::keys::Keyring;
+use raft_machine::queries;
+use raft_types::checksum::Crc64;
+use raft_types::commands::{Adopt, NewBlob, NewReplica};
+use raft_types::records::{FindingKind, FindingRecord};
+use raft_types::{BucketId, BucketName, Incarnation, PhysicalKey};
+
+use super::backup::{Backup, Standing};
+use super::catalog::{Catalog, Listed};
+use super::draft::Draft;
+use super::inspect::{Flaw, Inspected, inspect, open_footer};
+use super::write::{describe, frame_of};
+use super::{Progress, Rebuild, RebuildError, Source, Unencrypted, buckets};
+use crate::config::EncryptionMode;
+use crate::lifecycle::chain;
+
+/// Copies that are read at once: hides the latency of a provider, and holds a few MiB for each at most.
+const READS_AT_ONCE: usize = 32;
+
+/// What the backends are read with.
+pub(super) struct Scan<'a> {
+    pub(super) rebuild: &'a Rebuild<'a>,
+    pub(super) keyring: &'a Keyring,
+    pub(super) catalog: &'a Catalog,
+    pub(super) backup: &'a Backup,
+}
+
+/// A copy that is looked at.
+struct Sighting<'a> {
+    source: &'a Source,
+    listed: Listed,
+}
+
+impl Sighting<'_> {
+    fn place(&self) -> String {
+        format!("{} on backend {}", self.listed.key, self.source.name())
+    }
+
+    fn finding(&self, footer: Option<&Footer>, why: &str) -> FindingRecord {
+        FindingRecord {
+            detail: format!("{}: {why}", self.place()),
+            ..footer.map(describe).unwrap_or_default()
+        }
+    }
+}
+
+impl Scan<'_> {
+    pub(super) async fn read_backends(&self, draft: &mut Draft) -> Result<(), RebuildError> {
+        let mut progress = Progress::default();
+        let mut count = |listed: &Listed| {
+            progress.copies += 1;
+            progress.bytes = progress.bytes.saturating_add(listed.size);
+            (self.rebuild.progress)(progress);
+        };
+        for source in &self.rebuild.remains.sources {
+            let mut pages = source.list(source.prefix.home());
+            while let Some(page) = pages.next().await? {
+                let mut unknown = Vec::new();
+                for seen in page.iter().filter_map(|entry| ours(source, entry)) {
+                    if self.is_to_be_read(draft, &seen)? {
+                        unknown.push(seen);
+                    } else {
+                        count(&seen.listed);
+                    }
+                }
+                let reads = unknown
+                    .iter()
+                    .map(|seen| async move { (seen, self.read(seen).await) });
+                let mut reads = stream::iter(reads).buffer_unordered(READS_AT_ONCE);
+                while let Some((seen, read)) = reads.next().await {
+                    let (inspected, flaw) = read?;
+                    self.enter(draft, seen, &inspected, flaw.as_ref())?;
+                    count(&seen.listed);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Settles what the key of a copy and the backup tell alone.
+    fn is_to_be_read(&self, draft: &mut Draft, seen: &Sighting<'_>) -> Result<bool, RebuildError> {
+        if !adopt_life(draft, seen.listed.key.incarnation)? {
+            draft.note(
+                FindingKind::Skipped,
+                seen.finding(None, "it is of a rival life of the cluster"),
+            )?;
+            return Ok(false);
+        }
+        match self.backup.standing(&seen.listed)? {
+            Standing::Unknown => return Ok(true),
+            Standing::Replica => self.catalog.add_listed(&seen.listed)?,
+            Standing::Garbage => {}
+            Standing::Orphan => {
+                let why = "nothing referred to it at the time of the backup, and nothing could any more";
+                draft.note(FindingKind::Skipped, seen.finding(None, why))?;
+            }
+        }
+        Ok(false)
+    }
+
+    async fn read(&self, seen: &Sighting<'_>) -> Result<(Inspected, Option<Flaw>), RebuildError> {
+        let Sighting { source, listed } = seen;
+        // An earlier run may have had keys from a backup that this one lacks.
+        if let Some(known) = self.catalog.verified(listed)?
+            && open_footer(&known.footer, self.keyring).is_ok()
+        {
+            return Ok((known, None));
+        }
+        let key = BackendKey::attempt(&source.prefix, &listed.key)?;
+        let (inspected, flaw) = inspect(&*source.backend, &key, listed.size, self.keyring).await?;
+        if flaw.is_none() {
+            self.catalog.add_verified(listed, &inspected)?;
+        }
+        Ok((inspected, flaw))
+    }
+
+    fn enter(
+        &self,
+        draft: &mut Draft,
+        seen: &Sighting<'_>,
+        inspected: &Inspected,
+        flaw: Option<&Flaw>,
+    ) -> Result<(), RebuildError> {
+        let footer = open_footer(&inspected.footer, self.keyring)
+            .ok()
+            .map(|(footer, _)| footer);
+        if let Some(flaw) = flaw {
+            if matches!(flaw, Flaw::Key(_)) && self.rebuild.remains.keyring.is_none() {
+                return Err(RebuildError::NoKeyring(seen.place()));
+            }
+            draft.note(
+                FindingKind::Unreadable,
+                seen.finding(footer.as_ref(), &chain(flaw)),
+            )?;
+        }
+        // Also of a damaged copy: it still tells that older writes are overwritten.
+        let Some(footer) = footer else {
+            return Ok(());
+        };
+        let key = seen.listed.key;
+        if footer.trailer().header().blob.0 != key.blob.0 || footer.facts().cluster.0 != key.cluster.0 {
+            return draft.note(
+                FindingKind::Unreadable,
+                seen.finding(None, "it holds another blob"),
+            );
+        }
+        if !self.backup.has_blob(key.blob)? {
+            let Some(bucket) = self.bucket_of(draft, seen, &footer)? else {
+                let why = "no key vouches for it";
+                return draft.note(FindingKind::Skipped, seen.finding(Some(&footer), why));
+            };
+            self.catalog
+                .add_footer(bucket, footer.facts(), &inspected.footer)?;
+        }
+        if flaw.is_some() {
+            return Ok(());
+        }
+        let replica = NewReplica {
+            backend: seen.listed.backend,
+            incarnation: key.incarnation.counter,
+            epoch: key.epoch,
+            attempt: key.attempt,
+            provider_version: inspected.version.clone(),
+        };
+        let copy = NewBlob {
+            blob: key.blob,
+            size: footer.trailer().layout().plaintext_len(),
+            stored: seen.listed.size,
+            crc: Crc64(inspected.crc),
+            frame: frame_of(&footer),
+            replicas: vec![replica],
+        };
+        self.catalog.add_copy(&seen.listed, &copy)
+    }
+
+    /// The bucket into which a blob goes; `None` where its footer is not believed.
+    fn bucket_of(
+        &self,
+        draft: &mut Draft,
+        seen: &Sighting<'_>,
+        footer: &Footer,
+    ) -> Result<Option<BucketId>, RebuildError> {
+        let facts = footer.facts();
+        if *footer.trailer().protection() != Protection::Clear {
+            return Ok(Some(BucketId(facts.bucket.0)));
+        }
+        let Ok(name) = BucketName::new(facts.bucket_name.as_str()) else {
+            return Ok(None);
+        };
+        let known = queries::bucket_by_name(&draft.view(), &name)?;
+        let has_key = known.is_some_and(|(_, bucket)| bucket.key_version.is_some());
+        if has_key || matches!(self.rebuild.encryption, EncryptionMode::On) {
+            match self.rebuild.choices.unencrypted {
+                None => return Err(RebuildError::Unencrypted(seen.place())),
+                Some(Unencrypted::Skip) => return Ok(None),
+                Some(Unencrypted::Adopt) => {}
+            }
+        }
+        buckets::named(draft, &name, self.rebuild.choices).map(Some)
+    }
+}
+
+/// The attempt under a key that is strictly one of this cluster.
+fn ours<'a>(source: &'a Source, entry: &Entry) -> Option<Sighting<'a>> {
+    let key: PhysicalKey = entry.key.strip_prefix(source.prefix.as_str())?.parse().ok()?;
+    let listed = Listed {
+        backend: source.identity.backend,
+        key,
+        size: entry.size,
+    };
+    (key.cluster == source.identity.cluster).then_some(Sighting { source, listed })
+}
+
+/// Whether replicas can name this life. They do by its number, so of two lives of one number only one counts.
+fn adopt_life(draft: &mut Draft, life: Incarnation) -> Result<bool, RebuildError> {
+    match queries::incarnation(&draft.view(), life.counter)? {
+        Some(known) => Ok(known.tag == life.tag),
+        None => Ok(draft.offer(Adopt::Life(life))?.is_ok()),
+    }
+}

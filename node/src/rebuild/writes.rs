@@ -1,0 +1,152 @@
+//! Decides which writes come back, in one walk over the sorted footers.
+//!
+//! Writes are ordered by life and by the read index at which their request began. A write is committed at a higher
+//! index than it began at, and whatever begins after that commit reads at least this index: so it sorts later,
+//! whatever the clocks say. Only between writes that overlapped is the order a guess.
+//!
+//! What does not come back gets no row. It stays in quarantine, where accepting the rebuild does not delete it.
+
+use node_crypto::footer::Footer;
+use raft_machine::queries;
+use raft_types::checksum::ChecksumScope;
+use raft_types::commands::{Adopt, CreateUpload, NewBlob, UploadTarget};
+use raft_types::records::{FindingKind, Versioning};
+use raft_types::{BlobId, BucketId, Rejection, limits};
+
+use super::RebuildError;
+use super::draft::Draft;
+use super::inspect::open_footer;
+use super::scan::Scan;
+use super::write::{Slot, Write, describe, frame_of};
+
+/// The blobs of one body that were met so far.
+struct Body {
+    bucket: BucketId,
+    newest: Footer,
+    blobs: Vec<NewBlob>,
+}
+
+struct Walk<'a> {
+    scan: &'a Scan<'a>,
+    draft: &'a mut Draft,
+    /// The newest write so far of the slot that is being passed.
+    leading: Option<Write>,
+}
+
+/// Adopts or lists every write of the catalog.
+pub(super) fn adopt_all(scan: &Scan<'_>, draft: &mut Draft) -> Result<(), RebuildError> {
+    let mut walk = Walk {
+        scan,
+        draft,
+        leading: None,
+    };
+    let mut body: Option<Body> = None;
+    for row in scan.catalog.footers() {
+        let (bucket, stored) = row?;
+        let (footer, _) = open_footer(&stored, scan.keyring).map_err(|_| RebuildError::Lost("a footer"))?;
+        if let Some(ended) = body.take_if(|body| body.newest.facts().place.body != footer.facts().place.body)
+        {
+            walk.meet(ended)?;
+        }
+        let mut blobs = body.take().map(|body| body.blobs).unwrap_or_default();
+        let (blob, frame) = (BlobId(footer.trailer().header().blob.0), frame_of(&footer));
+        blobs.extend(scan.catalog.blob(blob, |copy| copy.frame == frame)?);
+        blobs.truncate(limits::INLINE_BLOBS);
+        body = Some(Body {
+            bucket,
+            newest: footer,
+            blobs,
+        });
+    }
+    if let Some(ended) = body {
+        walk.meet(ended)?;
+    }
+    walk.leading.take().map_or(Ok(()), |write| walk.adopt(write))
+}
+
+impl Walk<'_> {
+    fn meet(&mut self, body: Body) -> Result<(), RebuildError> {
+        let mut finding = describe(&body.newest);
+        let Some(write) = Write::new(body.bucket, body.newest, body.blobs) else {
+            finding.detail = "its last blob was not found".to_owned();
+            return self.draft.note(FindingKind::Incomplete, finding);
+        };
+        if self.scan.rebuild.choices.skip.contains(&write.id()) {
+            return self.draft.note(FindingKind::Skipped, write.finding("by --skip"));
+        }
+        if self
+            .scan
+            .backup
+            .overrules(&write.slot, &write.last.facts().order, &self.draft.view())?
+        {
+            let detail = "by what the backup holds, which was committed after this began";
+            return self.draft.note(FindingKind::Superseded, write.finding(detail));
+        }
+        match self.leading.take() {
+            Some(earlier) if earlier.slot == write.slot && !self.keeps_versions(&write.slot)? => {
+                let detail = format!("by {}", write.id());
+                self.draft
+                    .note(FindingKind::Superseded, earlier.finding(detail))?;
+            }
+            Some(earlier) => self.adopt(earlier)?,
+            None => {}
+        }
+        self.leading = Some(write);
+        Ok(())
+    }
+
+    fn keeps_versions(&self, slot: &Slot) -> Result<bool, RebuildError> {
+        let bucket = queries::bucket(&self.draft.view(), slot.bucket)?;
+        Ok(slot.part.is_none() && bucket.is_some_and(|bucket| bucket.versioning == Versioning::Enabled))
+    }
+
+    fn adopt(&mut self, write: Write) -> Result<(), RebuildError> {
+        if !write.has_all_blobs() {
+            return self.draft.note(
+                FindingKind::Incomplete,
+                write.finding("one of its blobs has no intact copy"),
+            );
+        }
+        let mut finding = write.finding("");
+        let Slot { bucket, key, part } = write.slot.clone();
+        let (kind, mut verdict) = match part {
+            Some((upload, _)) => (
+                FindingKind::Part,
+                self.open_upload(UploadTarget { bucket, key, upload })?,
+            ),
+            None => {
+                if let Some(current) = queries::current(&self.draft.view(), bucket, &key)? {
+                    finding.detail = format!("in the place of the version with the ETag {}", current.etag);
+                }
+                (FindingKind::Object, Ok(()))
+            }
+        };
+        if verdict.is_ok() {
+            verdict = self.draft.offer(write.into_step(self.scan.rebuild.factor))?;
+        }
+        finding.detail = match verdict {
+            Ok(()) => return self.draft.note(kind, finding),
+            Err(Rejection::UploadExists) => "its upload had ended at the time of the backup".to_owned(),
+            // As it was the first time, such as a record that is too long. One write does not keep all others away.
+            Err(rejection) => format!("the state rejects it: {rejection:?}"),
+        };
+        self.draft.note(FindingKind::Skipped, finding)
+    }
+
+    /// No footer tells whether an upload was completed, with which parts, or with which headers.
+    fn open_upload(&mut self, target: UploadTarget) -> Result<Result<(), Rejection>, RebuildError> {
+        if queries::upload(&self.draft.view(), &target)?.is_some() {
+            return Ok(Ok(()));
+        }
+        self.draft.offer(Adopt::Upload(Box::new(CreateUpload {
+            target,
+            owner: None,
+            headers: None,
+            metadata: Vec::new(),
+            storage_class: None,
+            algorithm: None,
+            scope: ChecksumScope::Full,
+            backends: Vec::new(),
+        })))
+    }
+}
