@@ -32,6 +32,8 @@
 //! `node`. No fsync is hidden: each one is listed in the documentation of `directory`, `log`, `state` or
 //! `snapshot`, and a failed one is never tried again.
 
+pub mod failpoint;
+
 mod clock;
 mod compaction;
 mod consensus;

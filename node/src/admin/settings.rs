@@ -45,6 +45,7 @@ impl Office {
                 request.seen, present.revision
             )));
         }
+        raft::failpoint::reach(&["cp_b4"]).await;
         self.agreement.judge(&new).map_err(|error| match error {
             SettingsError::Unfit(unfit @ Unfit::Reserved(_)) => Error::Invalid(unfit.to_string()),
             SettingsError::Unfit(unfit) => Error::Refused(unfit.to_string()),

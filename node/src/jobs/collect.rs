@@ -172,6 +172,7 @@ impl Shared {
             targets.push(self.target(attached, key, record, incarnation)?);
         }
         drop(view);
+        raft::failpoint::reach(&["cp_p8", "cp_d3", "cp_b2", "cp_g2"]).await;
         let gone = delete_attempts(attached, targets, pass).await?;
         let mut rows = Vec::with_capacity(batch.len());
         for ((key, record), _) in batch.iter().zip(gone).filter(|(_, is_gone)| *is_gone) {

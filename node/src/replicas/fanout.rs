@@ -134,6 +134,7 @@ impl<'a> FanOut<'a> {
         if let Some(replay) = &self.replay {
             replay.set_checksum(checksum);
         }
+        raft::failpoint::reach(&["cp_p3"]).await;
         self.write(piece).await
     }
 

@@ -203,6 +203,7 @@ impl PieceStream {
             match self.advance(&mut source).await {
                 Ok(Some(bytes)) => {
                     self.source = Some(source);
+                    raft::failpoint::reach(&["cp_p10"]).await;
                     return Ok(Some(bytes));
                 }
                 Ok(None) => return Ok(None),

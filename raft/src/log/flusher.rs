@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::consensus::TypeConfig;
 use crate::error::Error;
+use crate::failpoint::{self, Verdict};
 use crate::fatal::{Fatal, FatalCause};
 use crate::telemetry::LogMetrics;
 
@@ -152,7 +153,10 @@ impl Worker {
         let mut batch = Vec::new();
         while self.take(&mut batch) {
             let started = Instant::now();
-            let result = sync();
+            let result = match failpoint::reach_blocking(&["cp_s2"]) {
+                Verdict::Pass => sync(),
+                Verdict::Fail => Err("a test lets this sync fail".to_owned()),
+            };
             self.metrics.syncs.increment(1);
             self.metrics.sync_seconds.record(started.elapsed());
             // Below 2^52 in any case.

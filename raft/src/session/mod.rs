@@ -22,6 +22,7 @@ use tokio::time::Instant;
 
 pub use error::{ExecuteError, OpenSessionError};
 
+use crate::failpoint::{self, Verdict};
 use crate::handle::{Applied, Boot, MetadataHandle, ProposeError};
 use numbers::{Number, Numbers};
 use settler::{GivenUp, Settled, Settler};
@@ -238,6 +239,8 @@ impl<P: Propose> SessionCore<P> {
     }
 
     pub(crate) async fn execute(&self, command: Command) -> Result<Outcome, ExecuteError> {
+        let (before, after) = failpoint::around(&command);
+        failpoint::reach(before).await;
         if *self.sealed.borrow() {
             return Err(ExecuteError::SessionSealed);
         }
@@ -259,6 +262,7 @@ impl<P: Propose> SessionCore<P> {
         let mut in_doubt = false;
         loop {
             let error = match self.target.propose(envelope.clone()).await {
+                Ok(_) if failpoint::reach(after).await == Verdict::Fail => ProposeError::Unknown,
                 Ok(Applied { outcome, .. }) => match outcome {
                     Outcome::Refused(refusal) => return Err(flight.refused(refusal, in_doubt)),
                     outcome => {

@@ -88,6 +88,7 @@ impl SnapshotStore {
 
     fn build_in(&self, store: &StateStore, temporary: &Path) -> Result<SnapshotHandle, Error> {
         let manifest = self.describe(store, temporary)?;
+        crate::failpoint::reach_blocking(&["cp_s1"]);
         self.publish(temporary, manifest)
     }
 

@@ -52,6 +52,7 @@ impl SnapshotStore {
         let state = next.applied()?;
         expect_index(state.applied, last)?;
 
+        crate::failpoint::reach_blocking(&["cp_s1_install"]);
         write_pointer(store.folder(), number)?;
         store.switch(next, state.index());
         store.metrics.snapshots_installed.increment(1);

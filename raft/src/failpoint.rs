@@ -1,0 +1,98 @@
+//! Places at which a test holds a process, to strike it there (`docs/reference/crash-points.md`).
+//!
+//! A point is armed while a Unix socket of its name lies in the [`folder`]. Whoever comes to it connects, which tells
+//! the test, and waits until the test hangs up. Several points may lie at one place: they differ in what else the test
+//! lets happen meanwhile.
+//!
+//! Only builds with debug assertions have points. In all others [`folder`] is constantly `None`, and the rest is dead code.
+
+use std::io::Read;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+
+use raft_types::Command;
+
+/// The names of the points at one place.
+pub type Points = &'static [&'static str];
+
+/// What a test wants of the step at a point.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// It goes on.
+    Pass,
+    /// It fails, where it is one that can.
+    Fail,
+}
+
+/// The folder through which a test reaches into this process, if there is one.
+#[inline]
+pub fn folder() -> Option<&'static Path> {
+    #[cfg(debug_assertions)]
+    {
+        static FOLDER: std::sync::OnceLock<Option<PathBuf>> = std::sync::OnceLock::new();
+        let named = || std::env::var_os("HOLDFAST_TEST_HOOKS").map(PathBuf::from);
+        FOLDER.get_or_init(named).as_deref()
+    }
+    #[cfg(not(debug_assertions))]
+    None
+}
+
+/// Waits as long as a test holds one of these points.
+#[inline]
+pub async fn reach(points: Points) -> Verdict {
+    let Some(socket) = armed(points) else {
+        return Verdict::Pass;
+    };
+    let held = tokio::task::spawn_blocking(move || wait_at(&socket));
+    held.await.unwrap_or(Verdict::Pass)
+}
+
+/// As [`reach`], on a thread that may block.
+#[inline]
+pub(crate) fn reach_blocking(points: Points) -> Verdict {
+    armed(points).map_or(Verdict::Pass, |socket| wait_at(&socket))
+}
+
+/// The points before a command is sent, and those between its outcome and whoever waits for that.
+#[inline]
+pub(crate) fn around(command: &Command) -> (Points, Points) {
+    if folder().is_none() {
+        return (&[], &[]);
+    }
+    match command {
+        Command::OpenEpoch(_) => (&["cp_p1"], &["cp_p2"]),
+        Command::CommitObject(_) => (
+            &["cp_p4", "cp_p5", "cp_p9", "cp_p11", "cp_p12", "cp_p14", "cp_p15"],
+            &["cp_p6", "cp_p7"],
+        ),
+        Command::RecordSweep(_) => (&["cp_p13"], &[]),
+        Command::GiveUpAttempts(_) => (&["cp_p16", "cp_r5"], &[]),
+        Command::DeleteObjects(_) => (&["cp_d1", "cp_d5"], &["cp_d2"]),
+        Command::CommitPart(_) => (&["cp_m1", "cp_m2", "cp_m4"], &[]),
+        Command::CompleteUpload(_) => (&["cp_m5", "cp_m7"], &["cp_m3"]),
+        Command::Release(_) => (&["cp_m6"], &[]),
+        Command::AddReplica(_) => (&["cp_r1", "cp_r2", "cp_r4"], &[]),
+        Command::MarkSuspect(_) => (&["cp_r3"], &[]),
+        Command::RemoveReplica(_) => (&["cp_b1", "cp_b3"], &[]),
+        Command::RetireNode(_) => (&[], &["cp_s3"]),
+        Command::ConfirmDeleted(_) => (&["cp_g1"], &[]),
+        _ => (&[], &[]),
+    }
+}
+
+#[inline]
+fn armed(points: Points) -> Option<PathBuf> {
+    let folder = folder()?;
+    points
+        .iter()
+        .map(|point| folder.join(point))
+        .find(|socket| socket.exists())
+}
+
+fn wait_at(socket: &Path) -> Verdict {
+    // A byte asks for a failure. Any other end means that the test has let go, or is gone.
+    match UnixStream::connect(socket).and_then(|mut test| test.read_exact(&mut [0])) {
+        Ok(()) => Verdict::Fail,
+        Err(_) => Verdict::Pass,
+    }
+}
