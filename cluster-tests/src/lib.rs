@@ -3,7 +3,7 @@
 //! Lives here: starting, killing and configuring nodes; balancers in front of them; disks that lose power; links with faults;
 //! signing requests; looking at what lies on a backend; waiting for conditions; histories of what
 //! clients saw, and their judge. May not: an import of `node` or `raft`; anything that a user could
-//! not see or do.
+//! not see or do, but for the [`hooks`] of debug builds.
 //!
 //! # Campaigns
 //!
@@ -22,6 +22,8 @@
 //! | `HOLDFAST_KILLS` | kills of a node, of three nodes the leader, under clients whose history is judged |
 //! | `HOLDFAST_FAULTS` | faults of each other kind on three nodes: links, pauses, clocks, disks, kills of all |
 //! | `HOLDFAST_CHECKER_HISTORIES` | histories of chance for the checker of histories, right and wrong ones |
+//! | `HOLDFAST_CRASH_POINTS` | cells of the crash points: `all`, or a list such as `p5,r1:partition` |
+//! | `HOLDFAST_LANES` | clusters on which those run at once |
 //! | `HOLDFAST_TREE_FILES` | files of the tree that clients carry in and out |
 
 #![allow(
@@ -32,6 +34,7 @@
 )]
 
 pub mod admin;
+pub mod audit;
 pub mod backend;
 pub mod balancer;
 pub mod budget;
@@ -42,6 +45,7 @@ pub mod disk;
 pub mod evidence;
 pub mod held;
 pub mod history;
+pub mod hooks;
 pub mod node;
 pub mod port;
 pub mod proxy;

@@ -14,6 +14,7 @@ use hyper_util::rt::TokioExecutor;
 
 use crate::backend;
 use crate::evidence::{self, Folder};
+use crate::hooks::{self, Hooks};
 use crate::port::Port;
 use crate::s3::Client;
 use crate::store::Store;
@@ -60,6 +61,7 @@ pub struct StateDigest {
 #[derive(Debug)]
 pub struct Node {
     folder: Folder,
+    hooks: Hooks,
     port: Port,
     data_dir: PathBuf,
     backend: PathBuf,
@@ -108,6 +110,7 @@ impl Node {
         let http = HttpClient::builder(TokioExecutor::new()).build_http();
         Self {
             folder,
+            hooks: Hooks::make(),
             port,
             data_dir,
             backend,
@@ -138,6 +141,7 @@ impl Node {
             .arg("serve")
             .arg("--config")
             .arg(self.folder.path().join("holdfast.yaml"))
+            .env(hooks::VARIABLE, self.hooks.path())
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -384,6 +388,11 @@ impl Node {
         self.folder.path()
     }
 
+    /// Its failpoints and its inventory.
+    pub fn hooks(&self) -> &Hooks {
+        &self.hooks
+    }
+
     /// What it has logged.
     pub fn log(&self) -> String {
         fs::read_to_string(self.folder.path().join("holdfast.log")).unwrap_or_default()
@@ -434,13 +443,21 @@ impl Node {
     }
 
     /// Waits until nothing is left to delete, and asserts that the backend holds exactly what rows
-    /// refer to: as many files and bytes as the state counts, no more and no fewer.
+    /// refer to: as many files and bytes as the metrics count, and under the keys that the state names.
     pub async fn assert_no_orphans(&self) {
         self.assert_no_orphans_in(&[self.backend()]).await;
     }
 
     /// As [`Node::assert_no_orphans`], where these folders are all its backends.
     pub async fn assert_no_orphans_in(&self, backends: &[&Path]) {
+        self.assert_counted(backends).await;
+        // Earlier versions have no inventory.
+        if self.binary.is_none() {
+            self.hooks.audit(backends).await;
+        }
+    }
+
+    async fn assert_counted(&self, backends: &[&Path]) {
         wait::until("a backend without orphans", PATIENCE, || async {
             let metric = |name| async move { self.metric(name).await.ok_or(format!("no metric {name}")) };
             let replicas = metric("s3o_backend_replicas").await?;

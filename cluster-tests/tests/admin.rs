@@ -221,6 +221,7 @@ async fn every_node_tells_the_same_of_the_cluster_and_exit_codes_tell_what_is_wr
     let alone = until(cluster.node(asked), &["status"], 4).await;
     assert!(alone.out.contains("nobody leads a majority"), "{}", alone.out);
     ask_at(cluster.node(asked), &["backends", "list"]).expect(4);
+    cluster.node(asked).assert_no_orphans().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -254,6 +255,7 @@ async fn votes_and_leadership_go_where_an_admin_wants_them_or_he_is_told_why_not
     let refused = ask_at(cluster.node(asked), &["nodes", "transfer-leader", &name(old)]).expect(1);
     assert!(refused.words.contains("has not heard of"), "{}", refused.words);
     cluster.client(asked).put("/still-written", "").await.expect(200);
+    cluster.assert_no_orphans().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -381,6 +383,7 @@ async fn a_renewed_certificate_is_shown_after_a_reload_although_the_configuratio
     let log = cluster.node(0).log();
     assert!(log.contains("the configuration stays as it was"), "{log}");
     assert!(is_trusted(&new) && !is_trusted(&old), "{log}");
+    cluster.assert_no_orphans().await;
 }
 
 #[test]

@@ -48,6 +48,7 @@ async fn a_node_without_a_majority_is_not_ready_and_is_again_once_there_is_one()
     cluster.node_mut(others[0]).run();
     until_readiness(&cluster, last, 200).await;
     cluster.client(last).get("/ready").await.expect(200);
+    cluster.assert_no_orphans().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,4 +70,5 @@ async fn a_node_that_is_cut_off_from_the_leader_is_not_ready_and_deposes_nobody_
     assert_eq!(cluster.node(follower).metric(TERM).await, term);
     cluster.mesh().heal();
     until_readiness(&cluster, follower, 200).await;
+    cluster.assert_no_orphans().await;
 }

@@ -338,6 +338,7 @@ async fn boto3_over_tls_reads_back_what_it_wrote() {
             .ok_or(format!("{lies_there:?}"))
     })
     .await;
+    node.hooks().audit(&[node.backend()]).await;
     assert_eq!(node.stop().await.code(), Some(0), "{}", node.log());
 }
 

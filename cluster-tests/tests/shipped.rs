@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use cluster_tests::hooks::{self, Hooks};
 use cluster_tests::port::Port;
 use cluster_tests::{Client, backend, node, tools, wait};
 use http::Method;
@@ -35,6 +36,7 @@ struct Machines {
     s3: [Port; 3],
     peers: [Port; 3],
     admins: [Port; 3],
+    hooks: [Hooks; 3],
     running: Vec<Child>,
 }
 
@@ -46,6 +48,7 @@ impl Machines {
             s3: [(); 3].map(|()| Port::reserve()),
             peers: [(); 3].map(|()| Port::reserve()),
             admins: [(); 3].map(|()| Port::reserve()),
+            hooks: [(); 3].map(|()| Hooks::make()),
             running: Vec::new(),
             folder,
         };
@@ -113,6 +116,7 @@ impl Machines {
         let log = fs::File::create(self.own(machine, "").join("log")).unwrap();
         let child = Command::new(node::binary())
             .args(arguments)
+            .env(hooks::VARIABLE, self.hooks[machine].path())
             .env("HOLDFAST_ADMIN_ACCESS_KEY", ACCESS_KEY)
             .env("HOLDFAST_ADMIN_SECRET_KEY", SECRET_KEY)
             .stdin(Stdio::null())
@@ -154,6 +158,7 @@ impl Machines {
                 .ok_or(format!("{lies_there:?}"))
         })
         .await;
+        self.hooks[0].audit(&[&self.shared()]).await;
     }
 }
 

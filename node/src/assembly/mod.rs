@@ -11,6 +11,7 @@ mod buckets;
 mod digests;
 mod gauges;
 mod house_rules;
+mod inventory;
 mod keep_attaching;
 mod new_life;
 mod others;

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use super::adopted::{Adopted, KeepAdopted};
 use super::digests::Digests;
 use super::gauges::Gauges;
+use super::inventory::Inventory;
 use super::keep_attaching::KeepAttaching;
 use super::peering::Peers;
 use super::read_probe::ReadProbe;
@@ -58,6 +59,7 @@ pub(super) struct Parts {
     pub(super) jobs: Jobs,
     pub(super) attaching: KeepAttaching,
     pub(super) gauges: Gauges,
+    pub(super) inventory: Option<Inventory>,
     pub(super) node: Node,
     /// `None` without a `cluster` section.
     pub(super) peers: Option<Peers>,
@@ -80,6 +82,7 @@ impl RunningNode {
             jobs,
             attaching,
             gauges,
+            inventory,
             node,
             peers,
         } = parts;
@@ -89,6 +92,7 @@ impl RunningNode {
         drop(attaching);
         jobs.stop().await;
         drop(gauges);
+        drop(inventory);
         if timeout(CLOSING_LIMIT, self.end_session()).await.is_err() {
             tracing::info!("no majority is there to end this node's session; its next boot does");
         }

@@ -26,6 +26,7 @@ use super::barred;
 use super::digests::Digests;
 use super::gauges::{GaugeParts, Gauges, clock_ahead};
 use super::house_rules::HouseRules;
+use super::inventory::Inventory;
 use super::keep_attaching::{AttachParts, KeepAttaching};
 use super::peering::Peers;
 use super::read_probe::ReadProbe;
@@ -175,6 +176,7 @@ impl Around {
             jobs,
             attaching,
             gauges,
+            inventory: Inventory::start(&metadata),
             node,
             peers,
         }));
@@ -253,6 +255,7 @@ impl Started<'_> {
             memory: memory.clone(),
         };
         attach.attacher().attach_all(&settings.backends).await?;
+        raft::failpoint::reach(&["cp_k4"]).await;
         let sealing = sealing(local, settings, &identity)?;
         let keys = BucketKeys::open(metadata.clone(), Arc::clone(&backends), identity.clone(), sealing)?;
         let keys = Arc::new(keys);

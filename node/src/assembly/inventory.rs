@@ -1,0 +1,116 @@
+//! Tells a test every attempt that the state refers to, so that it can compare them with what lies on the backends.
+//!
+//! The whole state is read into memory for that. So it is there only where failpoints are: in no release build.
+
+use std::error::Error;
+use std::path::Path;
+
+use raft::View;
+use raft_machine::invariants::{self, World};
+use raft_machine::queries;
+use raft_types::records::{BackendState, ReplicaState};
+use raft_types::{BackendId, Incarnation, PhysicalKey};
+use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt;
+use tokio::net::UnixListener;
+use tokio::task::JoinHandle;
+
+use crate::metadata::Metadata;
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// Answers every connection to the socket `inventory` with one JSON document, until it is dropped.
+#[derive(Debug)]
+pub(super) struct Inventory(JoinHandle<()>);
+
+impl Inventory {
+    /// `None` unless a test has started this process.
+    pub(super) fn start(metadata: &Metadata) -> Option<Self> {
+        let socket = raft::failpoint::folder()?.join("inventory");
+        let metadata = metadata.clone();
+        Some(Self(tokio::spawn(async move {
+            if let Err(error) = serve(&socket, &metadata).await {
+                tracing::error!(%error, socket = %socket.display(), "no inventory is served");
+            }
+        })))
+    }
+}
+
+impl Drop for Inventory {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+async fn serve(socket: &Path, metadata: &Metadata) -> Result<(), Failure> {
+    // Left by the process before this one. If it stays, binding says so.
+    let _ = std::fs::remove_file(socket);
+    let listener = UnixListener::bind(socket)?;
+    loop {
+        let (mut test, _) = listener.accept().await?;
+        let view = metadata.local();
+        let inventory = tokio::task::spawn_blocking(move || take(&view)).await??;
+        // A test that has stopped waiting wants no answer.
+        let _ = test.write_all(inventory.to_string().as_bytes()).await;
+    }
+}
+
+fn take(view: &View) -> Result<Value, Failure> {
+    let rows = World::read(view)?;
+    let mut backends = Vec::new();
+    for (id, row) in queries::backends(view)? {
+        let counters = queries::backend_counters(view, id)?;
+        backends.push(json!({
+            "id": id.0,
+            "name": row.name.to_string(),
+            "removed": row.state == BackendState::Removed,
+            "counted_attempts": counters.replicas + counters.garbage,
+            "counted_bytes": counters.stored_bytes + counters.garbage_bytes,
+            "references": references(view, &rows, id)?,
+        }));
+    }
+    let violations = invariants::ALL.iter().flat_map(|invariant| {
+        let found = (invariant.check)(&rows).into_iter();
+        found.map(move |detail| format!("{}: {detail}", invariant.id))
+    });
+    Ok(json!({
+        "backends": backends,
+        "garbage": rows.garbage.len(),
+        "releases": rows.release.len(),
+        "repairs": rows.work.len(),
+        "epochs": rows.epochs.len(),
+        "incidents": rows.incidents.len(),
+        "violations": violations.collect::<Vec<_>>(),
+    }))
+}
+
+/// The replicas on a backend whose bytes must be there.
+fn references(view: &View, rows: &World, backend: BackendId) -> Result<Vec<Value>, Failure> {
+    let identity = rows.identity.as_ref().ok_or("the state has no identity")?;
+    let mut references = Vec::new();
+    for (row, blob) in &rows.blobs {
+        for replica in &blob.replicas {
+            if replica.backend != backend || replica.state == ReplicaState::Removing {
+                continue;
+            }
+            let counter = replica.incarnation;
+            let life = queries::incarnation(view, counter)?;
+            let tag = life
+                .ok_or_else(|| format!("incarnation {counter} has no row"))?
+                .tag;
+            let key = PhysicalKey {
+                cluster: identity.cluster,
+                incarnation: Incarnation { counter, tag },
+                epoch: replica.epoch,
+                blob: row.blob,
+                attempt: replica.attempt,
+            };
+            references.push(json!({
+                "key": key.to_string(),
+                "size": blob.content.as_ref().map(|content| content.stored),
+                "suspect": replica.state == ReplicaState::Suspect,
+            }));
+        }
+    }
+    Ok(references)
+}
