@@ -1,0 +1,134 @@
+//! Every crash point of `docs/reference/crash-points.md`, struck in five ways, on real processes.
+//!
+//! A scenario brings a task of a node to its point, where it is held. Then the mode strikes, the task is let go, and the
+//! cluster heals. What clients may see afterwards is the scenario's to say; the audit of the backends is the same for all.
+//!
+//! `HOLDFAST_CRASH_POINTS` chooses the cells: `all`, or a list such as `p5,r1:partition`. Without it each mode strikes at one
+//! point that the seed draws.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking"
+)]
+
+mod deletes;
+mod moves;
+mod nodes;
+mod providers;
+mod puts;
+mod request;
+mod rig;
+mod strike;
+mod table;
+mod uploads;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use cluster_tests::{Rng, budget, say};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+use rig::Rig;
+use strike::Mode;
+use table::{NOT_BUILT, POINTS, Point};
+
+/// Clusters that run at once. They mostly wait, for elections and timeouts.
+const LANES: u64 = 3;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_promise_holds_whatever_strikes_at_a_crash_point() {
+    let rows = chosen();
+    let cells: usize = rows.iter().map(|(_, modes)| modes.len()).sum();
+    let lanes = Arc::new(Semaphore::new(budget("HOLDFAST_LANES", LANES) as usize));
+    let mut running = JoinSet::new();
+    for (point, modes) in rows {
+        let lane = Arc::clone(&lanes).acquire_owned().await.unwrap();
+        running.spawn(async move {
+            let _lane = lane;
+            run_row(point, modes).await
+        });
+    }
+    let failed = running.join_all().await.concat();
+    say(&format!(
+        "{} of {cells} cells of crash points hold",
+        cells - failed.len()
+    ));
+    assert!(
+        failed.is_empty(),
+        "again: HOLDFAST_CRASH_POINTS={}",
+        failed.join(",")
+    );
+}
+
+#[test]
+fn the_page_names_every_point_and_says_which_are_not_built() {
+    let page = include_str!("../../../docs/reference/crash-points.md");
+    let rows = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `cp_")?.split_once('`'));
+    let (unbuilt, built): (Vec<_>, Vec<_>) = rows.partition(|(_, rest)| rest.contains("not built yet"));
+    let ids = |rows: Vec<(&'static str, _)>| rows.into_iter().map(|(id, _)| id).collect::<Vec<_>>();
+    assert_eq!(
+        ids(built),
+        POINTS.iter().map(|point| point.id).collect::<Vec<_>>()
+    );
+    assert_eq!(ids(unbuilt), NOT_BUILT);
+}
+
+/// Runs the cells of a point on one cluster, as long as that stays fit. Returns those that failed.
+async fn run_row(point: &'static Point, modes: Vec<Mode>) -> Vec<String> {
+    let mut failed = Vec::new();
+    let mut spare = None;
+    for mode in modes {
+        let (cell, begun) = (format!("{}:{}", point.id, mode.name()), Instant::now());
+        match tokio::spawn(run_cell(point, mode, spare.take())).await {
+            Ok(rig) => {
+                say(&format!("{cell} holds ({:.1?})", begun.elapsed()));
+                spare = point.setup.is_reusable.then_some(rig);
+            }
+            Err(error) => {
+                say(&format!("{cell} FAILS: {error}"));
+                failed.push(cell);
+            }
+        }
+    }
+    failed
+}
+
+async fn run_cell(point: &'static Point, mode: Mode, spare: Option<Rig>) -> Rig {
+    let mut rig = match spare {
+        Some(rig) => rig,
+        None => Rig::start(point).await,
+    };
+    rig.begin_cell(mode).await;
+    (point.scenario)(&mut rig).await;
+    rig.end_cell().await;
+    rig
+}
+
+fn chosen() -> Vec<(&'static Point, Vec<Mode>)> {
+    match std::env::var("HOLDFAST_CRASH_POINTS").as_deref() {
+        Ok("all") => POINTS.iter().map(|point| (point, Mode::ALL.to_vec())).collect(),
+        Ok(list) => list.split(',').map(named).collect(),
+        Err(_) => {
+            let mut rng = Rng::of_test("crash points");
+            let draw = |mode| (&POINTS[rng.below(POINTS.len() as u64) as usize], vec![mode]);
+            Mode::ALL.map(draw).into()
+        }
+    }
+}
+
+/// `p5`, or `p5:partition`.
+fn named(cells: &str) -> (&'static Point, Vec<Mode>) {
+    let (id, name) = cells.split_once(':').unwrap_or((cells, ""));
+    let modes: Vec<_> = Mode::ALL
+        .into_iter()
+        .filter(|mode| name.is_empty() || mode.name() == name)
+        .collect();
+    assert!(!modes.is_empty(), "there is no mode {name}");
+    let point = POINTS.iter().find(|point| point.id == id);
+    (point.unwrap_or_else(|| panic!("there is no point {id}")), modes)
+}

@@ -1,0 +1,83 @@
+//! A request as a value, so that it can be sent again.
+
+use bytes::Bytes;
+use cluster_tests::{Answer, Client};
+use http::Method;
+use tokio::task::JoinHandle;
+
+/// A request on its way. It ends with `None` where its outcome is unknown.
+pub(crate) type Pending = JoinHandle<Option<Answer>>;
+
+#[derive(Clone)]
+pub(crate) struct Request {
+    method: Method,
+    path: String,
+    query: Vec<(&'static str, String)>,
+    headers: Vec<(&'static str, &'static str)>,
+    body: Bytes,
+}
+
+impl Request {
+    pub(crate) fn new(method: Method, path: &str, body: Bytes) -> Self {
+        Self {
+            method,
+            path: path.to_owned(),
+            query: Vec::new(),
+            headers: Vec::new(),
+            body,
+        }
+    }
+
+    pub(crate) fn put(path: &str, body: &Bytes) -> Self {
+        Self::new(Method::PUT, path, body.clone())
+    }
+
+    pub(crate) fn get(path: &str) -> Self {
+        Self::new(Method::GET, path, Bytes::new())
+    }
+
+    pub(crate) fn delete(path: &str) -> Self {
+        Self::new(Method::DELETE, path, Bytes::new())
+    }
+
+    pub(crate) fn query(mut self, name: &'static str, value: &str) -> Self {
+        self.query.push((name, value.to_owned()));
+        self
+    }
+
+    pub(crate) fn header(mut self, name: &'static str, value: &'static str) -> Self {
+        self.headers.push((name, value));
+        self
+    }
+
+    /// Sends it once.
+    ///
+    /// # Errors
+    /// Its outcome is unknown: a 5xx came, or no whole answer.
+    pub(crate) async fn send(&self, client: Client) -> Result<Answer, String> {
+        let query: Vec<_> = self
+            .query
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
+            .collect();
+        let sent = client.try_send(
+            self.method.clone(),
+            &self.path,
+            &query,
+            &self.headers,
+            self.body.clone(),
+        );
+        let answer = sent
+            .await
+            .map_err(|none| format!("{} {}: {}", self.method, self.path, none.0))?;
+        if answer.status.is_server_error() {
+            return Err(format!("{} {}: {}", self.method, self.path, answer.text()));
+        }
+        Ok(answer)
+    }
+
+    pub(crate) fn begin(&self, client: Client) -> Pending {
+        let request = self.clone();
+        tokio::spawn(async move { request.send(client).await.ok() })
+    }
+}
