@@ -134,6 +134,7 @@ impl<B: Backend> Faulty<B> {
             Fault::FailBefore(make) | Fault::FailAfter(make) => {
                 return Err(self.error(make, Operation::Get, key));
             }
+            Fault::Mistake(ref other) => return self.inner.get(other, options).await,
             Fault::IgnoreRange => GetOptions { range: None },
             _ => options,
         };

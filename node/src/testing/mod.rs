@@ -9,6 +9,7 @@
 //! byte, and every invariant of the state holds.
 
 mod body;
+mod matrix;
 mod oracle;
 mod outages;
 mod requests;

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::error::{ErrorKind, Operation};
+use crate::key::BackendKey;
 
 /// Makes the error of a fault.
 pub type MakeError = fn() -> ErrorKind;
@@ -88,6 +89,8 @@ pub enum Fault {
     IgnoreRange,
     /// Get: another body comes than is stored: a wrong one, or an old one.
     Answer(Bytes),
+    /// Get: what lies under this other key comes, in the range that was asked for.
+    Mistake(BackendKey),
     /// List: every so many-th entry of a page is missing.
     Omit {
         /// 1 leaves none.
