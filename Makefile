@@ -1,5 +1,5 @@
 # make demo · make test · make verify (never writes) · make fix · make bench
-# make campaign BUDGET=3600 · make test-upgrade FROM=COMMIT
+# make campaign BUDGET=3600 · make crash-points · make mutants · make test-upgrade FROM=COMMIT
 #
 # Every target installs the system packages it needs (see deploy/install-build-deps), so that a
 # fresh Debian machine with rustup's stable toolchain needs nothing else.
@@ -13,6 +13,7 @@ export HOLDFAST_SKIP_REPORT ?= $(CARGO_TARGET_DIR)/skipped-tests
 
 CARGO ?= cargo
 DEMO_ARGS ?=
+MUTANTS = "$(HOLDFAST_VENV)/bin/python" cluster-tests/mutants/run.py
 
 # A campaign ends when it has come to this, and fails if it has not after so many seconds.
 KILLS ?= 1000
@@ -23,7 +24,7 @@ BUDGET ?= 3600
 # decided above the disk.
 IN_MEMORY = $(shell df --output=avail /dev/shm 2>/dev/null | awk 'NR == 2 && $$1 > 8000000 { print "/dev/shm" }')
 
-.PHONY: help build-deps test-deps bench-deps demo release test verify fix test-upgrade bench campaign
+.PHONY: help build-deps test-deps bench-deps demo release test verify fix test-upgrade bench campaign crash-points mutants
 
 help:
 	@sed -n '1,5p' Makefile
@@ -50,12 +51,22 @@ test: test-deps
 	@mkdir -p "$(dir $(HOLDFAST_SKIP_REPORT))" && : > "$(HOLDFAST_SKIP_REPORT)"
 	$(CARGO) test --locked --workspace
 	"$(HOLDFAST_VENV)/bin/python" docs/reference/blob_reader.py --self-test node/crypto/tests/golden
+	$(MUTANTS) check
 	@deploy/report-skipped-tests "$(HOLDFAST_SKIP_REPORT)"
 
 # Nodes of an earlier commit and of this one in one cluster, there and back. Without FROM: the commit of the main branch
 # on which this checkout builds.
 test-upgrade: test-deps
 	@deploy/test-upgrade $(FROM)
+
+# Every crash point in every mode, or those that POINTS names: p5,r1:partition.
+crash-points: test-deps
+	$(CARGO) build --locked --workspace --bins --test house
+	HOLDFAST_CRASH_POINTS="$(or $(POINTS),all)" $(CARGO) test --locked --workspace --test crash_points
+
+# Every planted bug must be caught by its test.
+mutants: test-deps
+	binary=$$(CARGO="$(CARGO)" $(MUTANTS) build) && $(MUTANTS) judge "$$binary"
 
 verify: build-deps
 	$(CARGO) fmt --all --check

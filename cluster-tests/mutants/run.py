@@ -1,0 +1,94 @@
+"""Plants the bugs of bugs.toml in a copy of the tree and demands that each is caught by its test.
+
+run.py check          every bug still fits the source
+run.py build          prints the path of a test binary that has all of them
+run.py judge BINARY   each test passes without its bug and fails with it
+"""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+BUGS = tomllib.loads((HERE / "bugs.toml").read_text())
+SWITCH = "HOLDFAST_PLANTED_BUG"
+# The packages that may have bugs, by their folders.
+PACKAGES = {"node/src/": "node", "node/planner/src/": "node-planner"}
+# Seconds for one test. One that hangs has caught nothing.
+PATIENCE = 600
+
+
+def planted():
+    """The text of every file that gets a bug."""
+    files = {}
+    for name, bug in BUGS.items():
+        path = bug["file"]
+        if not path.startswith(tuple(PACKAGES)):
+            sys.exit(f"{name}: {path} is in none of the packages that are built apart")
+        text = files.get(path) or (ROOT / path).read_text()
+        tokens = re.findall(r"\w+|\S", bug["find"])
+        places = list(re.finditer(r"\s*".join(map(re.escape, tokens)), text))
+        if len(places) != 1:
+            sys.exit(f"{name}: `{bug['find']}` stands {len(places)} times in {path}")
+        switch = f'std::env::var("{SWITCH}").is_ok_and(|bug| bug == "{name}")'
+        replacement = bug["with"].replace("BUG", switch).replace("FOUND", places[0].group())
+        files[path] = text[: places[0].start()] + replacement + text[places[0].end() :]
+    return files
+
+
+def build():
+    tree = Path(os.environ["CARGO_TARGET_DIR"]) / "mutants"
+    shutil.rmtree(tree, ignore_errors=True)
+    shutil.copytree(ROOT, tree, symlinks=True, ignore=shutil.ignore_patterns(".git", "target", "demo-data"))
+    for path, text in planted().items():
+        (tree / path).write_text(text)
+    command = [os.environ.get("CARGO", "cargo"), "test", "--locked", "--package=node", "--lib", "--no-run"]
+    # Another profile gives their artifacts other names, so no ordinary build takes them for its own.
+    command += [f"--config=profile.dev.package.{package}.debug=false" for package in PACKAGES.values()]
+    command += ["--message-format=json-render-diagnostics"]
+    built = subprocess.run(command, cwd=tree, stdout=subprocess.PIPE, text=True, check=True)
+    messages = map(json.loads, built.stdout.splitlines())
+    print(next(message["executable"] for message in messages if message.get("executable")))
+
+
+def outcome(binary, test, bug):
+    try:
+        environment = {**os.environ, SWITCH: bug}
+        ran = subprocess.run([binary, test], env=environment, capture_output=True, text=True, timeout=PATIENCE)
+    except subprocess.TimeoutExpired:
+        return "hangs"
+    if " 1 passed; 0 failed" in ran.stdout:
+        return "passes"
+    return "fails" if " 0 passed; 1 failed" in ran.stdout else "is not exactly one test"
+
+
+def judge(binary):
+    without = {test: outcome(binary, test, "") for test in {bug["test"] for bug in BUGS.values()}}
+    caught = 0
+    for name, bug in BUGS.items():
+        test = bug["test"]
+        with_it = outcome(binary, test, name)
+        if (without[test], with_it) == ("passes", "fails"):
+            caught += 1
+            print(f"caught  {name}: {test}", flush=True)
+        else:
+            print(f"MISSED  {name}: {test} {without[test]} without it and {with_it} with it", flush=True)
+    print(f"{caught} of {len(BUGS)} planted bugs are caught")
+    sys.exit(caught != len(BUGS))
+
+
+match sys.argv[1:]:
+    case ["check"]:
+        planted()
+    case ["build"]:
+        build()
+    case ["judge", binary]:
+        judge(binary)
+    case _:
+        sys.exit(__doc__)
