@@ -200,6 +200,222 @@ pub struct Difference {
     #[prost(string, optional, tag = "3")]
     pub after: ::core::option::Option<::prost::alloc::string::String>,
 }
+/// Pauses, resumes or wakes a job.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ControlJobRequest {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub job: ::prost::alloc::string::String,
+    /// What it is to do.
+    #[prost(enumeration = "JobAction", tag = "2")]
+    pub action: i32,
+}
+/// Work that is held back, or that has failed and is tried again.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Hold {
+    /// The backend that it is about.
+    #[prost(string, optional, tag = "1")]
+    pub backend: ::core::option::Option<::prost::alloc::string::String>,
+    /// Why, for people.
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+    /// How many items at least; 0 where they were not counted.
+    #[prost(uint64, tag = "3")]
+    pub items: u64,
+}
+/// A background job. What it has done is counted by the leader, from its election.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Job {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The node that runs it.
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    /// Why it is paused, if it is.
+    #[prost(string, optional, tag = "3")]
+    pub paused: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether it is in the middle of a pass.
+    #[prost(bool, tag = "4")]
+    pub running: bool,
+    /// Passes that have ended.
+    #[prost(uint64, tag = "5")]
+    pub passes: u64,
+    /// When the last one did, in milliseconds since 1970.
+    #[prost(uint64, optional, tag = "6")]
+    pub last_pass_ms: ::core::option::Option<u64>,
+    /// Items that it has dealt with.
+    #[prost(uint64, tag = "7")]
+    pub items: u64,
+    /// Bytes that it has moved or freed.
+    #[prost(uint64, tag = "8")]
+    pub bytes: u64,
+    /// Items that are left, where it knows.
+    #[prost(uint64, optional, tag = "9")]
+    pub remaining: ::core::option::Option<u64>,
+    /// What it holds back.
+    #[prost(message, repeated, tag = "10")]
+    pub held: ::prost::alloc::vec::Vec<Hold>,
+}
+/// What waits to be deleted or swept.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Garbage {
+    /// By backend, removed ones left out.
+    #[prost(message, repeated, tag = "1")]
+    pub backends: ::prost::alloc::vec::Vec<BackendGarbage>,
+    /// Dead contents that are still to be taken apart; counted up to 10,000.
+    #[prost(uint64, tag = "2")]
+    pub releases: u64,
+    /// Sessions that are open, or of which something is left.
+    #[prost(message, repeated, tag = "3")]
+    pub sessions: ::prost::alloc::vec::Vec<Session>,
+    /// What collection, release and sweeps hold back.
+    #[prost(message, repeated, tag = "4")]
+    pub held: ::prost::alloc::vec::Vec<Hold>,
+}
+/// What waits on one backend.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackendGarbage {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub backend: ::prost::alloc::string::String,
+    /// Attempts that wait for their deletion.
+    #[prost(uint64, tag = "2")]
+    pub attempts: u64,
+    /// Bytes that these may occupy.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// When the oldest died, in milliseconds since 1970.
+    #[prost(uint64, optional, tag = "4")]
+    pub oldest_ms: ::core::option::Option<u64>,
+    /// Sealed epochs that were not swept there yet.
+    #[prost(uint64, tag = "5")]
+    pub first_sweeps: u64,
+    /// Those that wait for their second sweep.
+    #[prost(uint64, tag = "6")]
+    pub second_sweeps: u64,
+}
+/// One boot of one node, and its epochs.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Session {
+    /// Its number.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Its node.
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    /// Whether it has ended.
+    #[prost(bool, tag = "3")]
+    pub sealed: bool,
+    /// Of an open one: what died after this log index is kept for its reads.
+    #[prost(uint64, optional, tag = "4")]
+    pub horizon: ::core::option::Option<u64>,
+    /// Epochs that take new attempts.
+    #[prost(uint64, tag = "5")]
+    pub open_epochs: u64,
+    /// Epochs that wait for attempts under way.
+    #[prost(uint64, tag = "6")]
+    pub closing_epochs: u64,
+    /// Epochs that wait for a sweep.
+    #[prost(uint64, tag = "7")]
+    pub sealed_epochs: u64,
+    /// Epochs of an earlier life, which wait for an admin.
+    #[prost(uint64, tag = "8")]
+    pub quarantined_epochs: u64,
+}
+/// Begins a step in a backend's life.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeBackendRequest {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub backend: ::prost::alloc::string::String,
+    /// The step.
+    #[prost(enumeration = "BackendAction", tag = "2")]
+    pub action: i32,
+}
+/// How far the drain of a backend has come.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Drain {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub backend: ::prost::alloc::string::String,
+    /// Whether it is removed at the end.
+    #[prost(bool, tag = "2")]
+    pub removes: bool,
+    /// Whether its copies are forgotten instead of moved.
+    #[prost(bool, tag = "3")]
+    pub abandons: bool,
+    /// Copies that lay there at the beginning.
+    #[prost(uint64, tag = "4")]
+    pub replicas: u64,
+    /// Copies that lie there now.
+    #[prost(uint64, tag = "5")]
+    pub replicas_left: u64,
+    /// Their bytes at the beginning.
+    #[prost(uint64, tag = "6")]
+    pub bytes: u64,
+    /// Their bytes now.
+    #[prost(uint64, tag = "7")]
+    pub bytes_left: u64,
+    /// Time until the last copy has left, at the mean pace so far.
+    #[prost(uint64, optional, tag = "8")]
+    pub remaining_ms: ::core::option::Option<u64>,
+    /// What stands between it and its end, for people.
+    #[prost(string, repeated, tag = "9")]
+    pub waits_for: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Asks for a page of what is lost.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListLossesRequest {
+    /// A backend that is taken for gone.
+    #[prost(string, optional, tag = "1")]
+    pub without: ::core::option::Option<::prost::alloc::string::String>,
+    /// Empty, or `next` of the page before.
+    #[prost(string, tag = "2")]
+    pub from: ::prost::alloc::string::String,
+}
+/// A page of what is lost.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LossPage {
+    /// May be empty although more follows.
+    #[prost(message, repeated, tag = "1")]
+    pub losses: ::prost::alloc::vec::Vec<Loss>,
+    /// Where the next page begins, unless this is the last.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// A version or an upload that cannot be read whole.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Loss {
+    /// Its bucket.
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// Its key.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// The version, as S3 names it; none of an upload that is not complete.
+    #[prost(string, optional, tag = "3")]
+    pub version: ::core::option::Option<::prost::alloc::string::String>,
+    /// Bytes of it that are missing.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListJobsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JobList {
+    #[prost(message, repeated, tag = "1")]
+    pub jobs: ::prost::alloc::vec::Vec<Job>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetGarbageRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDrainsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DrainList {
+    #[prost(message, repeated, tag = "1")]
+    pub drains: ::prost::alloc::vec::Vec<Drain>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBackendsRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -229,6 +445,12 @@ pub struct Backend {
     pub garbage: u64,
     #[prost(uint64, tag = "8")]
     pub garbage_bytes: u64,
+    /// Bytes that are held for writes under its quota.
+    #[prost(uint64, tag = "100")]
+    pub reserved_bytes: u64,
+    /// Most that stored, garbage and reserved bytes may add up to; 0 without a quota.
+    #[prost(uint64, tag = "101")]
+    pub quota_bytes: u64,
     /// Nodes that can write to it.
     #[prost(string, repeated, tag = "9")]
     pub usable_from: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -469,6 +691,86 @@ pub struct EndQuarantineRequest {
     pub incarnation: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRebuildRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Rebuild {
+    /// When it was made, in milliseconds since 1970.
+    #[prost(uint64, tag = "1")]
+    pub began_ms: u64,
+    /// The last entry of the backup that it began with, if it did.
+    #[prost(uint64, optional, tag = "2")]
+    pub backup_index: ::core::option::Option<u64>,
+    /// When an admin accepted it, in milliseconds since 1970. Until then the cluster is read-only.
+    #[prost(uint64, optional, tag = "3")]
+    pub accepted_ms: ::core::option::Option<u64>,
+    /// What it has found, by kind.
+    #[prost(message, repeated, tag = "4")]
+    pub findings: ::prost::alloc::vec::Vec<FindingCount>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindingCount {
+    /// Name of the kind.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// How many.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// What the kind means, for people.
+    #[prost(string, tag = "3")]
+    pub meaning: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListFindingsRequest {
+    /// Name of their kind.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// The number of the last one that is known.
+    #[prost(uint64, optional, tag = "2")]
+    pub after: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Finding {
+    /// Name of its kind.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// Its place among those of the kind.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    /// Name of the bucket.
+    #[prost(string, optional, tag = "3")]
+    pub bucket: ::core::option::Option<::prost::alloc::string::String>,
+    /// The object's key.
+    #[prost(string, optional, tag = "4")]
+    pub key: ::core::option::Option<::prost::alloc::string::String>,
+    /// Of a part: the upload, as S3 names it.
+    #[prost(string, optional, tag = "5")]
+    pub upload: ::core::option::Option<::prost::alloc::string::String>,
+    /// Of a part: its number.
+    #[prost(uint32, optional, tag = "6")]
+    pub part: ::core::option::Option<u32>,
+    /// Names the write: the id of its first blob.
+    #[prost(string, optional, tag = "7")]
+    pub write: ::core::option::Option<::prost::alloc::string::String>,
+    /// Length in bytes.
+    #[prost(uint64, optional, tag = "8")]
+    pub size: ::core::option::Option<u64>,
+    /// When it was written, in milliseconds since 1970.
+    #[prost(uint64, optional, tag = "9")]
+    pub written_ms: ::core::option::Option<u64>,
+    /// What else there is to say, for people.
+    #[prost(string, tag = "10")]
+    pub detail: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindingList {
+    #[prost(message, repeated, tag = "1")]
+    pub findings: ::prost::alloc::vec::Vec<Finding>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcceptRebuildRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForgetRebuildRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListIncidentsRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IncidentList {
@@ -560,6 +862,90 @@ impl Vote {
             "VOTE_AUTOMATIC" => Some(Self::Automatic),
             "VOTE_VOTER" => Some(Self::Voter),
             "VOTE_LEARNER" => Some(Self::Learner),
+            _ => None,
+        }
+    }
+}
+/// What an admin asks of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum JobAction {
+    Unknown = 0,
+    /// It begins no more work, whoever leads.
+    Pause = 1,
+    /// It goes on.
+    Resume = 2,
+    /// It does not wait for its next turn.
+    Run = 3,
+}
+impl JobAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unknown => "JOB_ACTION_UNKNOWN",
+            Self::Pause => "JOB_ACTION_PAUSE",
+            Self::Resume => "JOB_ACTION_RESUME",
+            Self::Run => "JOB_ACTION_RUN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "JOB_ACTION_UNKNOWN" => Some(Self::Unknown),
+            "JOB_ACTION_PAUSE" => Some(Self::Pause),
+            "JOB_ACTION_RESUME" => Some(Self::Resume),
+            "JOB_ACTION_RUN" => Some(Self::Run),
+            _ => None,
+        }
+    }
+}
+/// A step in a backend's life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum BackendAction {
+    Unknown = 0,
+    /// Enters it again after its removal, or writes an identity that is missing.
+    Attach = 1,
+    /// Moves its copies elsewhere.
+    Drain = 2,
+    /// The same, and removes it then.
+    DrainAndRemove = 3,
+    /// Ends a drain: it takes new objects again.
+    Cancel = 4,
+    /// Removes it; refused while it holds copies.
+    Remove = 5,
+    /// Removes it with all that lies there, last copies too.
+    Abandon = 6,
+}
+impl BackendAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unknown => "BACKEND_ACTION_UNKNOWN",
+            Self::Attach => "BACKEND_ACTION_ATTACH",
+            Self::Drain => "BACKEND_ACTION_DRAIN",
+            Self::DrainAndRemove => "BACKEND_ACTION_DRAIN_AND_REMOVE",
+            Self::Cancel => "BACKEND_ACTION_CANCEL",
+            Self::Remove => "BACKEND_ACTION_REMOVE",
+            Self::Abandon => "BACKEND_ACTION_ABANDON",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "BACKEND_ACTION_UNKNOWN" => Some(Self::Unknown),
+            "BACKEND_ACTION_ATTACH" => Some(Self::Attach),
+            "BACKEND_ACTION_DRAIN" => Some(Self::Drain),
+            "BACKEND_ACTION_DRAIN_AND_REMOVE" => Some(Self::DrainAndRemove),
+            "BACKEND_ACTION_CANCEL" => Some(Self::Cancel),
+            "BACKEND_ACTION_REMOVE" => Some(Self::Remove),
+            "BACKEND_ACTION_ABANDON" => Some(Self::Abandon),
             _ => None,
         }
     }
@@ -940,6 +1326,138 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ListBackends"));
             self.inner.unary(req, path, codec).await
         }
+        /// Begins a step in a backend's life. Returns once the cluster has taken it up; the leader carries it out.
+        pub async fn change_backend(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeBackendRequest>,
+        ) -> std::result::Result<tonic::Response<super::Done>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Admin/ChangeBackend",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ChangeBackend"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// How far the drains have come.
+        pub async fn list_drains(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDrainsRequest>,
+        ) -> std::result::Result<tonic::Response<super::DrainList>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Admin/ListDrains",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ListDrains"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// What cannot be read any more, or could not without a backend.
+        pub async fn list_losses(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListLossesRequest>,
+        ) -> std::result::Result<tonic::Response<super::LossPage>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Admin/ListLosses",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ListLosses"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// What the background jobs do, and what they hold back.
+        pub async fn list_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListJobsRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobList>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Admin/ListJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ListJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Pauses, resumes or wakes a job.
+        pub async fn control_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ControlJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::Done>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Admin/ControlJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ControlJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// What waits to be deleted or swept, and why.
+        pub async fn get_garbage(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetGarbageRequest>,
+        ) -> std::result::Result<tonic::Response<super::Garbage>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Admin/GetGarbage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "GetGarbage"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The cluster-wide settings, without their secrets.
         pub async fn get_settings(
             &mut self,
@@ -1144,6 +1662,94 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "EndQuarantine"));
             self.inner.unary(req, path, codec).await
         }
+        /// The last rebuild of the metadata from the backends.
+        pub async fn get_rebuild(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetRebuildRequest>,
+        ) -> std::result::Result<tonic::Response<super::Rebuild>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Admin/GetRebuild",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "GetRebuild"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// A page of what it has found; empty after the last.
+        pub async fn list_findings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListFindingsRequest>,
+        ) -> std::result::Result<tonic::Response<super::FindingList>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Admin/ListFindings",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ListFindings"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lets the rebuilt cluster take writes and delete garbage.
+        pub async fn accept_rebuild(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcceptRebuildRequest>,
+        ) -> std::result::Result<tonic::Response<super::Rebuild>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Admin/AcceptRebuild",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "AcceptRebuild"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes an accepted rebuild and its findings from the metadata. Returns it once more.
+        pub async fn forget_rebuild(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ForgetRebuildRequest>,
+        ) -> std::result::Result<tonic::Response<super::Rebuild>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Admin/ForgetRebuild",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ForgetRebuild"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Broken invariants that were recorded, oldest first: each is a defect of Holdfast.
         pub async fn list_incidents(
             &mut self,
@@ -1246,6 +1852,36 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::ListBackendsRequest>,
         ) -> std::result::Result<tonic::Response<super::BackendList>, tonic::Status>;
+        /// Begins a step in a backend's life. Returns once the cluster has taken it up; the leader carries it out.
+        async fn change_backend(
+            &self,
+            request: tonic::Request<super::ChangeBackendRequest>,
+        ) -> std::result::Result<tonic::Response<super::Done>, tonic::Status>;
+        /// How far the drains have come.
+        async fn list_drains(
+            &self,
+            request: tonic::Request<super::ListDrainsRequest>,
+        ) -> std::result::Result<tonic::Response<super::DrainList>, tonic::Status>;
+        /// What cannot be read any more, or could not without a backend.
+        async fn list_losses(
+            &self,
+            request: tonic::Request<super::ListLossesRequest>,
+        ) -> std::result::Result<tonic::Response<super::LossPage>, tonic::Status>;
+        /// What the background jobs do, and what they hold back.
+        async fn list_jobs(
+            &self,
+            request: tonic::Request<super::ListJobsRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobList>, tonic::Status>;
+        /// Pauses, resumes or wakes a job.
+        async fn control_job(
+            &self,
+            request: tonic::Request<super::ControlJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::Done>, tonic::Status>;
+        /// What waits to be deleted or swept, and why.
+        async fn get_garbage(
+            &self,
+            request: tonic::Request<super::GetGarbageRequest>,
+        ) -> std::result::Result<tonic::Response<super::Garbage>, tonic::Status>;
         /// The cluster-wide settings, without their secrets.
         async fn get_settings(
             &self,
@@ -1297,6 +1933,26 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::EndQuarantineRequest>,
         ) -> std::result::Result<tonic::Response<super::Quarantine>, tonic::Status>;
+        /// The last rebuild of the metadata from the backends.
+        async fn get_rebuild(
+            &self,
+            request: tonic::Request<super::GetRebuildRequest>,
+        ) -> std::result::Result<tonic::Response<super::Rebuild>, tonic::Status>;
+        /// A page of what it has found; empty after the last.
+        async fn list_findings(
+            &self,
+            request: tonic::Request<super::ListFindingsRequest>,
+        ) -> std::result::Result<tonic::Response<super::FindingList>, tonic::Status>;
+        /// Lets the rebuilt cluster take writes and delete garbage.
+        async fn accept_rebuild(
+            &self,
+            request: tonic::Request<super::AcceptRebuildRequest>,
+        ) -> std::result::Result<tonic::Response<super::Rebuild>, tonic::Status>;
+        /// Removes an accepted rebuild and its findings from the metadata. Returns it once more.
+        async fn forget_rebuild(
+            &self,
+            request: tonic::Request<super::ForgetRebuildRequest>,
+        ) -> std::result::Result<tonic::Response<super::Rebuild>, tonic::Status>;
         /// Broken invariants that were recorded, oldest first: each is a defect of Holdfast.
         async fn list_incidents(
             &self,
@@ -1775,6 +2431,266 @@ pub mod admin_server {
                     };
                     Box::pin(fut)
                 }
+                "/holdfast.admin.v1.Admin/ChangeBackend" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeBackendSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ChangeBackendRequest>
+                    for ChangeBackendSvc<T> {
+                        type Response = super::Done;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeBackendRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::change_backend(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeBackendSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Admin/ListDrains" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListDrainsSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::ListDrainsRequest>
+                    for ListDrainsSvc<T> {
+                        type Response = super::DrainList;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListDrainsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::list_drains(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListDrainsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Admin/ListLosses" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListLossesSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::ListLossesRequest>
+                    for ListLossesSvc<T> {
+                        type Response = super::LossPage;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListLossesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::list_losses(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListLossesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Admin/ListJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListJobsSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::ListJobsRequest>
+                    for ListJobsSvc<T> {
+                        type Response = super::JobList;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::list_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListJobsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Admin/ControlJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct ControlJobSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::ControlJobRequest>
+                    for ControlJobSvc<T> {
+                        type Response = super::Done;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ControlJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::control_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ControlJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Admin/GetGarbage" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetGarbageSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::GetGarbageRequest>
+                    for GetGarbageSvc<T> {
+                        type Response = super::Garbage;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetGarbageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::get_garbage(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetGarbageSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/holdfast.admin.v1.Admin/GetSettings" => {
                     #[allow(non_camel_case_types)]
                     struct GetSettingsSvc<T: Admin>(pub Arc<T>);
@@ -2160,6 +3076,184 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = EndQuarantineSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Admin/GetRebuild" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetRebuildSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::GetRebuildRequest>
+                    for GetRebuildSvc<T> {
+                        type Response = super::Rebuild;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetRebuildRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::get_rebuild(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetRebuildSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Admin/ListFindings" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListFindingsSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ListFindingsRequest>
+                    for ListFindingsSvc<T> {
+                        type Response = super::FindingList;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListFindingsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::list_findings(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListFindingsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Admin/AcceptRebuild" => {
+                    #[allow(non_camel_case_types)]
+                    struct AcceptRebuildSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::AcceptRebuildRequest>
+                    for AcceptRebuildSvc<T> {
+                        type Response = super::Rebuild;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AcceptRebuildRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::accept_rebuild(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AcceptRebuildSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Admin/ForgetRebuild" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForgetRebuildSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ForgetRebuildRequest>
+                    for ForgetRebuildSvc<T> {
+                        type Response = super::Rebuild;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ForgetRebuildRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::forget_rebuild(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForgetRebuildSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
