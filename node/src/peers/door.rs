@@ -6,9 +6,9 @@ use api::admin::AdminStream;
 use api::port::admin::Admin;
 use raft::PeerStream;
 use rustls::ServerConfig;
-use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
+use super::accepted::Accepted;
 use super::credentials::Credentials;
 use super::identity::{Identity, IdentityError};
 use crate::telemetry::names;
@@ -30,7 +30,7 @@ pub trait Door: Send + 'static {
     ///
     /// # Errors
     /// It is for somebody else, which the handshake should have found.
-    fn enter(stream: TlsStream<TcpStream>) -> Result<Self::Stream, IdentityError>;
+    fn enter(stream: TlsStream<Accepted>) -> Result<Self::Stream, IdentityError>;
 }
 
 /// For the nodes of the cluster.
@@ -47,8 +47,9 @@ impl Door for PeerDoor {
         credentials.server()
     }
 
-    fn enter(stream: TlsStream<TcpStream>) -> Result<PeerStream, IdentityError> {
+    fn enter(mut stream: TlsStream<Accepted>) -> Result<PeerStream, IdentityError> {
         let name = Identity::of_peer(stream.get_ref().1.peer_certificates())?;
+        stream.get_mut().0.hand_over();
         Ok(PeerStream::new(name, stream))
     }
 }
@@ -58,7 +59,7 @@ impl Door for PeerDoor {
 pub struct AdminDoor;
 
 impl Door for AdminDoor {
-    type Stream = AdminStream<TlsStream<TcpStream>>;
+    type Stream = AdminStream<TlsStream<Accepted>>;
 
     const PORT: &'static str = "admins";
     const REFUSALS: &'static str = names::ADMIN_HANDSHAKE_FAILURES;
@@ -67,7 +68,7 @@ impl Door for AdminDoor {
         credentials.server_of_admins()
     }
 
-    fn enter(io: TlsStream<TcpStream>) -> Result<Self::Stream, IdentityError> {
+    fn enter(io: TlsStream<Accepted>) -> Result<Self::Stream, IdentityError> {
         let name = Identity::of_admin(io.get_ref().1.peer_certificates())?;
         let admin = Admin::Certified(name.to_string());
         Ok(AdminStream { admin, io })

@@ -13,6 +13,7 @@ use tokio::task::{AbortHandle, JoinError, JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
 
+use super::accepted::Accepted;
 use super::credentials::PeerTls;
 use super::door::{Door, PeerDoor};
 use super::socket;
@@ -272,7 +273,7 @@ async fn shake<D: Door>(
     };
     socket::prepare(&stream).map_err(failed)?;
     let acceptor = TlsAcceptor::from(D::server(&tls.current()));
-    let stream = acceptor.accept(stream).await.map_err(failed)?;
+    let stream = acceptor.accept(Accepted::new(stream)).await.map_err(failed)?;
     // The handshake itself has refused everybody else.
     let stream = D::enter(stream).map_err(|error| Refused {
         from,

@@ -17,6 +17,7 @@
 //!
 //! Entry points: [`PeerTls`] holds the certificates, [`Dialer`] opens streams, [`ProvenListener`] takes them.
 
+mod accepted;
 mod admin;
 mod credentials;
 mod dial;
@@ -37,6 +38,7 @@ mod verifier;
 )]
 mod tests;
 
+pub use accepted::Accepted;
 pub use admin::{AdminCredentials, AdminFiles};
 pub use credentials::{Credentials, PeerFiles, PeerTls};
 pub use dial::{Dialer, dial_as_admin, is_listening};

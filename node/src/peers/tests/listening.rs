@@ -43,6 +43,26 @@ async fn two_peers_know_each_other_by_name_and_talk_both_ways() {
     );
 }
 
+#[test]
+fn a_peer_is_heard_while_the_runtime_that_accepted_it_has_no_time() {
+    let runtime = || {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap()
+    };
+    let (serving, consensus) = (runtime(), runtime());
+    let ca = Ca::new();
+    let one = Node::new("node-1", &ca.peer("node-1"), &[&ca]);
+    let two = Node::new("node-2", &ca.peer("node-2"), &[&ca]);
+    let (mut here, mut there) =
+        serving.block_on(async { Listening::start(&one, PATIENT).admits_next(&two).await });
+    // Nothing drives `serving` from here on. The first word may be found by what the handshake left of readiness.
+    for _ in 0..2 {
+        consensus.block_on(flows(&mut there, &mut here));
+    }
+}
+
 #[tokio::test]
 async fn whoever_has_no_certificate_of_a_peer_of_this_ca_is_refused_and_told_why() {
     let (ca, other) = (Ca::new(), Ca::new());
