@@ -117,6 +117,17 @@ fn key_of(prefix: &KeyPrefix, contents: &KeyringContents) -> Result<BackendKey, 
     BackendKey::system(prefix, &name)
 }
 
+/// Whether a key in that folder has the form that [`key_of`] gives it.
+pub(crate) fn is_keyring(folder: &KeyPrefix, key: &str) -> bool {
+    let is_number = |text: &str, digits: usize| {
+        text.len() == digits && text.bytes().all(|digit| digit.is_ascii_hexdigit())
+    };
+    let name = key
+        .strip_prefix(folder.as_str())
+        .and_then(|name| name.split_once('-'));
+    name.is_some_and(|(life, revision)| is_number(life, 8) && is_number(revision, 16))
+}
+
 async fn has_later(attached: &AttachedBackend, key: &BackendKey) -> bool {
     let later = beside(attached, key, Listing::Versions, Ordering::is_gt).await;
     later.is_ok_and(|later| !later.is_empty())

@@ -20,7 +20,7 @@ mod table;
 mod tests;
 
 pub(crate) use contents::read as read_contents;
-pub(crate) use keyring_object::folder as keyring_folder;
+pub(crate) use keyring_object::{folder as keyring_folder, is_keyring};
 pub(crate) use make::{BucketKeys, KeysError, Master, Sealing};
 pub(crate) use stored::WrappedBucketKey;
 pub(crate) use table::KeyTable;

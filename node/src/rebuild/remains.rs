@@ -13,7 +13,7 @@ use raft_types::{BackendId, BackendName, ClusterId, EncryptionDomain, Feature, F
 
 use super::draft::Draft;
 use super::{LoadMaster, RebuildError, Source};
-use crate::keys::keyring_folder;
+use crate::keys::{is_keyring, keyring_folder};
 
 /// Backends of one cluster.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl Remains {
                     name: source.name().clone(),
                     kind: source.kind.to_owned(),
                     spec: Bytes::new(),
-                    prefix: source.prefix.as_str().trim_end_matches('/').to_owned(),
+                    prefix: source.prefix.folder_path().to_owned(),
                     nonce: source.identity.nonce,
                 },
             });
@@ -131,9 +131,11 @@ async fn newest_keyring(
     let mut copies = Vec::new();
     for source in sources {
         let mut newest: Option<Entry> = None;
-        let mut pages = source.list(keyring_folder(&source.prefix)?);
+        let folder = keyring_folder(&source.prefix)?;
+        let mut pages = source.list(folder.clone());
         while let Some(page) = pages.next().await? {
-            newest = page.into_iter().chain(newest).max_by(|a, b| a.key.cmp(&b.key));
+            let keyrings = page.into_iter().filter(|entry| is_keyring(&folder, &entry.key));
+            newest = keyrings.chain(newest).max_by(|a, b| a.key.cmp(&b.key));
         }
         if let Some(entry) = newest {
             copies.push((source, BackendKey::parse(&entry.key)?, entry.size));

@@ -137,6 +137,7 @@ async fn without_its_keys_or_identities_no_empty_cluster_is_made() {
 
     // One good copy of the keyring is enough.
     first.plant(&keyring, keys.slice(1..));
+    second.plant(&format!("{keyring}.bak"), keys.slice(1..));
     second.plant(&keyring, keys);
     let world = site.rebuild().await;
     assert_holds(&world, "key", 1).await;
