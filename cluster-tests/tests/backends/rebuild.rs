@@ -1,7 +1,7 @@
 //! The backends and the master key are enough: three nodes are wiped, and the cluster comes back.
 
 use std::collections::BTreeMap;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use cluster_tests::admin::{Said, admin_at};
@@ -41,6 +41,19 @@ fn rebuild(cluster: &Cluster, more: &[&str]) -> Said {
         out: String::from_utf8(output.stdout).unwrap(),
         words: String::from_utf8(output.stderr).unwrap(),
     }
+}
+
+async fn kill_before_commit(cluster: &Cluster) {
+    let hooks = tempfile::tempdir().unwrap();
+    let point = tokio::net::UnixListener::bind(hooks.path().join("rebuild_filled")).unwrap();
+    let mut process = command(cluster, &[])
+        .env("HOLDFAST_TEST_HOOKS", hooks.path())
+        .spawn()
+        .unwrap();
+    let held = tokio::time::timeout(PATIENCE, point.accept()).await;
+    process.kill().unwrap();
+    process.wait().unwrap();
+    held.expect("the rebuild comes to its failpoint").unwrap();
 }
 
 fn admin(cluster: &Cluster, arguments: &[&str]) -> Said {
@@ -162,18 +175,20 @@ async fn three_wiped_nodes_come_back_from_backends_and_master_key_and_grow_to_th
     let stored = || [&disk, &cloud].map(|store| backend::attempts(store.folder()));
     let before = stored();
 
-    // Killed once it has begun; it may have come to its end by then.
-    let mut first = command(&cluster, &[]).stdout(Stdio::null()).spawn().unwrap();
-    let scratch = cluster.node(0).data_dir().join("rebuild");
-    wait::until("the beginning", PATIENCE, || async {
-        scratch.exists().then_some(()).ok_or(String::new())
-    })
-    .await;
-    first.kill().unwrap();
-    first.wait().unwrap();
-    let second = rebuild(&cluster, &[]);
-    println!("{second:?}");
-    assert!(second.code == 0 || second.words.contains("holds a node already"));
+    kill_before_commit(&cluster).await;
+    let reads = || {
+        cloud
+            .requests()
+            .iter()
+            .filter(|request| request.starts_with("GetObject"))
+            .count()
+    };
+    let read_before = reads();
+    rebuild(&cluster, &[]).expect(0);
+    assert!(
+        reads() - read_before <= 2,
+        "only identity and keyring are read again"
+    );
 
     let s3 = start(&mut cluster, 0).await;
     assert_all_there(&s3, &objects).await;

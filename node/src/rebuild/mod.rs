@@ -133,6 +133,7 @@ impl Rebuild<'_> {
         let catalog = Catalog::open(rebuilding.scratch()?)?;
         let mut draft = Draft::new(rebuilding);
         let summary = self.fill(&mut draft, catalog, Backup::new(before)?).await?;
+        raft::failpoint::reach(&["rebuild_filled"]).await;
         Ok(Rebuilt {
             life: draft.commit()?,
             summary: Some(summary),
