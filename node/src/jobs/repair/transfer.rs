@@ -66,14 +66,26 @@ impl Transfer<'_> {
     ) -> Result<VerifiedCopy, CopyError> {
         let BlobContent { stored, crc, .. } = *self.content;
         let of_source = |error: Error| CopyError::Source(error.into());
-        // The source first: one that fails at once costs no attempt.
-        let source = self.open(source).await.map_err(CopyError::Source)?;
+        // Room first: a full target costs no read. A source that fails before the put costs no deletion.
+        let destination = self.begin(target).await?;
+        let source = match self.open(source).await {
+            Ok(source) => source,
+            Err(error) => {
+                destination.withdraw();
+                return Err(CopyError::Source(error));
+            }
+        };
         let put = if stored <= IN_MEMORY {
-            let bytes = source.collect().await.map_err(of_source)?;
+            let bytes = match source.collect().await {
+                Ok(bytes) => bytes,
+                Err(error) => {
+                    destination.withdraw();
+                    return Err(of_source(error));
+                }
+            };
             self.make_way(Cost::Bytes(bytes.len())).await;
-            self.begin(target).await?.put(Body::from_bytes(bytes), crc).await
+            destination.put(Body::from_bytes(bytes), crc).await
         } else {
-            let destination = self.begin(target).await?;
             let (writer, body) = Body::channel(stored);
             let (fed, put) = tokio::join!(self.feed(source, writer), destination.put(body, crc));
             fed.map_err(of_source)?;
