@@ -144,8 +144,9 @@ impl Adopted {
             revision,
             policy: Arc::new(Grants::of(&present)),
         });
-        self.backends.set_policy(StoragePolicy::of(&present));
+        // Before the policy lets a new backend take writes.
         self.backends.quotas().adopt(revision, present.quotas());
+        self.backends.set_policy(StoragePolicy::of(&present));
         self.admission.send_replace(admission_under(&present));
         // They were made before the settings were offered. One may have been deleted in between, by who owned it.
         buckets::ensure(&self.agreement.metadata, &present).await?;
