@@ -28,7 +28,7 @@ enum Fate {
 
 use Fate::{Differs, Instead, Later, Same, Without};
 
-const QUOTAS: &str = "quotas and budgets";
+const BUDGETS: &str = "monthly budgets";
 const NO_RUNS: &str = "copies are mended continuously, not in runs";
 const LIMITS: &str = "limits on requests";
 const REBALANCING: &str = "rebalancing";
@@ -75,13 +75,13 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
         &["backend"],
         Without("an upload is on no backend, its parts are"),
     ),
-    ("usage_api_requests", &["backend"], Later(QUOTAS)),
-    ("usage_egress_bytes", &["backend"], Later(QUOTAS)),
-    ("usage_ingress_bytes", &["backend"], Later(QUOTAS)),
+    ("usage_api_requests", &["backend"], Later(BUDGETS)),
+    ("usage_egress_bytes", &["backend"], Later(BUDGETS)),
+    ("usage_ingress_bytes", &["backend"], Later(BUDGETS)),
     (
         "usage_limit_rejections_total",
         &["operation", "limit_type"],
-        Later(QUOTAS),
+        Later(BUDGETS),
     ),
     ("rate_limit_rejections_total", &[], Later(LIMITS)),
     ("admission_rejections_total", &[], Later(LIMITS)),

@@ -2,7 +2,7 @@
 
 use super::{ANY_COUNT, ANY_SIZE, Form, Key, POSITIVE_TIME};
 
-const QUOTAS: &str = "quotas and budgets are not enforced yet";
+const BUDGETS: &str = "monthly budgets are not enforced yet";
 const S3_ONLY: &str = "belongs to a backend of type s3";
 
 pub(super) const BACKEND: &[Key] = &[
@@ -23,9 +23,9 @@ pub(super) const BACKEND: &[Key] = &[
     Key::new("prefix", Form::Text, "Prefix of every key on the backend; fixed once it is attached.").goes_with(S3_ONLY),
     Key::new("domain", Form::Text, "Failure domain: backends that may be lost together bear the same name. Copies share a domain only where there is no other. Without one the backend is a domain of its own.").live(),
     Key::new("quota_bytes", ANY_SIZE, "Most bytes on the backend, 0 for no limit. Counts what is stored, waits for its deletion or is reserved for writes."),
-    Key::new("api_request_limit", ANY_COUNT, "Most requests in a month, 0 for no limit.").not_built(&["0"], QUOTAS),
-    Key::new("egress_byte_limit", ANY_SIZE, "Most bytes read in a month, 0 for no limit.").not_built(&["0"], QUOTAS),
-    Key::new("ingress_byte_limit", ANY_SIZE, "Most bytes written in a month, 0 for no limit.").not_built(&["0"], QUOTAS),
+    Key::new("api_request_limit", ANY_COUNT, "Most requests in a month, 0 for no limit.").not_built(&["0"], BUDGETS),
+    Key::new("egress_byte_limit", ANY_SIZE, "Most bytes read in a month, 0 for no limit.").not_built(&["0"], BUDGETS),
+    Key::new("ingress_byte_limit", ANY_SIZE, "Most bytes written in a month, 0 for no limit.").not_built(&["0"], BUDGETS),
 ];
 
 pub(super) const ENCRYPTION: &[Key] = &[

@@ -13,8 +13,8 @@ fn the_orchestrators_systemd_example_is_refused_for_exactly_what_is_missing() {
     assert_eq!(
         problems(SYSTEMD),
         [
-            "backends[0].api_request_limit: is not built yet: quotas and budgets are not enforced yet",
-            "backends[0].egress_byte_limit: is not built yet: quotas and budgets are not enforced yet",
+            "backends[0].api_request_limit: is not built yet: monthly budgets are not enforced yet",
+            "backends[0].egress_byte_limit: is not built yet: monthly budgets are not enforced yet",
             "rate_limit.enabled: is not built yet: requests are not limited yet",
             "database: Holdfast needs no database: it keeps its metadata itself, in data_dir. Remove this section",
         ]
