@@ -10,5 +10,7 @@
 mod draining;
 mod job_board;
 mod provider;
+mod quota;
 mod rebuild;
 mod repair;
+mod request_costs;

@@ -6,7 +6,9 @@ use api::port::{Error, WriteConditions};
 use futures_util::future::join_all;
 use node_backend::Backend;
 use raft_machine::queries;
-use raft_types::BlobId;
+use raft_types::commands::{DrainBackend, ProposeSettings, SettingsProposal};
+use raft_types::records::DrainGoal;
+use raft_types::{BlobId, Command, Digest, Outcome};
 
 use crate::config::Shortage;
 use crate::replicas::{Discards, EpochLimits, Epochs, EpochsError, Ticket};
@@ -309,5 +311,75 @@ async fn a_copy_without_room_is_a_shortage_or_a_refusal_that_leaves_nothing() {
     assert_refused_unread(&world, 1_000).await;
     world.quiet().await;
     assert_room_is(&world, QUOTA - lying_on(&world, 0)).await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn repair_waits_for_room_that_a_write_has_claimed() {
+    let world = limited(Options::two_copies(), &[1]).await;
+    world.put("short", &bytes(1, 1_000)).await.unwrap();
+    let stored = lying_on(&world, 1);
+    set_quotas(&world, &[stored]);
+    let ticket = begin(&world, &world.epochs, 1).await.unwrap();
+    world.jobs.repair().await;
+    assert_eq!(lying_on(&world, 0), 0);
+    ticket.withdraw();
+    world.jobs.repair().await;
+    assert_eq!(used_and_reserved(&world), (stored, 0));
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_drain_recalls_the_portions() {
+    let world = limited(
+        Options {
+            backends: 2,
+            ..Options::default()
+        },
+        &[QUOTA],
+    )
+    .await;
+    world.put("key", &bytes(1, 100)).await.unwrap();
+    assert!(used_and_reserved(&world).1 > 0);
+    let drain = DrainBackend {
+        backend: world.backends[0].id,
+        goal: DrainGoal::Empty,
+        keep: 1,
+    };
+    assert_eq!(
+        world.metadata.execute(Command::DrainBackend(drain)).await,
+        Ok(Outcome::Done)
+    );
+    world.jobs.drain().await;
+    world.jobs.advance().await.unwrap();
+    assert!(world.rows().reservations.is_empty());
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_node_that_is_behind_the_settings_waits_for_them_and_goes_by_their_quota() {
+    let world = limited(Options::default(), &[QUOTA]).await;
+    let settings = ProposeSettings {
+        node: world.handle().identity().node,
+        content: bytes(1, 10),
+        fingerprint: Digest([1; 32]),
+        proposal: SettingsProposal::Offer,
+    };
+    world
+        .metadata
+        .execute(Command::ProposeSettings(settings))
+        .await
+        .unwrap();
+    let revision = queries::settings(&world.metadata.local())
+        .unwrap()
+        .unwrap()
+        .revision;
+    world.wire.next("Reserve", Fate::AnswerHeld);
+    tokio::join!(assert_room_is(&world, 500), async {
+        world.wire.until_met(1).await;
+        world.wire.release();
+        let name = (**world.backends[0].memory.name()).clone();
+        world.attached.quotas().adopt(revision, [(name, 500)].into());
+    });
     world.finish().await;
 }

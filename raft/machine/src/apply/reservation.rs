@@ -1,12 +1,11 @@
 //! Reservations: bytes count against a quota before they are sent (H1).
 
 use raft_types::commands::{Reserve, TrimReservation};
-use raft_types::keys::{BackendKey, EpochKey, IdentityKey, ReservationKey};
+use raft_types::keys::{BackendKey, EpochKey, ReservationKey};
 use raft_types::records::{EpochRecord, ReservationRecord};
 use raft_types::{BackendId, EpochId, Feature, Outcome, Rejection, limits};
 
 use super::context::Context;
-use super::numbered::required;
 use super::session::own_epoch;
 use super::stop::Stop;
 use crate::effect::Effect;
@@ -28,10 +27,7 @@ pub(super) fn reserve<T: ReadTables>(
         limit,
         settings,
     } = *command;
-    let identity = required(context.get(&IdentityKey)?, Rejection::NotBound)?;
-    if !identity.feature_level.has(Feature::Quotas) {
-        return Err(Stop::malformed("the feature level has no quotas"));
-    }
+    context.require(Feature::Quotas)?;
     own_epoch(context, epoch, EpochState::Open)?;
     let target = context.get(&BackendKey { backend })?;
     if !target.is_some_and(|target| target.state.takes_replicas()) {
