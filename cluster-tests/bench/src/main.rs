@@ -56,6 +56,9 @@ enum Command {
         /// Objects of the large bucket.
         #[arg(long, default_value_t = 1_000_000)]
         objects: usize,
+        /// MiB of a long body that goes to a provider, and of all that repair and drain move.
+        #[arg(long, default_value_t = 1_024)]
+        mebibytes: usize,
         /// Measure only these, separated by commas.
         #[arg(long, value_enum, value_delimiter = ',', default_values_t = Part::value_variants().to_vec())]
         only: Vec<Part>,
@@ -72,6 +75,7 @@ fn main() -> ExitCode {
         seconds,
         rounds,
         objects,
+        mebibytes,
         only,
     } = Arguments::parse().command;
     let own = format!("holdfast-bench-{}", std::process::id());
@@ -84,6 +88,7 @@ fn main() -> ExitCode {
         seconds,
         rounds,
         objects,
+        mebibytes,
     };
     let mut report = report::Report::default();
     let result = suite::run(&plan, &mut report);

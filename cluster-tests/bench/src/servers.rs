@@ -52,6 +52,28 @@ pub(crate) fn free_address() -> Result<SocketAddr, ServerError> {
     listener.local_addr().map_err(io("find a free port"))
 }
 
+/// Makes a folder, and gives the lines of YAML that name it as the only backend.
+pub(crate) fn directory(path: &Path) -> Result<String, ServerError> {
+    fs::create_dir_all(path).map_err(io(format!("create {}", path.display())))?;
+    Ok(format!(
+        "backends: [{{name: bench, path: {}, shared: true}}]\n",
+        path.display()
+    ))
+}
+
+/// Runs a tool that must succeed; what it has written.
+pub(crate) fn output(command: &mut Command) -> Result<Vec<u8>, ServerError> {
+    let done = command.output().and_then(|done| {
+        if !done.status.success() {
+            return Err(std::io::Error::other(
+                String::from_utf8_lossy(&done.stderr).into_owned(),
+            ));
+        }
+        Ok(done.stdout)
+    });
+    done.map_err(io(format!("run {}", command.get_program().display())))
+}
+
 /// One Holdfast node.
 pub(crate) struct Holdfast {
     child: Child,
@@ -68,8 +90,8 @@ pub(crate) struct HoldfastSetup<'a> {
     pub(crate) binary: &'a Path,
     /// Configuration, data and log lie here.
     pub(crate) folder: &'a Path,
-    /// The folder of its `fs` backend.
-    pub(crate) backend: &'a Path,
+    /// Lines of YAML that name its backends.
+    pub(crate) storage: &'a str,
     /// Credentials of its only user.
     pub(crate) access_key: &'a str,
     /// See `access_key`.
@@ -97,7 +119,6 @@ impl Holdfast {
         let address = setup.address.map_or_else(free_address, Ok)?;
         let folder = setup.folder;
         fs::create_dir_all(folder).map_err(io(format!("create {}", folder.display())))?;
-        fs::create_dir_all(setup.backend).map_err(io(format!("create {}", setup.backend.display())))?;
         let key = setup
             .master_key
             .map_or_else(|| folder.join("master.key"), Path::to_owned);
@@ -109,7 +130,7 @@ impl Holdfast {
              data_dir: {data}\n\
              logging:\n  level: warn\n\
              encryption:\n  enabled: true\n  master_key_file: {key}\n\
-             backends:\n  - name: bench\n    type: fs\n    path: {backend}\n    shared: true\n\
+             {storage}\
              users:\n  - access_key_id: {access}\n    secret_access_key: {secret}\n    allowed_buckets: [\"*\"]\n\
              {extra}",
             data = setup
@@ -117,7 +138,7 @@ impl Holdfast {
                 .map_or_else(|| folder.join("data"), Path::to_owned)
                 .display(),
             key = key.display(),
-            backend = setup.backend.display(),
+            storage = setup.storage,
             access = setup.access_key,
             secret = setup.secret_key,
             extra = setup.extra,

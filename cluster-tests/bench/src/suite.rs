@@ -12,7 +12,7 @@ use crate::cpu;
 use crate::load::{Load, Outcome, Requests, Until};
 use crate::presign::Presigner;
 use crate::report::{Figure, Goal, Report, median};
-use crate::servers::{Holdfast, HoldfastSetup, Nginx, ServerError};
+use crate::servers::{Holdfast, HoldfastSetup, Nginx, ServerError, directory};
 use crate::wire::WireError;
 
 pub(crate) const ACCESS_KEY: &str = "BENCHBENCHBENCHBENCH";
@@ -64,6 +64,16 @@ pub(crate) enum Part {
     Failover,
     /// Three nodes: how soon a node is back that was away for long, beside a bucket of many objects.
     CatchUp,
+    /// Three nodes over s3s-fs: 4 KiB requests beside going direct.
+    ProviderSmall,
+    /// Three nodes over s3s-fs: long bodies beside going direct.
+    ProviderHuge,
+    /// The same behind a delay proxy, with one copy and with two.
+    ProviderDistant,
+    /// Repair and drain beside rclone, and what clients feel of a drain.
+    Moves,
+    /// The same behind a delay proxy.
+    DistantMoves,
 }
 
 /// The parts that one node is measured for; all others are of three.
@@ -94,6 +104,8 @@ pub(crate) struct Plan {
     pub(crate) rounds: usize,
     /// Objects of the large bucket.
     pub(crate) objects: usize,
+    /// MiB of a long body that goes to a provider, and of all that repair and drain move.
+    pub(crate) mebibytes: usize,
 }
 
 /// Why a run ended early.
@@ -117,6 +129,9 @@ pub(crate) enum SuiteError {
     /// A node does not tell a metric.
     #[error("a node does not tell {0}")]
     Metric(&'static str),
+    /// What was waited for did not come.
+    #[error("the backends stay as they are: {0}")]
+    Stuck(String),
     /// No certificates.
     #[error("no certificates were made: {0}")]
     Pki(String),
@@ -533,7 +548,7 @@ fn start(plan: &Plan) -> Result<Holdfast, ServerError> {
     Holdfast::start(&HoldfastSetup {
         binary: &plan.holdfast,
         folder: &plan.disk,
-        backend: &plan.memory.join("backend"),
+        storage: &directory(&plan.memory.join("backend"))?,
         access_key: ACCESS_KEY,
         secret_key: SECRET_KEY,
         address: None,
@@ -578,7 +593,7 @@ pub(crate) fn million_key(n: usize) -> String {
     format!("/{BUCKET}/m/{:04}/{:032}.", n % FOLDERS, n)
 }
 
-fn md5_megabytes_per_second(block: &[u8], repeat: usize) -> f64 {
+pub(crate) fn md5_megabytes_per_second(block: &[u8], repeat: usize) -> f64 {
     let begun = Instant::now();
     let mut md5 = Md5::new();
     for _ in 0..repeat {

@@ -3,6 +3,7 @@
 
 mod faults;
 mod nodes;
+mod providers;
 mod slow_disk;
 
 use std::net::SocketAddr;
@@ -30,6 +31,7 @@ const CONNECTIONS: usize = 1000;
 /// Measures what is wanted of these parts.
 pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     let wanted = |part| plan.parts.contains(&part);
+    providers::run(plan, report)?;
     if wanted(Part::SlowDisk) {
         slow_disk::measure(plan, report)?;
     }

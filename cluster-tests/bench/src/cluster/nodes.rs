@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::servers::{Holdfast, HoldfastSetup, ServerError, free_address, write_master_key};
+use crate::servers::{
+    Holdfast, HoldfastSetup, ServerError, directory, free_address, output, write_master_key,
+};
 use crate::suite::{ACCESS_KEY, Plan, SECRET_KEY, SuiteError};
 
 /// How long the nodes may take until one of them leads.
@@ -38,8 +40,8 @@ pub(super) struct Nodes<'a> {
     peers: [SocketAddr; 3],
     /// Where the metadata of each node lie.
     data: [PathBuf; 3],
-    /// Where the bytes of all of them lie.
-    backend: PathBuf,
+    /// Lines that say where the bytes of all of them lie.
+    storage: String,
     /// Lines that the configuration of each node has beside what it needs.
     settings: String,
 }
@@ -48,6 +50,16 @@ impl<'a> Nodes<'a> {
     /// Founds a cluster of this name, with the metadata of each node in the folder of that number, and waits until
     /// all are ready.
     pub(super) fn start(plan: &'a Plan, cluster: &str, data: [PathBuf; 3]) -> Result<Self, SuiteError> {
+        // Bytes of another cluster are refused.
+        Self::start_over(plan, directory(&plan.memory.join(cluster))?, data)
+    }
+
+    /// The same over the backends that these lines name.
+    pub(super) fn start_over(
+        plan: &'a Plan,
+        storage: String,
+        data: [PathBuf; 3],
+    ) -> Result<Self, SuiteError> {
         let [a, b, c, d, e, f] = free_addresses()?;
         let mut nodes = Self {
             plan,
@@ -55,8 +67,7 @@ impl<'a> Nodes<'a> {
             addresses: [a, b, c],
             peers: [d, e, f],
             data,
-            // Bytes of another cluster are refused.
-            backend: plan.memory.join(cluster),
+            storage,
             settings: String::new(),
         };
         let folder = nodes.folder();
@@ -111,7 +122,7 @@ impl<'a> Nodes<'a> {
         let node = Holdfast::launch(&HoldfastSetup {
             binary: &self.plan.holdfast,
             folder: &folder.join(&own),
-            backend: &self.backend,
+            storage: &self.storage,
             access_key: ACCESS_KEY,
             secret_key: SECRET_KEY,
             address: Some(self.addresses[number]),
@@ -150,6 +161,23 @@ impl<'a> Nodes<'a> {
     /// Where all of them serve.
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
         self.addresses.to_vec()
+    }
+
+    /// The processes of those that run.
+    pub(super) fn pids(&self) -> Vec<u32> {
+        self.running.iter().flatten().map(Holdfast::pid).collect()
+    }
+
+    /// Runs `holdfast admin`; its answer, where it has one.
+    pub(super) fn admin(&self, arguments: &[&str]) -> Result<serde_json::Value, SuiteError> {
+        let mut command = Command::new(&self.plan.holdfast);
+        let said = output(
+            command
+                .args(["admin", "--json", "--data-dir"])
+                .arg(&self.data[0])
+                .args(arguments),
+        )?;
+        Ok(serde_json::from_slice(&said).unwrap_or_default())
     }
 
     /// A metric of a node.

@@ -1,0 +1,26 @@
+//! Three nodes over two buckets of `s3s-fs`, beside the same requests sent straight there.
+
+mod distant;
+mod moves;
+mod near;
+mod rig;
+mod way;
+
+use crate::report::Report;
+use crate::suite::{Part, Plan, SuiteError};
+use way::Distance;
+
+/// Measures what is wanted of these parts, each on a cluster of its own.
+pub(super) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
+    for part in &plan.parts {
+        match part {
+            Part::ProviderSmall => near::small_objects(plan, report)?,
+            Part::ProviderHuge => near::huge_bodies(plan, report)?,
+            Part::ProviderDistant => distant::measure(plan, report)?,
+            Part::Moves => moves::measure(plan, Distance::Near, report)?,
+            Part::DistantMoves => moves::measure(plan, Distance::Far, report)?,
+            _ => {}
+        }
+    }
+    Ok(())
+}

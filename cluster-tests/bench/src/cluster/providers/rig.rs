@@ -1,0 +1,148 @@
+//! A cluster with its two providers.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cluster_tests_provider::{ACCESS_KEY, BUCKET, Provider, SECRET_KEY};
+use serde_json::Value;
+
+use super::way::{Distance, Way};
+use crate::cluster::nodes::{Nodes, data_in};
+use crate::cluster::{HOST, head, send_all, signer};
+use crate::presign::Presigner;
+use crate::suite::{Plan, SuiteError, noise};
+
+/// The backends; with one copy, objects go to the first.
+pub(super) const NAMES: [&str; 2] = ["a", "b"];
+/// How often a job is looked at: each look starts a process.
+const POLL: Duration = Duration::from_millis(100);
+/// How long a job may take before the benchmark fails.
+const JOB_LIMIT: Duration = Duration::from_secs(600);
+
+/// Fields end in their order: the nodes, the providers, their folders.
+pub(super) struct Rig<'a> {
+    pub(super) nodes: Nodes<'a>,
+    pub(super) providers: Vec<Provider>,
+    pub(super) ways: [Arc<Way>; 2],
+    _folders: Folders,
+}
+
+struct Folders([PathBuf; 2]);
+
+impl Drop for Folders {
+    fn drop(&mut self) {
+        for folder in &self.0 {
+            // What stays goes with the folders of the run.
+            let _ = std::fs::remove_dir_all(folder);
+        }
+    }
+}
+
+/// Who is asked: the leader or a provider. Both have a bucket of the same name.
+pub(super) struct Side {
+    pub(super) address: SocketAddr,
+    signer: Presigner,
+}
+
+impl Side {
+    /// Requests for the first `count` objects of a folder.
+    pub(super) fn heads(&self, method: &str, folder: &str, count: usize, length: usize) -> Vec<Vec<u8>> {
+        (0..count)
+            .map(|n| head(&self.signer, method, &format!("/{BUCKET}/{folder}/{n}"), length))
+            .collect()
+    }
+
+    /// Writes them.
+    pub(super) fn fill(&self, folder: &str, count: usize, length: usize) -> Result<(), SuiteError> {
+        send_all(
+            "write objects",
+            self.address,
+            self.heads("PUT", folder, count, length),
+            noise(length),
+        )
+        .map(drop)
+    }
+}
+
+impl<'a> Rig<'a> {
+    pub(super) fn start(plan: &'a Plan, copies: usize) -> Result<Self, SuiteError> {
+        let folders = Folders([&plan.memory, &plan.disk].map(|folder| folder.join("providers")));
+        let [bytes, metadata] = &folders.0;
+        let ways = NAMES.map(|name| Arc::new(Way::to(name)));
+        let (mut providers, mut storage) = (Vec::new(), "backends:\n".to_owned());
+        for (name, way) in NAMES.iter().zip(&ways) {
+            let provider = Provider::start_at(
+                &bytes.join(name),
+                (Ipv4Addr::LOCALHOST, 0).into(),
+                Arc::<Way>::clone(way),
+            )?;
+            // Unsigned, as over TLS and as the generator sends them.
+            storage += &format!(
+                "  - {{name: {name}, endpoint: \"http://{}\", bucket: {BUCKET}, access_key_id: {ACCESS_KEY}, \
+                 secret_access_key: {SECRET_KEY}, force_path_style: true, unsigned_payload: true}}\n",
+                provider.address()
+            );
+            providers.push(provider);
+        }
+        storage += &format!(
+            "routing_strategy: pack\nreplication: {{factor: {copies}}}\nbuckets: [{{name: {BUCKET}}}]\n\
+             backend_circuit_breaker: {{open_timeout: 200ms}}\n"
+        );
+        let nodes = Nodes::start_over(plan, storage, data_in(metadata))?;
+        let rig = Self {
+            nodes,
+            providers,
+            ways,
+            _folders: folders,
+        };
+        for name in NAMES {
+            rig.until(name, |backend| backend["state"] == "active")?;
+        }
+        // The first write waits for the bucket's key and for the probes.
+        rig.leader()?.fill("first", 1, 1)?;
+        Ok(rig)
+    }
+
+    pub(super) fn leader(&self) -> Result<Side, SuiteError> {
+        Ok(Side {
+            address: self.nodes.address(self.nodes.leadership()?.leader),
+            signer: signer(),
+        })
+    }
+
+    pub(super) fn direct(&self, provider: usize) -> Side {
+        let signer = Presigner::new(ACCESS_KEY, SECRET_KEY, HOST, &crate::timestamp());
+        Side {
+            address: self.providers[provider].address(),
+            signer,
+        }
+    }
+
+    pub(super) fn set(&self, distance: Distance) {
+        for way in &self.ways {
+            way.set(distance);
+        }
+    }
+
+    /// Waits until `holdfast admin backends` shows this of a backend.
+    pub(super) fn until(&self, name: &str, holds: impl Fn(&Value) -> bool) -> Result<(), SuiteError> {
+        let begun = Instant::now();
+        loop {
+            let rows = self.nodes.admin(&["backends"])?;
+            if rows
+                .as_array()
+                .into_iter()
+                .flatten()
+                .any(|row| row["name"] == name && holds(row))
+            {
+                return Ok(());
+            }
+            if begun.elapsed() > JOB_LIMIT {
+                return Err(SuiteError::Stuck(rows.to_string()));
+            }
+            std::thread::sleep(POLL);
+        }
+    }
+}
