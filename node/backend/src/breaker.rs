@@ -19,6 +19,7 @@ use crate::body::Body;
 use crate::capabilities::Capabilities;
 use crate::download::{Download, ReadBody};
 use crate::error::{Class, Error, ErrorKind, Operation, Result};
+use crate::findings::Findings;
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Listing, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
@@ -122,6 +123,10 @@ impl<B: Backend> Backend for Breaker<B> {
             return self.inner.list(request);
         }
         Box::pin(async move { self.note(self.inner.list(request).await) })
+    }
+
+    fn probe(&self) -> Reply<'_, Option<Findings>> {
+        self.inner.probe()
     }
 
     fn tidy<'a>(&'a self, prefix: &'a KeyPrefix) -> Reply<'a, ()> {

@@ -31,6 +31,7 @@ use parking_lot::Mutex;
 use raft_types::BackendName;
 use rustls::RootCertStore;
 use tokio::sync::Mutex as AsyncMutex;
+use tokio::task::JoinSet;
 
 pub use access_key::{AccessKey, KeySource};
 pub use options::{Addressing, Checksums, Endpoint, InvalidEndpoint, Payload, S3Options, SdkHeaders};
@@ -55,10 +56,10 @@ pub struct S3Backend {
     options: S3Options,
     client: aws_sdk_s3::Client,
     timeout: Duration,
-    versioning: Mutex<Option<Versioning>>,
-    findings: Mutex<Option<Findings>>,
-    /// Held during a probe, so that many first puts cost one.
-    probing: AsyncMutex<()>,
+    versioning: Arc<Mutex<Option<Versioning>>>,
+    findings: Arc<Mutex<Option<Findings>>>,
+    /// The probe that runs, if any: many first puts cost one.
+    probing: AsyncMutex<JoinSet<Result<Findings>>>,
     /// Set once the provider has said that it knows no DeleteObjects.
     deletes_singly: AtomicBool,
 }
@@ -100,8 +101,8 @@ impl S3Backend {
             name,
             options,
             timeout,
-            versioning: Mutex::default(),
-            findings: Mutex::default(),
+            versioning: Arc::default(),
+            findings: Arc::default(),
             probing: AsyncMutex::default(),
             deletes_singly: AtomicBool::default(),
         })
@@ -168,9 +169,8 @@ impl Backend for S3Backend {
 
     fn probe(&self) -> Reply<'_, Option<Findings>> {
         Box::pin(async {
-            let _alone = self.probing.lock().await;
-            self.ask_versioning().await?;
-            self.try_out().await.map(Some)
+            let mut running = self.probing.lock().await;
+            self.join_probe(&mut running).await.map(Some)
         })
     }
 }

@@ -186,7 +186,8 @@ impl<B: Backend> Backend for Timeout<B> {
     }
 
     fn probe(&self) -> Reply<'_, Option<Findings>> {
-        Box::pin(self.within(self.limit, Operation::Put, self.inner.probe()))
+        // It is many requests, and bounds each by itself.
+        self.inner.probe()
     }
 
     fn tidy<'a>(&'a self, prefix: &'a KeyPrefix) -> Reply<'a, ()> {

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use aws_sdk_s3::Client;
+use aws_sdk_s3::config::timeout::TimeoutConfig;
 use bytes::Bytes;
 use futures_util::stream;
 use md5::{Digest, Md5};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use raft_types::checksum::Crc64;
+use tokio::task::JoinSet;
 
 use super::connector::Tap;
 use super::failure::Refusal;
@@ -46,16 +49,45 @@ impl S3Backend {
         if let Some(findings) = known() {
             return Ok(findings);
         }
-        let _alone = self.probing.lock().await;
+        let mut running = self.probing.lock().await;
         match known() {
             Some(findings) => Ok(findings),
-            None => self.try_out().await,
+            None => self.join_probe(&mut running).await,
+        }
+    }
+
+    /// Waits for the probe that runs, or begins one. It is a task of the backend and outlives who waits: a slow provider
+    /// may need longer for all its requests than a put is given.
+    pub(super) async fn join_probe(&self, running: &mut JoinSet<Result<Findings>>) -> Result<Findings> {
+        // One that has ended unseen tells of the past.
+        running.try_join_next();
+        if running.is_empty() {
+            let prober = self.with_deadlines();
+            running.spawn(async move { prober.try_out().await });
+        }
+        let ended = running.join_next().await.and_then(Result::ok);
+        ended.unwrap_or_else(|| Err(self.garbled(Operation::Put, "the probe has ended without a result")))
+    }
+
+    /// The same bucket over the same connections, with a limit on each request.
+    fn with_deadlines(&self) -> Self {
+        let limit = TimeoutConfig::builder().operation_timeout(self.timeout).build();
+        Self {
+            name: Arc::clone(&self.name),
+            options: self.options.clone(),
+            client: Client::from_conf(self.client.config().to_builder().timeout_config(limit).build()),
+            timeout: self.timeout,
+            versioning: Arc::clone(&self.versioning),
+            findings: Arc::clone(&self.findings),
+            probing: Default::default(),
+            deletes_singly: Default::default(),
         }
     }
 
     /// Probes, and goes by the result from now on. A probe that fails changes nothing.
-    pub(super) fn try_out(&self) -> Reply<'_, Findings> {
+    fn try_out(&self) -> Reply<'_, Findings> {
         Box::pin(async {
+            self.ask_versioning().await?;
             let probe = Probe::new(self)?;
             let found = probe.run().await;
             // After a failure, too: a put that fails may have stored its body.
@@ -111,7 +143,6 @@ impl<'a> Probe<'a> {
 
     async fn run(&self) -> Result<Findings> {
         let backend = self.backend;
-        backend.versioning().await?;
         // A plain put first: after its success, a refusal is one of the feature that is tried.
         let plain = self.key("plain")?;
         let tap = Arc::new(Tap::default());

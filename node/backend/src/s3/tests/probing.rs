@@ -126,3 +126,29 @@ async fn a_bucket_that_is_full_can_be_read_listed_and_emptied() {
     assert_eq!(rig.delete(&["a"]).await, ["ok"]);
     assert_eq!(rig.list(Listing::Versions).await.unwrap(), Page::default());
 }
+
+#[tokio::test]
+async fn a_probe_outlives_the_put_that_began_it() {
+    let rig = Rig::new().await;
+    let begun = async {
+        while !rig.operations().contains(&"CopyObject") {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        stored = rig.put("a", whole()) => panic!("{stored:?} without a probe"),
+        () = begun => {}
+    }
+    rig.put("b", whole()).await.unwrap();
+    assert!(!rig.operations().contains(&"CopyObject"));
+    assert_eq!(rig.list(Listing::Objects).await.unwrap().entries.len(), 1);
+}
+
+#[tokio::test]
+async fn a_probe_of_a_provider_that_hangs_ends_by_itself() {
+    let mut rig = Rig::new().await;
+    rig.backend.timeout = Duration::from_millis(100);
+    rig.when(|_| true, Treatment::Delay(PATIENCE * 10));
+    let probed = tokio::time::timeout(PATIENCE, rig.backend.probe()).await;
+    assert_eq!(label(probed.unwrap()), "unavailable");
+}
