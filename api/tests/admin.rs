@@ -14,9 +14,9 @@ use api::port::admin::{
     Admin, AdminGateway, ApplyMode, ApplySettings, Backend, BackendAction, BackendState, Backup,
     ChangeBackend, ClusterStatus, ControlJob, Difference, Drain, Error, Finding, FindingCount, Garbage, Hold,
     Incident, IssueToken, IssuedToken, Job, JobAction, LevelFeature, ListFindings, ListLosses, LossPage,
-    NodeLevels, NodeReport, NodeStatus, ObjectStat, Problem, Quarantine, Rebuild, RemoveNode, ReplaceNode,
-    ReplicaState, Role, SetVote, Settings, SettingsApplied, StatObject, StoredBlob, StoredReplica, Token,
-    TransferLeadership, Upgrade, Vote,
+    NodeLevels, NodeReport, NodeStatus, ObjectStat, Probe, Problem, Quarantine, Rebuild, RemoveNode,
+    ReplaceNode, ReplicaState, Role, SetVote, Settings, SettingsApplied, StatObject, StoredBlob,
+    StoredReplica, Token, TransferLeadership, Upgrade, Vote,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -353,6 +353,10 @@ impl AdminGateway for Double {
             losses: Vec::new(),
             next: Some(request.from),
         })
+    }
+
+    async fn probe_backend(&self, admin: Admin, backend: String) -> Result<Probe, Error> {
+        self.note(&admin, &backend).map(|()| Probe::default())
     }
 
     async fn jobs(&self) -> Result<Vec<Job>, Error> {

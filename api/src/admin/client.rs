@@ -18,8 +18,8 @@ use super::wire;
 use super::wire::admin_client::AdminClient as Calls;
 use crate::port::admin::{
     ApplySettings, Backend, ChangeBackend, ClusterStatus, ControlJob, Drain, Error, Finding, Garbage,
-    Incident, IssueToken, IssuedToken, Job, ListFindings, ListLosses, LossPage, ObjectStat, Quarantine,
-    Rebuild, RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token,
+    Incident, IssueToken, IssuedToken, Job, ListFindings, ListLosses, LossPage, ObjectStat, Probe,
+    Quarantine, Rebuild, RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token,
     TransferLeadership, Upgrade,
 };
 
@@ -214,6 +214,14 @@ impl AdminClient {
     /// As every call.
     pub async fn losses(&mut self, request: ListLosses) -> Result<LossPage, CallError> {
         heard(self.0.list_losses(request.say()).await)
+    }
+
+    /// Has the node try out what the provider of a backend can do.
+    ///
+    /// # Errors
+    /// The call has failed, or the probe.
+    pub async fn probe_backend(&mut self, backend: String) -> Result<Probe, CallError> {
+        heard(self.0.probe_backend(wire::ProbeBackendRequest { backend }).await)
     }
 
     /// What the background jobs do, and what they hold back.

@@ -149,6 +149,15 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         ))
     }
 
+    async fn probe_backend(
+        &self,
+        request: Request<wire::ProbeBackendRequest>,
+    ) -> Result<Response<wire::Probe>, Status> {
+        let admin = admin(&request)?;
+        let probe = self.0.probe_backend(admin, request.into_inner().backend).await?;
+        Ok(Response::new(probe.say()))
+    }
+
     async fn list_jobs(&self, _: Request<wire::ListJobsRequest>) -> Result<Response<wire::JobList>, Status> {
         let jobs = self.0.jobs().await?.say();
         Ok(Response::new(wire::JobList { jobs }))

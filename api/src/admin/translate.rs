@@ -256,6 +256,19 @@ message!(
     }
 );
 message!(ListLosses = ListLossesRequest { without, from });
+message!(
+    Probe = Probe {
+        node,
+        conditions,
+        checksums,
+        etag_is_md5,
+        server_side_copy,
+        ordered_listing,
+        largest_put,
+        versioning,
+        clock_offset_s
+    }
+);
 message!(LossPage = LossPage { losses, next });
 message!(
     Loss = Loss {

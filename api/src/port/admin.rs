@@ -13,6 +13,7 @@ mod incidents;
 mod jobs;
 mod nodes;
 mod objects;
+mod probe;
 mod quarantine;
 mod rebuild;
 mod settings;
@@ -34,6 +35,7 @@ pub use incidents::Incident;
 pub use jobs::{ControlJob, Hold, Job, JobAction};
 pub use nodes::{IssueToken, IssuedToken, RemoveNode, ReplaceNode, SetVote, Token, TransferLeadership, Vote};
 pub use objects::{ObjectStat, ReplicaState, StatObject, StoredBlob, StoredReplica};
+pub use probe::Probe;
 pub use quarantine::Quarantine;
 pub use rebuild::{Finding, FindingCount, ListFindings, Rebuild};
 pub use settings::{ApplyMode, ApplySettings, Difference, Settings, SettingsApplied};
@@ -126,6 +128,13 @@ pub trait AdminGateway: Clone + Send + Sync + 'static {
 
     /// What cannot be read any more, or could not without a backend.
     fn losses(&self, request: ListLosses) -> impl Future<Output = Result<LossPage, Error>> + Send;
+
+    /// Tries out from this node what the provider of a backend can do.
+    fn probe_backend(
+        &self,
+        admin: Admin,
+        backend: String,
+    ) -> impl Future<Output = Result<Probe, Error>> + Send;
 
     /// What the background jobs do, and what they hold back.
     fn jobs(&self) -> impl Future<Output = Result<Vec<Job>, Error>> + Send;

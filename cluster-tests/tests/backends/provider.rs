@@ -44,3 +44,31 @@ async fn a_reload_changes_the_key_of_a_backend_in_use() {
     assert!(!node.log().contains(SECRET_KEY));
     cluster.assert_no_orphans().await;
 }
+
+#[tokio::test]
+async fn an_admin_has_a_provider_probed_anew() {
+    let (far, disk) = (Store::s3("far"), Store::fs("disk"));
+    let cluster = Cluster::start_over(1, &[&far, &disk], "").await;
+    let probe = async |name| {
+        cluster
+            .node(0)
+            .admin(&["--json", "backends", "probe", name])
+            .await
+    };
+    let found: serde_json::Value = serde_json::from_str(&probe("far").await.unwrap()).unwrap();
+    assert_eq!(found["checksums"], "header and trailer", "{found}");
+    assert_eq!(found["conditions"], true, "{found}");
+    assert_eq!(backend::all_files(&far.folder().join(".holdfast/probe")), []);
+
+    far.down();
+    for (name, why) in [
+        ("far", "unavailable"),
+        ("disk", "no provider"),
+        ("other", "no backend other"),
+    ] {
+        let said = probe(name).await.unwrap_err();
+        assert!(said.contains(why), "{said}");
+    }
+    far.up();
+    cluster.assert_no_orphans().await;
+}

@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 use api::port::admin::{
     Admin, AdminGateway, ApplySettings, Backend, Backup, ChangeBackend, ClusterStatus, ControlJob, Drain,
     Error, Finding, Garbage, Incident, IssueToken, IssuedToken, Job, ListFindings, ListLosses, LossPage,
-    ObjectStat, Quarantine, Rebuild, RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject,
-    Token, TransferLeadership, Upgrade,
+    ObjectStat, Probe, Quarantine, Rebuild, RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied,
+    StatObject, Token, TransferLeadership, Upgrade,
 };
 
 use bytes::Bytes;
@@ -90,6 +90,10 @@ impl AdminGateway for Administrator {
 
     async fn losses(&self, request: ListLosses) -> Result<LossPage, Error> {
         self.office()?.losses(request).await
+    }
+
+    async fn probe_backend(&self, admin: Admin, backend: String) -> Result<Probe, Error> {
+        self.office()?.probe_backend(&admin, &backend).await
     }
 
     async fn jobs(&self) -> Result<Vec<Job>, Error> {

@@ -24,6 +24,7 @@ mod losses;
 mod nodes;
 mod objects;
 mod office;
+mod probe;
 mod quarantine;
 mod rebuild;
 mod servers;

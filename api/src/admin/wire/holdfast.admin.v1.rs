@@ -400,6 +400,41 @@ pub struct Loss {
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProbeBackendRequest {
+    #[prost(string, tag = "1")]
+    pub backend: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Probe {
+    /// The node that has asked, and goes by this from now on.
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    /// Whether `If-None-Match: *` is honoured.
+    #[prost(bool, tag = "2")]
+    pub conditions: bool,
+    /// How a CRC64-NVME is taken: `none`, `header`, `header and trailer`.
+    #[prost(string, tag = "3")]
+    pub checksums: ::prost::alloc::string::String,
+    /// Whether the ETag of a PUT is the MD5 of its body.
+    #[prost(bool, tag = "4")]
+    pub etag_is_md5: bool,
+    /// Whether the provider copies objects by itself.
+    #[prost(bool, tag = "5")]
+    pub server_side_copy: bool,
+    /// Whether it lists by the bytes of keys.
+    #[prost(bool, tag = "6")]
+    pub ordered_listing: bool,
+    /// The longest body that it was ready to take, where it says.
+    #[prost(uint64, optional, tag = "7")]
+    pub largest_put: ::core::option::Option<u64>,
+    /// `on`, `off`, `unsupported`, `undisclosed`.
+    #[prost(string, tag = "8")]
+    pub versioning: ::prost::alloc::string::String,
+    /// Seconds that its clock is ahead of the node's, where it tells its time.
+    #[prost(int64, optional, tag = "9")]
+    pub clock_offset_s: ::core::option::Option<i64>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListJobsRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1392,6 +1427,28 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ListLosses"));
             self.inner.unary(req, path, codec).await
         }
+        /// Tries out, from the node that is asked, what the provider of a backend can do.
+        pub async fn probe_backend(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ProbeBackendRequest>,
+        ) -> std::result::Result<tonic::Response<super::Probe>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Admin/ProbeBackend",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ProbeBackend"));
+            self.inner.unary(req, path, codec).await
+        }
         /// What the background jobs do, and what they hold back.
         pub async fn list_jobs(
             &mut self,
@@ -1867,6 +1924,11 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::ListLossesRequest>,
         ) -> std::result::Result<tonic::Response<super::LossPage>, tonic::Status>;
+        /// Tries out, from the node that is asked, what the provider of a backend can do.
+        async fn probe_backend(
+            &self,
+            request: tonic::Request<super::ProbeBackendRequest>,
+        ) -> std::result::Result<tonic::Response<super::Probe>, tonic::Status>;
         /// What the background jobs do, and what they hold back.
         async fn list_jobs(
             &self,
@@ -2547,6 +2609,51 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListLossesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Admin/ProbeBackend" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProbeBackendSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ProbeBackendRequest>
+                    for ProbeBackendSvc<T> {
+                        type Response = super::Probe;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProbeBackendRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::probe_backend(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProbeBackendSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 
 use super::show::{self, UNKNOWN};
 use super::table::{bytes, span, table, text};
-use super::{AdminError, Form, consent, follow};
+use super::{AdminError, Form, consent, follow, probe};
 
 #[derive(Subcommand)]
 pub(super) enum BackendsCommand {
@@ -17,6 +17,12 @@ pub(super) enum BackendsCommand {
     /// Attaches a backend of the settings again after its removal, or writes its identity where that is missing. A new
     /// backend needs no command.
     Attach {
+        /// The backend.
+        name: String,
+    },
+    /// Tries out what the provider of a backend can do, with about 15 requests. The node that is asked goes by the
+    /// result from then on.
+    Probe {
         /// The backend.
         name: String,
     },
@@ -85,6 +91,7 @@ impl BackendsCommand {
                 backend,
                 remove: true,
             } => backend.begin(node, BackendAction::DrainAndRemove).await?,
+            Self::Probe { name } => return form.write(&node.probe_backend(name).await?, probe::show),
             Self::Progress => return form.write(&node.drains().await?, |drains| show_drains(drains)),
             Self::Cancel { name } => change(node, &name, BackendAction::Cancel).await?,
             Self::Remove {

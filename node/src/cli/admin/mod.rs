@@ -10,6 +10,7 @@ mod follow;
 mod incidents;
 mod jobs;
 mod nodes;
+mod probe;
 mod quarantine;
 mod rebuild;
 #[cfg(test)]

@@ -1,0 +1,38 @@
+//! `backends probe`.
+
+use api::port::admin::{Admin, Error, Probe};
+use node_backend::capabilities::{CreateSupport, ListOrder};
+
+use super::office::{Office, name_of};
+use crate::lifecycle::chain;
+
+impl Office {
+    pub(super) async fn probe_backend(&self, admin: &Admin, name: &str) -> Result<Probe, Error> {
+        let node = name_of(&self.metadata.local(), self.agreement.node)?;
+        let mut all = self.backends.all().into_iter();
+        let Some(attached) = all.find(|attached| attached.backend.name().as_str() == name) else {
+            return Err(Error::NotFound(format!(
+                "node {node} has attached no backend {name}"
+            )));
+        };
+        tracing::info!(%admin, backend = name, "a backend is probed");
+        let found = attached
+            .backend
+            .probe()
+            .await
+            .map_err(|error| Error::Refused(chain(&error)))?;
+        let found =
+            found.ok_or_else(|| Error::Refused(format!("backend {name} has no provider to probe")))?;
+        Ok(Probe {
+            node,
+            conditions: found.create == CreateSupport::Refused,
+            checksums: found.checksums.to_string(),
+            etag_is_md5: found.etag_is_md5,
+            server_side_copy: found.copies,
+            ordered_listing: found.order == ListOrder::ByKey,
+            largest_put: found.largest_put,
+            versioning: found.versioning.to_string(),
+            clock_offset_s: found.clock_offset,
+        })
+    }
+}

@@ -1,0 +1,24 @@
+//! What `holdfast admin backends probe` shows.
+
+use api::port::admin::Probe;
+
+use super::show::UNKNOWN;
+use super::table::{bytes, table, text};
+
+pub(super) fn show(probe: &Probe) -> String {
+    let yes = |holds: bool| if holds { "yes" } else { "no" };
+    let largest = probe.largest_put.map(bytes);
+    let offset = probe.clock_offset_s.map(|seconds| format!("{seconds:+} s"));
+    let mut table = table(&["CAPABILITY", &format!("FROM {}", probe.node)]);
+    table.add_rows([
+        ["conditional PUT", yes(probe.conditions)],
+        ["CRC64-NVME", probe.checksums.as_str()],
+        ["ETag is the MD5", yes(probe.etag_is_md5)],
+        ["server-side copy", yes(probe.server_side_copy)],
+        ["lists by key", yes(probe.ordered_listing)],
+        ["largest PUT", largest.as_deref().unwrap_or(UNKNOWN)],
+        ["versioning", probe.versioning.as_str()],
+        ["clock offset", offset.as_deref().unwrap_or(UNKNOWN)],
+    ]);
+    text(&table)
+}
