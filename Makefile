@@ -1,5 +1,5 @@
 # make demo · make test · make verify (never writes) · make fix · make bench
-# make campaign BUDGET=3600 · make crash-points · make mutants · make test-upgrade FROM=COMMIT
+# make campaign BUDGET=3600 · make crash-points · make mutants · make test-upgrade FROM=COMMIT · make test-backends
 #
 # Every target installs the system packages it needs (see deploy/install-build-deps), so that a
 # fresh Debian machine with rustup's stable toolchain needs nothing else.
@@ -24,7 +24,7 @@ BUDGET ?= 3600
 # decided above the disk.
 IN_MEMORY = $(shell df --output=avail /dev/shm 2>/dev/null | awk 'NR == 2 && $$1 > 8000000 { print "/dev/shm" }')
 
-.PHONY: help build-deps test-deps bench-deps demo release test verify fix test-upgrade bench campaign crash-points mutants
+.PHONY: help build-deps test-deps bench-deps demo release test verify fix test-upgrade test-backends bench campaign crash-points mutants
 
 help:
 	@sed -n '1,5p' Makefile
@@ -67,6 +67,10 @@ crash-points: test-deps
 # Every planted bug must be caught by its test.
 mutants: test-deps
 	binary=$$(CARGO="$(CARGO)" $(MUTANTS) build) && $(MUTANTS) judge "$$binary"
+
+# The conformance suite and a cluster against garage and moto; writes the matrix of docs/reference/backends.md.
+test-backends: test-deps
+	@HOLDFAST_TOOLS="$(CACHE)/tools" deploy/test-backends
 
 verify: build-deps
 	$(CARGO) fmt --all --check

@@ -14,3 +14,4 @@ mod quota;
 mod rebuild;
 mod repair;
 mod request_costs;
+mod two_providers;
