@@ -1,8 +1,12 @@
 //! Where copies go.
 
+use raft_types::commands::DrainBackend;
+use raft_types::records::DrainGoal;
+use raft_types::{Command, Outcome};
+
 use super::*;
 use crate::config::RoutingStrategy;
-use crate::testing::TestBody;
+use crate::testing::{TestBody, conditions};
 
 #[tokio::test]
 async fn pack_follows_the_settings_as_they_change() {
@@ -49,5 +53,38 @@ async fn m5_the_parts_of_an_upload_keep_to_its_backends_and_to_one_substitute() 
         [1 + 3, 1, 6, 3]
     );
     world.abort("k", &upload).await.unwrap();
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn c7_a_body_under_way_leaves_a_draining_backend_with_its_next_blob() {
+    let world = prepared(Options {
+        backends: 2,
+        blob_bytes: SMALL as u64,
+        ..Options::default()
+    })
+    .await;
+    let (feeder, body) = TestBody::fed(2 * SMALL);
+    let put = world.begin_put("k", body, conditions()).await;
+    world.until_under_way(1).await;
+    let drain = DrainBackend {
+        backend: world.backends[0].id,
+        goal: DrainGoal::Empty,
+        keep: 1,
+    };
+    assert_eq!(
+        world.metadata.execute(Command::DrainBackend(drain)).await,
+        Ok(Outcome::Done)
+    );
+    world.epochs.rotate();
+    feeder.send(bytes(1, 2 * SMALL));
+    drop(feeder);
+    put.await.unwrap().unwrap();
+    let places: Vec<_> = world
+        .blobs_of("k")
+        .into_iter()
+        .map(|blob| holders_of(&world, blob))
+        .collect();
+    assert_eq!(places, [[0], [1]]);
     world.finish().await;
 }
