@@ -7,6 +7,7 @@
     reason = "tests fail by panicking"
 )]
 
+mod copies;
 mod draining;
 mod job_board;
 mod provider;

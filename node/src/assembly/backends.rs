@@ -13,7 +13,7 @@ use node_backend::memory::MemoryBackend;
 use node_backend::observe::Observe;
 use node_backend::s3::{S3Backend, S3Options};
 use node_backend::timeout::Timeout;
-use node_backend::{Backend, BodyMemory, ErrorKind, KeyPrefix, Operation};
+use node_backend::{Backend, BodyMemory, Class, ErrorKind, KeyPrefix, Operation};
 use raft::ExecuteError;
 use raft_machine::{Fault, queries};
 use raft_types::commands::{ActivateBackend, AttachBackend};
@@ -113,6 +113,11 @@ pub(crate) enum AttachError {
 }
 
 impl AttachError {
+    /// Whether the backend says nothing, or to come back later.
+    fn is_outage(&self) -> bool {
+        matches!(self, Self::Backend { source, .. } if source.class() == Class::Retry)
+    }
+
     /// Whether the backend was reached, and will say the same until somebody changes something.
     pub(super) fn is_an_answer(&self) -> bool {
         match self {
@@ -153,20 +158,23 @@ impl Attacher<'_> {
     /// nobody (M2).
     ///
     /// # Errors
-    /// None of them can be used, or the state stands in the way.
+    /// None of them can be used or will come back by itself, or the state stands in the way.
     pub(super) async fn attach_all(&self, backends: &[BackendSettings]) -> Result<(), AttachError> {
         let mut usable = 0;
+        let mut is_provider_away = false;
         let mut first = None;
         let mut silent = Vec::new();
         for settings in backends {
             if was_removed(self.metadata, &settings.name)? {
                 continue;
             }
+            let is_provider = matches!(settings.kind, BackendKind::S3(_));
             let Ok(attached) = timeout(LONGEST_ATTACH, self.attach(settings)).await else {
                 tracing::error!(
                     backend = %settings.name,
                     "a backend does not answer: what lies only there cannot be read until it does"
                 );
+                is_provider_away |= is_provider;
                 silent.push(settings);
                 continue;
             };
@@ -179,12 +187,14 @@ impl Attacher<'_> {
                         "a backend cannot be used: nothing is written to it, and what lies only there cannot be \
                          read, until it is there"
                     );
+                    is_provider_away |= is_provider && error.is_outage();
                     first.get_or_insert(error);
                 }
                 Err(error) => return Err(error),
             }
         }
-        if usable > 0 {
+        // An outage ends without an operator, and the cluster needs this node's vote meanwhile.
+        if usable > 0 || is_provider_away {
             return Ok(());
         }
         // There is nothing else to go on with.

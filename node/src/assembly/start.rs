@@ -37,8 +37,8 @@ use super::{buckets, secret};
 use crate::admin::{AdminServers, Administrator, Itself, Office, Standing};
 use crate::backup::Backup;
 use crate::config::{
-    BackendSettings, ClusterSettings, Config, EncryptionMode, JoinConfig, ListenHost, MasterKeySource,
-    MetadataConfig, NodeConfig, Secret, TokenSource,
+    ClusterSettings, Config, EncryptionMode, JoinConfig, ListenHost, MasterKeySource, MetadataConfig,
+    NodeConfig, Secret, TokenSource,
 };
 use crate::http::bind;
 use crate::identity_access::Grants;
@@ -361,7 +361,7 @@ impl Started<'_> {
             ..BodyConfig::default()
         })?;
         let s3 = S3Service::new(gateway, config, bodies, observer);
-        wait_until_active(&metadata, &settings.backends).await?;
+        wait_until_active(&metadata, &backends).await?;
         let attaching = KeepAttaching::start(&attach, Arc::clone(&agreement), &settings.backends);
         let gauges = Gauges::start(GaugeParts {
             metadata: metadata.clone(),
@@ -457,15 +457,14 @@ async fn open_session(handle: &MetadataHandle) -> Result<Session, OpenSessionErr
 
 /// Waits until the backends take replicas: on several nodes each has to read their identity first. Those
 /// that cannot be used from here are not waited for, and one whose other readers stay away not for long.
-async fn wait_until_active(metadata: &Metadata, backends: &[BackendSettings]) -> Result<(), Fault> {
+async fn wait_until_active(metadata: &Metadata, backends: &Backends) -> Result<(), Fault> {
     let active = async {
         let mut applied = metadata.applied();
         loop {
             let view = metadata.local();
             let mut waiting = false;
-            for backend in backends {
-                let row = queries::backend_by_name(&view, &backend.name)?;
-                waiting |= row.is_some_and(|(_, row)| row.state == BackendState::Attaching);
+            for (_, row) in queries::backends(&view)? {
+                waiting |= row.state == BackendState::Attaching && backends.takes_writes(&row.name);
             }
             // An error means that the node has stopped; whoever comes next says so.
             if !waiting || applied.changed().await.is_err() {
