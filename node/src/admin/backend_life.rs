@@ -30,7 +30,7 @@ impl Office {
             backend: name,
             action,
         } = request;
-        let named = self.named(name.clone()).await;
+        let named = self.find_backend(name.clone()).await;
         match action {
             BackendAction::Attach if matches!(named, Err(Error::NotFound(_))) => self.enter(&name).await,
             BackendAction::Attach => self.restore_identity(&named?).await,
@@ -47,7 +47,7 @@ impl Office {
         Ok(())
     }
 
-    async fn named(&self, name: String) -> Result<Named, Error> {
+    async fn find_backend(&self, name: String) -> Result<Named, Error> {
         self.ask(move |tables| {
             require(tables, Feature::Drains)?;
             let (id, row) = backend_named(tables, &name)?;

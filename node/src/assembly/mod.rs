@@ -35,8 +35,8 @@ mod used_backends;
 
 #[cfg(test)]
 pub(crate) use backends::Attacher;
-#[cfg(test)]
 pub(crate) use backends::enter_backend;
+#[cfg(test)]
 pub(crate) use house_rules::HouseRules;
 pub(crate) use house_rules::Unfit;
 pub use new_life::{NewLifeError, Recovery, Restore};
