@@ -70,7 +70,7 @@ impl Refusal {
             (_, 507, _) | (_, _, "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded") => ErrorKind::Full,
             (_, 408 | 409, _) | (_, _, "RequestTimeout" | "IncompleteBody") => ErrorKind::Unavailable,
             // Whatever this provider has against a request, another may take it.
-            (_, 300..500 | 501, _) | (_, _, "AccessDenied") => ErrorKind::Denied,
+            (_, 300..=499 | 501, _) | (_, _, "AccessDenied") => ErrorKind::Denied,
             _ => ErrorKind::Unavailable,
         }
     }
