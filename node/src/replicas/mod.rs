@@ -38,7 +38,7 @@ mod writer;
 
 pub(crate) use attached::{AttachedBackend, Backends};
 pub(crate) use commit::commit;
-pub(crate) use destination::{BeginError, Destination, FailedCopy, VerifiedCopy};
+pub(crate) use destination::{BeginError, Destination, VerifiedCopy};
 pub(crate) use epoch::{AdvanceError, EpochLimits, Epochs, EpochsError};
 pub(crate) use pieces::{KeyIds, PieceOpener, PieceRead};
 #[cfg(test)]
@@ -48,5 +48,7 @@ pub(crate) use quotas::Quotas;
 pub(crate) use reader::{BlobReader, PieceStream, ReadError, Suspicion};
 pub(crate) use reads::{ReadGuard, Reads};
 pub(crate) use route::{PlaceError, Route};
-pub(crate) use ticket::{Discarded, Discards, Ticket};
+#[cfg(test)]
+pub(crate) use ticket::Ticket;
+pub(crate) use ticket::{Discarded, Discards};
 pub(crate) use writer::{BlobWriter, BodyFacts, WriteError, WrittenBody, frame};

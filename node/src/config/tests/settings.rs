@@ -47,7 +47,8 @@ fn a_minimal_configuration_gets_the_documented_defaults() {
         cluster.replication,
         ReplicationSettings {
             factor: 1,
-            write_copies: 1
+            write_copies: 1,
+            ..ReplicationSettings::default()
         }
     );
     assert_eq!(cluster.routing, RoutingStrategy::Pack);

@@ -5,11 +5,12 @@ use api::port::admin::Admin;
 use tokio_rustls::server;
 
 use super::*;
+use crate::peers::accepted::Accepted;
 
 /// A node that listens to admins.
 struct Office {
     listener: ProvenListener<AdminDoor>,
-    streams: mpsc::Receiver<AdminStream<server::TlsStream<TcpStream>>>,
+    streams: mpsc::Receiver<AdminStream<server::TlsStream<Accepted>>>,
 }
 
 impl Office {
