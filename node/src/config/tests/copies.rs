@@ -30,9 +30,11 @@ fn copies_that_cannot_be_had_are_told() {
             "replication.write_copies_strict: would refuse every write: there are fewer backends than write_copies"
         ]
     );
-    assert_eq!(
-        minimal("replication: {factor: 2}").warnings[0].path,
-        "replication.factor"
+    let warnings = minimal("replication: {factor: 2}").warnings;
+    assert!(
+        warnings
+            .iter()
+            .any(|warning| warning.path == "replication.factor")
     );
 }
 

@@ -147,6 +147,8 @@ async fn a_hint_is_checked_and_opens_only_what_fails_here_too() {
 #[tokio::test]
 async fn probes_go_to_the_failing_backend_alone_until_it_is_back() {
     let mut world = world(2, 2, 2).await;
+    // The activation of the key has left the jobs a keyring to write and read back.
+    world.keys.keep_keyring().await.unwrap();
     world.change_policy(|policy| policy.breaker.open_timeout = Duration::from_millis(1));
     let [failing, healthy] = [0, 1].map(|backend| world.backends[backend].script.clone());
     let probes = failing.on(Operation::Get, When::Always, REFUSED);

@@ -122,6 +122,7 @@ async fn a_copy_that_arrives_after_its_object_was_deleted_is_garbage() {
     on_puts(&world, 1, Fault::Stall);
     store(&world, "k", SMALL).await;
     world.delete("k").await.unwrap();
+    world.jobs.release().await;
     world.jobs.collect().await;
     release(&mut world, 1).await;
     world.jobs.collect().await;
