@@ -14,7 +14,7 @@ use http::{Method, Request, StatusCode, Uri};
 use http_body_util::Limited;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector as TcpConnector;
+use hyper_util::client::legacy::connect::{HttpConnector as TcpConnector, capture_connection};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::{Notify, OnceCell};
@@ -109,9 +109,17 @@ impl HttpConnector for Connector {
         }
         let wants_object =
             request.method() == Method::GET && matches!(request.uri().query(), None | Some("x-id=GetObject"));
+        let upload = (request.method() == Method::PUT).then(|| capture_connection(&mut request));
         let response = self.pool.request(request);
         HttpConnectorFuture::new(async move {
             let response = response.await.map_err(|cause| ConnectorError::io(cause.into()))?;
+            // A server that has refused a body unread closes the connection, and not each one says so.
+            if !response.status().is_success()
+                && let Some(upload) = &upload
+                && let Some(connection) = upload.connection_metadata().as_ref()
+            {
+                connection.poison();
+            }
             let response = if wants_object && response.status().is_success() {
                 response.map(SdkBody::from_body_1_x)
             } else {

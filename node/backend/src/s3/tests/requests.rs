@@ -30,6 +30,17 @@ async fn each_call_is_one_request_and_connections_are_used_again() {
 }
 
 #[tokio::test]
+async fn the_connection_of_a_refused_put_is_not_used_again() {
+    let rig = Rig::new().await;
+    rig.probe().await;
+    rig.on("PutObject", Treatment::error(403, "AccessDenied"));
+    for _ in 0..30 {
+        assert_eq!(label(rig.put("a", whole()).await), "denied");
+    }
+    assert!(rig.provider.connections() >= 30);
+}
+
+#[tokio::test]
 async fn signatures_cover_bodies_unless_told_otherwise() {
     let sha256 = "84d89877f0d4041efb6bf91a16f0248f2fd573e6af05c19f96bedb9f882f7882";
     for (payload, expected) in [
