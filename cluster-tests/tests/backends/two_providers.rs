@@ -252,7 +252,7 @@ async fn ask(cluster: &Cluster, command: &[&str]) -> Result<Value, String> {
 
 async fn until_backend(cluster: &Cluster, name: &str, holds: fn(&Value) -> bool) {
     wait::until(&format!("the next state of {name}"), PATIENCE, || async {
-        let rows = ask(cluster, &["backends"]).await?;
+        let rows = ask(cluster, &["backends", "list"]).await?;
         if rows
             .as_array()
             .unwrap()

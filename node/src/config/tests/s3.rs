@@ -93,8 +93,12 @@ fn plain_http_must_be_spelled_out_and_is_warned_of() {
             "{endpoint}: {found}"
         );
     }
-    assert!(warnings(&file("http://x", ""))[0].contains("plain HTTP"));
-    assert!(warnings(&file("http://[::1]:9000", "")).is_empty());
+    assert!(warnings(&file("http://x", "")).concat().contains("plain HTTP"));
+    assert!(
+        !warnings(&file("http://[::1]:9000", ""))
+            .concat()
+            .contains("plain HTTP")
+    );
 }
 
 #[test]

@@ -126,11 +126,11 @@ impl<'a> Rig<'a> {
         }
     }
 
-    /// Waits until `holdfast admin backends` shows this of a backend.
+    /// Waits until `holdfast admin backends list` shows this of a backend.
     pub(super) fn until(&self, name: &str, holds: impl Fn(&Value) -> bool) -> Result<(), SuiteError> {
         let begun = Instant::now();
         loop {
-            let rows = self.nodes.admin(&["backends"])?;
+            let rows = self.nodes.admin(&["backends", "list"])?;
             if rows
                 .as_array()
                 .into_iter()

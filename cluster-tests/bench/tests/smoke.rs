@@ -1,0 +1,24 @@
+//! The parts over providers run to their end on a debug build. Their figures mean nothing there.
+
+use std::process::Command;
+
+#[test]
+#[ignore = "takes minutes; for who changes the benchmark, after `cargo build -p node`"]
+fn every_part_over_providers_gives_its_figures() {
+    let test = std::env::current_exe().unwrap();
+    let build = test.ancestors().nth(2).unwrap();
+    let arguments = "suite --holdfast ./holdfast --state-size unused --out bench-smoke --seconds 1 --rounds 1 --objects 100 \
+                     --mebibytes 16 --only provider-small,provider-huge,provider-distant,moves,distant-moves";
+    let mut bench = Command::new(build.join("holdfast-bench"));
+    assert!(
+        bench
+            .current_dir(build)
+            .args(arguments.split(' '))
+            .status()
+            .unwrap()
+            .success()
+    );
+    let report = std::fs::read_to_string(build.join("bench-smoke/report.txt")).unwrap();
+    assert_eq!(report.lines().count(), 17, "{report}");
+    assert!(!report.contains("NaN"), "{report}");
+}
