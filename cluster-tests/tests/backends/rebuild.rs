@@ -25,12 +25,7 @@ type Objects = BTreeMap<String, Vec<u8>>;
 fn command(cluster: &Cluster, more: &[&str]) -> Command {
     let mut command = Command::new(binary());
     let config = cluster.node(0).folder().join("holdfast.yaml");
-    command
-        .arg("rebuild")
-        .arg("--config")
-        .arg(config)
-        .args(DEAD)
-        .args(more);
+    command.arg("rebuild").arg("--config").arg(config).args(more);
     command
 }
 
@@ -46,7 +41,7 @@ fn rebuild(cluster: &Cluster, more: &[&str]) -> Said {
 async fn kill_before_commit(cluster: &Cluster) {
     let hooks = tempfile::tempdir().unwrap();
     let point = tokio::net::UnixListener::bind(hooks.path().join("rebuild_filled")).unwrap();
-    let mut process = command(cluster, &[])
+    let mut process = command(cluster, &DEAD)
         .env("HOLDFAST_TEST_HOOKS", hooks.path())
         .spawn()
         .unwrap();
@@ -162,7 +157,10 @@ async fn three_wiped_nodes_come_back_from_backends_and_master_key_and_grow_to_th
 
     wipe(&mut cluster, 0);
     let refused = rebuild(&cluster, &[]).expect(1).words;
-    assert!(refused.contains("belongs to this cluster"), "{refused}");
+    assert!(
+        refused.contains("only where no other member is left"),
+        "{refused}"
+    );
     wipe(&mut cluster, 1);
     wipe(&mut cluster, 2);
     // Not even the secret of the cluster is left.
@@ -184,7 +182,7 @@ async fn three_wiped_nodes_come_back_from_backends_and_master_key_and_grow_to_th
             .count()
     };
     let read_before = reads();
-    rebuild(&cluster, &[]).expect(0);
+    rebuild(&cluster, &DEAD).expect(0);
     assert!(
         reads() - read_before <= 2,
         "only identity and keyring are read again"
@@ -278,9 +276,10 @@ async fn a_backup_is_brought_up_to_date_also_from_a_backend_and_a_bucket_that_it
         wipe(&mut cluster, node);
     }
 
-    let said = rebuild(&cluster, &["--backup", backup]).expect(0).out;
+    let arguments = [&DEAD[..], &["--backup", backup]].concat();
+    let said = rebuild(&cluster, &arguments).expect(0).out;
     assert!(said.contains("of this node's file"), "{said}");
-    rebuild(&cluster, &["--backup", backup]).expect(1);
+    rebuild(&cluster, &arguments).expect(1);
     let s3 = start(&mut cluster, 0).await;
     assert_eq!(findings(&cluster, "object").len(), later.len());
     objects.extend(later);
