@@ -4,6 +4,7 @@ use bytes::Bytes;
 use node_backend::Operation;
 use node_backend::fault::{KeyFilter, Rule, RuleId};
 use node_crypto::Crc64Nvme;
+use raft_machine::invariants::violations;
 use raft_types::records::{Replica, ReplicaState};
 use raft_types::{BackendId, BlobId};
 
@@ -26,6 +27,18 @@ pub(super) enum Reach {
     All,
 }
 
+impl Reach {
+    pub(super) async fn world(self, backends: u32) -> World {
+        let options = Options {
+            backends,
+            copies: 2,
+            versioned: self == Self::All,
+            ..Options::default()
+        };
+        Box::pin(World::with(options)).await
+    }
+}
+
 pub(super) struct Cell {
     pub(super) world: World,
     pub(super) row: Row,
@@ -37,14 +50,7 @@ pub(super) struct Cell {
 
 impl Cell {
     /// The object lies on the first two backends.
-    pub(super) async fn new(row: Row, reach: Reach, backends: u32) -> Self {
-        let options = Options {
-            backends,
-            copies: 2,
-            versioned: reach == Reach::All,
-            ..Options::default()
-        };
-        let world = Box::pin(World::with(options)).await;
+    pub(super) async fn new(world: World, row: Row, reach: Reach) -> Self {
         for (seed, key, decoy) in [(1, "decoys", OTHER), (2, KEY, EARLIER)] {
             world.put(key, &bytes(seed, LENGTH)).await.unwrap();
             let blob = world.blobs_of(key)[0];
@@ -56,6 +62,7 @@ impl Cell {
         let content = bytes(3, LENGTH);
         world.delete("decoys").await.unwrap();
         world.put(KEY, &content).await.unwrap();
+        world.jobs.release().await;
         world.jobs.collect().await;
         Self {
             world,
@@ -173,8 +180,8 @@ impl Cell {
         self.world.jobs.advance().await.unwrap();
     }
 
-    /// Without the fault the jobs alone make everything whole.
-    pub(super) async fn finish(mut self) {
+    /// Without the fault the jobs alone make everything whole. Returns the world, unless it has lost a backend.
+    pub(super) async fn finish(mut self) -> Option<World> {
         assert!(
             self.rules.is_empty(),
             "the scenario has not said whether its fault must fire"
@@ -193,7 +200,14 @@ impl Cell {
         let states: Vec<_> = self.replicas().iter().map(|(_, replica)| replica.state).collect();
         assert_eq!(states, vec![ReplicaState::Present; factor as usize]);
         assert!(self.world.rows().work.is_empty());
-        Box::pin(self.world.finish()).await;
+        if self.world.attached.get(self.world.backends[0].id).is_none() {
+            Box::pin(self.world.finish()).await;
+            return None;
+        }
+        self.world.assert_exact().await;
+        assert_eq!(violations(&self.world.metadata.local()).unwrap(), []);
+        self.set_factor(2);
+        Some(self.world)
     }
 }
 

@@ -1,7 +1,8 @@
 //! The fault matrix: every way in which a backend misbehaves, against everything that uses backends
 //! (`docs/reference/crash-points.md`).
 //!
-//! Each test is a column. Each of its cells runs twice, once per [`Reach`], in a world of its own.
+//! Each test is a column. Each of its cells runs twice, once per [`Reach`]. A world costs more than a cell, so
+//! one that a cell leaves whole serves the next.
 
 mod cell;
 mod faults;
@@ -12,22 +13,32 @@ use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt;
 
+use super::World;
 use cell::{Cell, Reach};
 
 /// Runs all cells of a column, also after one has failed.
 async fn column(backends: u32, scenario: impl AsyncFn(&mut Cell)) {
     let mut failed = Vec::new();
-    for row in faults::rows() {
-        for reach in [Reach::One, Reach::All] {
+    for reach in [Reach::One, Reach::All] {
+        let mut spare: Option<World> = None;
+        for row in faults::rows() {
+            let world = match spare.take() {
+                Some(world) => world,
+                None => reach.world(backends).await,
+            };
             let run = Box::pin(async {
-                let mut cell = Cell::new(row.clone(), reach, backends).await;
+                let mut cell = Cell::new(world, row.clone(), reach).await;
                 scenario(&mut cell).await;
-                cell.finish().await;
+                cell.finish().await
             });
-            if AssertUnwindSafe(run).catch_unwind().await.is_err() {
+            spare = AssertUnwindSafe(run).catch_unwind().await.unwrap_or_else(|_| {
                 eprintln!("that was `{}` on {reach:?}", row.name);
                 failed.push((row.name, reach));
-            }
+                None
+            });
+        }
+        if let Some(world) = spare {
+            Box::pin(world.finish()).await;
         }
     }
     assert_eq!(failed, []);
