@@ -1,7 +1,7 @@
 //! A cluster over three providers, what its keys may hold, and the verdict after each cell.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cluster_tests::audit::Inventory;
@@ -16,6 +16,8 @@ use crate::table::Point;
 
 /// How long a step may take. Debug builds on a busy machine are slow.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// Between two looks at a cluster. Each is a request or a process, and takes its time from the nodes.
+const PAUSE: Duration = Duration::from_millis(200);
 pub(crate) const BUCKET: &str = "/crash";
 /// A body that is held whole, so that another backend can take the place of one that fails.
 pub(crate) const SMALL: usize = 3_000;
@@ -118,7 +120,7 @@ impl Rig {
 
     /// Waits until no job has anything left to do, and the audit finds nothing.
     pub(crate) async fn settle(&self) {
-        wait::until("a cluster at rest", PATIENCE, || async {
+        until("a cluster at rest", || async {
             let inventory = self.inventory().await;
             let Inventory {
                 garbage,
@@ -139,7 +141,7 @@ impl Rig {
 
     /// The providers hold one blob per object, as often as the policy says, and all its copies are equal.
     async fn until_copies_of(&self, objects: usize) {
-        wait::until("the copies of every object", PATIENCE, || async {
+        until("the copies of every object", || async {
             let mut copies: BTreeMap<String, usize> = BTreeMap::new();
             for file in self.providers.folders().into_iter().flat_map(backend::attempts) {
                 let bytes = std::fs::read(file.path).map_err(|error| error.to_string())?;
@@ -204,13 +206,13 @@ impl Rig {
     }
 
     pub(crate) async fn ask_through(&self, node: usize, request: &Request) -> Answer {
-        wait::until("an answer", PATIENCE, || request.send(self.cluster.client(node))).await
+        until("an answer", || request.send(self.cluster.client(node))).await
     }
 
     /// Runs `holdfast admin` until it succeeds.
     pub(crate) async fn admin(&self, arguments: &[&str]) -> String {
         let node = self.cluster.node(self.witness);
-        wait::until(&arguments.join(" "), PATIENCE, || node.admin(arguments)).await
+        until(&arguments.join(" "), || node.admin(arguments)).await
     }
 
     /// The state, with all that was committed before this call.
@@ -220,7 +222,7 @@ impl Rig {
     }
 
     pub(crate) async fn until_state(&self, what: &str, holds: impl Fn(&Inventory) -> bool) {
-        wait::until(what, PATIENCE, || async {
+        until(what, || async {
             let inventory = self.inventory().await;
             holds(&inventory)
                 .then_some(())
@@ -247,7 +249,7 @@ impl Rig {
     }
 
     pub(crate) async fn hold_at(&self, point: Failpoint, request: &Request) -> (Held, Pending) {
-        wait::until("a request at the point", PATIENCE, || async {
+        until("a request at the point", || async {
             let mut pending = request.begin(self.cluster.client(self.gateway));
             tokio::select! {
                 held = point.reached() => Ok((held, pending)),
@@ -264,4 +266,18 @@ impl Rig {
 /// Holds the first task that comes to a point. All others pass.
 pub(crate) async fn first_at(point: Failpoint) -> Held {
     wait::within("a task at the point", PATIENCE, point.reached()).await
+}
+
+async fn until<T, F: Future<Output = Result<T, String>>>(what: &str, mut look: impl FnMut() -> F) -> T {
+    let begun = Instant::now();
+    loop {
+        match look().await {
+            Ok(value) => return value,
+            Err(seen) => assert!(
+                begun.elapsed() < PATIENCE,
+                "{what} did not happen in time: {seen}"
+            ),
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
 }
