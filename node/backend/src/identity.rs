@@ -168,7 +168,8 @@ pub async fn take_over(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Ide
     put_and_read_back(backend, prefix, identity, PutMode::Replace).await
 }
 
-/// Deletes the keyrings and then the identity of a backend that was removed, so that the place can be attached anew.
+/// Deletes keyrings, what probes have left, and last the identity of a backend that was removed, so that the
+/// place can be attached anew.
 ///
 /// # Errors
 /// [`NotOurs`](ErrorKind::NotOurs) when another identity is there, or none; nothing was changed then. Errors of the
@@ -179,14 +180,16 @@ pub async fn vacate(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Identi
         verdict => return Err(not_ours(backend, Operation::Delete, verdict)),
     }
     let (home, identity_key) = (prefix.home(), identity_key(backend, prefix, Operation::Delete)?);
-    let (keyrings, mut own) = (format!("{home}keyring/"), Vec::new());
+    let folders = ["keyring", "probe"].map(|folder| format!("{home}{folder}/"));
+    let is_own = |key: &BackendKey| {
+        *key == identity_key || folders.iter().any(|folder| key.as_str().starts_with(folder))
+    };
+    let mut own = Vec::new();
     let mut request = ListRequest::first(Listing::Versions, home);
     loop {
         let page = backend.list(&request).await?;
         let targets = page.entries.iter().filter_map(|entry| entry.target().ok());
-        own.extend(
-            targets.filter(|target| target.key == identity_key || target.key.as_str().starts_with(&keyrings)),
-        );
+        own.extend(targets.filter(|target| is_own(&target.key)));
         let Some(next) = page.next else { break };
         request = request.after(next);
     }

@@ -233,6 +233,7 @@ async fn the_last_sweep_finds_what_deletes_have_left_in_forgotten_epochs() {
         .memory
         .plant_unfinished(world.attempts_on(0).first().unwrap(), 5);
     first.script.on(Operation::Delete, When::Always, Fault::Lie);
+    first.memory.plant(".holdfast/probe/cut-off", bytes(2, 5));
     empty(&world).await;
     change(&world, BackendAction::Remove).await.unwrap();
     assert_waits_for(&world, "last sweep").await;
