@@ -7,7 +7,7 @@ use node_backend::{BackendKey, Body, Error, ErrorKind, KeyError, Operation, PutO
 use raft::ExecuteError;
 use raft_types::checksum::Crc64;
 use raft_types::commands::{AddReplica, NewReplica};
-use raft_types::{AttemptAddress, BackendId, BlobAttempt, BlobId, Command, Outcome, PhysicalKey};
+use raft_types::{AttemptAddress, BlobAttempt, BlobId, Command, Outcome, PhysicalKey};
 
 use super::attached::AttachedBackend;
 use super::commit::commit;
@@ -24,12 +24,6 @@ pub(crate) enum BeginError {
     /// The backend's prefix leaves no room for the key.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// The backend has left the active state since it was chosen.
-    #[error("backend {0} takes no new replicas")]
-    Closed(BackendId),
-    /// The state could not be read.
-    #[error(transparent)]
-    Fault(#[from] raft_machine::Fault),
 }
 
 impl BeginError {
@@ -37,9 +31,7 @@ impl BeginError {
     pub(crate) fn is_of_the_backend(&self) -> bool {
         matches!(
             self,
-            Self::Key(_)
-                | Self::Closed(_)
-                | Self::Epoch(EpochsError::NoRoom { .. } | EpochsError::Draining(_))
+            Self::Key(_) | Self::Epoch(EpochsError::NoRoom { .. } | EpochsError::Draining(_))
         )
     }
 }

@@ -179,10 +179,6 @@ impl EpochInUse {
         self.session
     }
 
-    pub(super) fn opened(&self) -> Instant {
-        self.opened
-    }
-
     pub(super) fn begin_attempt(&self) {
         self.in_flight.fetch_add(1, Ordering::AcqRel);
     }
@@ -346,11 +342,6 @@ impl Epochs {
         }
         *claim = self.claim(backend, bytes).await?;
         Ok(())
-    }
-
-    /// The state in which the epochs stand.
-    pub(super) fn metadata(&self) -> &Metadata {
-        &self.metadata
     }
 
     /// The key of an attempt of this incarnation.

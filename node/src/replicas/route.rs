@@ -1,10 +1,9 @@
 //! Where the copies of one body go, and how many of them are enough.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use node_planner::{Availability, Candidate, Placement, RoutingStrategy};
-use raft_machine::{Fault, ReadTables, queries};
+use raft_machine::{Fault, ReadTables};
 use raft_types::records::BackendState;
 use raft_types::{BackendId, BlobId};
 
@@ -41,7 +40,6 @@ pub(crate) enum PlaceError {
 pub(crate) struct Route {
     backends: Arc<Backends>,
     candidates: Vec<Candidate>,
-    planned: Instant,
     excluded: Vec<BackendId>,
     strategy: RoutingStrategy,
     replication: ReplicationSettings,
@@ -66,7 +64,6 @@ impl Route {
         let route = Self {
             backends: Arc::clone(backends),
             candidates: backends.candidates(tables)?,
-            planned: Instant::now(),
             excluded: Vec::new(),
             strategy: policy.routing,
             replication: policy.replication,
@@ -166,14 +163,6 @@ impl Route {
             None => epochs.claim(id, bytes).await?,
         };
         let (ticket, physical) = epochs.begin_within(&mut claim, blob, stored).await?;
-        // A drain that began meanwhile admits no epoch younger than itself, and the commit would fail for the whole body.
-        if claim.epoch().opened() >= self.planned {
-            let row = queries::backend(&epochs.metadata().local(), id)?;
-            if row.is_none_or(|row| row.state != BackendState::Active) {
-                ticket.withdraw();
-                return Err(BeginError::Closed(id));
-            }
-        }
         if claim.left() > 0 {
             self.claims.push(claim);
         }

@@ -11,7 +11,7 @@ use raft_types::records::BackendState;
 use raft_types::{Command, Outcome};
 
 use super::office;
-use crate::testing::{CHUNK, Options, TestBody, World, bytes, until};
+use crate::testing::{Options, TestBody, World, bytes, until};
 
 const IDENTITY: &str = ".holdfast/identity";
 
@@ -181,31 +181,6 @@ async fn c7_a_removal_waits_for_an_upload_that_began_before_the_drain() {
     assert_waits_for(&world, "1 attempts wait").await;
     world.jobs.collect().await;
     assert_removed_without_a_trace(world).await;
-}
-
-#[tokio::test]
-async fn c7_a_body_of_several_blobs_outlives_the_beginning_of_a_drain() {
-    let world = World::with(Options {
-        backends: 2,
-        blob_bytes: 2 * CHUNK,
-        ..Options::default()
-    })
-    .await;
-    let body = bytes(1, 6 * CHUNK as usize);
-    let (feeder, fed) = TestBody::fed(body.len());
-    let put = world.begin_put("long", fed, WriteConditions::default()).await;
-    feeder.send(body.slice(..10));
-    until("the first attempt", || async {
-        (world.epochs.in_flight() > 0).then_some(()).ok_or(String::new())
-    })
-    .await;
-    change(&world, BackendAction::Drain).await.unwrap();
-    world.jobs.drain().await;
-    feeder.send(body.slice(10..));
-    drop(feeder);
-    put.await.unwrap().unwrap();
-    assert!(world.get("long").await.unwrap() == body);
-    world.finish().await;
 }
 
 #[tokio::test]
