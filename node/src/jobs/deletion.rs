@@ -3,6 +3,8 @@
 //! A put whose answer was lost may have made a version. A delete that names none would only hide it behind a marker,
 //! and the bytes would be billed although the quota has them back. So the versions of such a key are listed.
 
+use std::collections::BTreeMap;
+
 use node_backend::capabilities::{ListOrder, VersionSupport};
 use node_backend::listing::MAX_DELETE_BATCH;
 use node_backend::{BackendKey, KeyPrefix, ListRequest, Listing, Position, Target, TargetKind};
@@ -12,6 +14,9 @@ use crate::replicas::AttachedBackend;
 
 /// Entries asked for at once. A key is written once, so one page holds its version and shows that no other follows.
 const VERSIONS_PER_PAGE: u32 = 16;
+
+/// Every version and delete marker of some keys.
+type Versions<'a> = BTreeMap<&'a str, Vec<Target>>;
 
 /// Deletes attempts, and says of each whether it is gone. What fails for one holds up no other.
 pub(super) async fn delete_attempts(
@@ -23,16 +28,22 @@ pub(super) async fn delete_attempts(
     let (mut targets, mut owners) = (Vec::new(), Vec::new());
     // One listing that fails is enough for a batch: each may take a whole timeout.
     let mut lists = true;
-    for (place, attempt) in attempts.into_iter().enumerate() {
+    let mut versions = Versions::new();
+    for (place, attempt) in attempts.iter().enumerate() {
         let is_versioned = attached.backend.capabilities().versions == VersionSupport::Versioned;
         if !is_versioned || attempt.kind != TargetKind::Current {
-            targets.push(attempt);
+            targets.push(attempt.clone());
         } else {
-            if lists && let Err(error) = find_versions(attached, &attempt.key, &mut targets).await {
+            if lists
+                && !versions.contains_key(attempt.key.as_str())
+                && let Err(error) = find_versions(attached, &attempt.key, &attempts, &mut versions).await
+            {
                 pass.fail(&error);
                 lists = false;
             }
-            gone[place] = lists;
+            let found = versions.remove(attempt.key.as_str());
+            gone[place] = found.is_some();
+            targets.extend(found.into_iter().flatten());
         }
         owners.resize(targets.len(), place);
     }
@@ -54,11 +65,12 @@ pub(super) async fn delete_attempts(
     Ok(gone)
 }
 
-/// Adds every version and delete marker of `key` to `found`.
-async fn find_versions(
+/// Adds those of `key` to `versions`. Where the whole folder has to be listed for that, also those of all of `batch` in it.
+async fn find_versions<'a>(
     attached: &AttachedBackend,
     key: &BackendKey,
-    found: &mut Vec<Target>,
+    batch: &'a [Target],
+    versions: &mut Versions<'a>,
 ) -> Result<(), JobError> {
     let is_ordered = attached.backend.capabilities().order == ListOrder::ByKey;
     let mut request = ListRequest::first(Listing::Versions, KeyPrefix::parse(key.folder())?);
@@ -68,14 +80,25 @@ async fn find_versions(
         request.after = Some(Position::after_key(before));
         request.limit = VERSIONS_PER_PAGE;
     }
+    let is_covered =
+        |other: &&Target| other.key == *key || (!is_ordered && other.key.folder() == key.folder());
+    let mut found: Versions<'a> = batch
+        .iter()
+        .filter(is_covered)
+        .map(|other| (other.key.as_str(), Vec::new()))
+        .collect();
     loop {
         let page = attached.backend.list(&request).await?;
-        for entry in page.entries.iter().filter(|entry| entry.key == key.as_str()) {
-            found.push(entry.target()?);
+        for entry in &page.entries {
+            if let Some(of_key) = found.get_mut(entry.key.as_str()) {
+                of_key.push(entry.target()?);
+            }
         }
         match page.next {
             Some(next) if !is_ordered || next.key.as_str() <= key.as_str() => request = request.after(next),
-            _ => return Ok(()),
+            _ => break,
         }
     }
+    versions.append(&mut found);
+    Ok(())
 }
