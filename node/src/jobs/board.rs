@@ -16,6 +16,10 @@ use crate::node_report::JobReport;
 /// Different reasons that one pass keeps: they travel in a report twice a second.
 const REASONS: usize = 8;
 
+/// Turns that a job leaves out at most on a backend where it keeps failing: five minutes by default. A provider that
+/// refuses deletes opens no breaker, and bills every try.
+const LONGEST_REST: u32 = 31;
+
 type Lane = (Job, Option<BackendId>);
 
 /// The status of every job, by backend where it works on each for itself.
@@ -38,6 +42,10 @@ struct Status {
     current: Option<u64>,
     /// Passes that are not dropped: work that an earlier one began may still run.
     alive: usize,
+    /// Turns to leave out after the next pass, if that fails too.
+    next_rest: u32,
+    /// Turns still to be left out.
+    rest: u32,
 }
 
 impl Status {
@@ -45,6 +53,10 @@ impl Status {
         if self.current.take().is_none() {
             return;
         }
+        (self.rest, self.next_rest) = match self.failure {
+            Some(_) => (self.next_rest, (2 * self.next_rest + 1).min(LONGEST_REST)),
+            None => (0, 0),
+        };
         self.report.passes += 1;
         self.report.last_pass_ms = Some(now().0);
         self.report.held = std::mem::take(&mut self.held);
@@ -79,9 +91,24 @@ impl Board {
         }
     }
 
-    /// Whether `requested` is more than was followed before.
+    /// Whether `requested` is more than was followed before. That ends the job's rests.
     pub(super) fn follow_runs(&self, job: Job, requested: u64) -> bool {
-        self.runs.lock().insert(job, requested).unwrap_or(0) < requested
+        if self.runs.lock().insert(job, requested).unwrap_or(0) >= requested {
+            return false;
+        }
+        for (_, status) in self.lanes.lock().iter_mut().filter(|(lane, _)| lane.0 == job) {
+            status.rest = 0;
+        }
+        true
+    }
+
+    /// Counts a turn of a job on a backend; `false` where it is left out after failures.
+    pub(super) fn take_turn(&self, job: Job, backend: BackendId) -> bool {
+        let mut lanes = self.lanes.lock();
+        let status = lanes.entry((job, Some(backend))).or_default();
+        let is_due = status.rest == 0;
+        status.rest = status.rest.saturating_sub(1);
+        is_due
     }
 
     /// Forgets every status: another node leads.
@@ -156,6 +183,29 @@ impl Drop for Pass {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failures_double_the_rest_until_a_success_or_a_request_to_run() {
+        let (board, backend) = (Arc::new(Board::default()), BackendId(1));
+        let error = JobError::LevelTooLow(raft_types::Feature::Drains);
+        let fail = || board.begin(Job::Sweep, Some(backend)).fail(&error);
+        let rest = || {
+            (0..100)
+                .take_while(|_| !board.take_turn(Job::Sweep, backend))
+                .count()
+        };
+        for expected in [0, 1, 3, 7, 15, 31, 31] {
+            fail();
+            assert!(board.take_turn(Job::Sweep, BackendId(2)));
+            assert_eq!(rest(), expected);
+        }
+        fail();
+        assert!(board.follow_runs(Job::Sweep, 1));
+        assert_eq!(rest(), 0);
+        drop(board.begin(Job::Sweep, Some(backend)));
+        fail();
+        assert_eq!(rest(), 0);
+    }
 
     #[test]
     fn work_that_outlasts_its_pass_neither_doubles_nor_wipes_the_reasons() {

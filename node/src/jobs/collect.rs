@@ -44,6 +44,9 @@ pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
         for backend in shared.backends_where(Job::Collect, |row| {
             row.state != BackendState::Removed && !row.is_abandoned()
         }) {
+            if !shared.itself.board.take_turn(Job::Collect, backend) {
+                continue;
+            }
             let (shared, stopped) = (shared.clone(), stopped.clone());
             backends.start(backend, async move {
                 if shared.may_go_by_clock(Job::Collect, Some(backend))

@@ -20,6 +20,9 @@ pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
             error.report(Job::Drain.name());
         }
         for backend in shared.due_for_removal() {
+            if !shared.itself.board.take_turn(Job::Drain, backend) {
+                continue;
+            }
             let (shared, stopped) = (shared.clone(), stopped.clone());
             backends.start(
                 backend,

@@ -47,6 +47,9 @@ pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
         for backend in shared.backends_where(Job::Sweep, |row| {
             row.state.takes_replicas() && !row.is_abandoned()
         }) {
+            if !shared.itself.board.take_turn(Job::Sweep, backend) {
+                continue;
+            }
             let (shared, sealed, stopped) = (shared.clone(), Arc::clone(&sealed), stopped.clone());
             backends.start(backend, async move {
                 if shared.may_go_by_clock(Job::Sweep, Some(backend))
@@ -82,8 +85,10 @@ impl Shared {
                 (outstanding - due.len()) as u64,
             );
         }
-        for task in due.iter().take(SWEEPS_PER_LOOK) {
-            if !self.may_run(Job::Sweep) {
+        // Only those count that succeed, so that epochs which cannot be swept do not starve later ones.
+        let mut done = 0;
+        for task in &due {
+            if done == SWEEPS_PER_LOOK || !self.may_run(Job::Sweep) {
                 return;
             }
             let swept = match self.sweep(attached, task, stopped).await {
@@ -96,7 +101,10 @@ impl Shared {
                 Err(error) => Err(error),
             };
             match swept {
-                Ok(()) => pass.advance(1, 0),
+                Ok(()) => {
+                    done += 1;
+                    pass.advance(1, 0);
+                }
                 Err(error) => return pass.fail(&error),
             }
         }
