@@ -108,27 +108,37 @@ impl Office {
     /// Refuses a drain for whose bytes, and those of other drains, the quotas of the active backends have no room.
     fn check_room(&self, backend: &Named) -> Result<(), Error> {
         let view = self.metadata.local();
-        let (mut needed, mut rooms) = (0_u64, Vec::new());
+        let factor = u64::from(self.backends.policy().replication.factor);
+        let (mut needed, mut all, mut staying) = (0_u64, 0_u64, Vec::new());
         for other in self.backends.candidates(&view).map_err(fault)? {
+            let stored = queries::backend_counters(&view, other.backend)
+                .map_err(fault)?
+                .stored_bytes;
+            all += stored;
             if other.backend == backend.id || other.state == BackendState::Draining {
-                needed += queries::backend_counters(&view, other.backend)
-                    .map_err(fault)?
-                    .stored_bytes;
+                needed += stored;
             } else if other.state == BackendState::Active {
-                rooms.push(
+                staying.push((
+                    stored,
                     other
                         .quota
                         .map_or(u64::MAX, |quota| quota.saturating_sub(other.used)),
-                );
+                ));
             }
         }
-        match rooms.into_iter().reduce(u64::saturating_add) {
-            Some(room) if room < needed => Err(backend.refuse(&format!(
-                "cannot be drained: {needed} bytes have to move, and the quotas of the others leave {room}"
-            ))),
-            // That there are too few backends is found by apply.
-            _ => Ok(()),
+        // However much is free there, a backend takes no more than one copy of everything.
+        let one_copy = all.div_ceil(factor);
+        let room: u64 = staying
+            .iter()
+            .map(|&(stored, free)| one_copy.saturating_sub(stored).min(free))
+            .sum();
+        // That there are too few backends is found by apply.
+        if room >= needed || (staying.len() as u64) < factor {
+            return Ok(());
         }
+        Err(backend.refuse(&format!(
+            "cannot be drained: {needed} bytes have to move, and the quotas of the others leave {room}"
+        )))
     }
 
     async fn cancel(&self, backend: &Named) -> Result<(), Error> {

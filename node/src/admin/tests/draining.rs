@@ -153,11 +153,17 @@ async fn a_drain_after_which_copies_would_fall_short_is_refused() {
 
 #[tokio::test]
 async fn a_drain_for_which_the_quotas_have_no_room_is_refused() {
-    let world = world().await;
+    // The second has no limit, but holds the other copy already.
+    let world = World::with(Options {
+        backends: 3,
+        ..Options::two_copies()
+    })
+    .await;
+    world.put("a", &bytes(1, 100)).await.unwrap();
     let held = queries::backend_counters(&world.metadata.local(), world.backends[0].id)
         .unwrap()
         .stored_bytes;
-    let quota = |bytes| [("memory-2".parse().unwrap(), bytes)].into();
+    let quota = |bytes| [("memory-3".parse().unwrap(), bytes)].into();
     world.attached.quotas().adopt(1, quota(held - 1));
     assert_refused(&world, BackendAction::Drain, "quotas").await;
     world.attached.quotas().adopt(2, quota(held));
