@@ -167,6 +167,8 @@ async fn a_copy_of_what_is_deleted_meanwhile_is_garbage() {
     tokio::join!(world.jobs.repair(), async {
         world.wire.until_met(1).await;
         world.delete("k").await.unwrap();
+        // A blob with a work row dies by a release.
+        world.jobs.release().await;
         world.wire.release();
     });
     assert_eq!(holders(&world, blob, ReplicaState::Removing), [0, 1]);

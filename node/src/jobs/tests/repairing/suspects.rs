@@ -60,6 +60,25 @@ async fn m4_a_suspect_stays_until_its_replacement_was_added() {
     world.finish().await;
 }
 
+#[tokio::test]
+async fn an_only_copy_that_is_missing_stays_and_is_not_asked_for_in_every_pass() {
+    let mut world = world(1, 1).await;
+    let blobs = put_many(&world, 4).await;
+    let reads = on_reads(&world, blobs[0], 0, Fault::FailBefore(|| ErrorKind::NotFound));
+    suspect(&world, blobs[0], 0).await;
+    let mut parts = world.take_jobs();
+    parts.times.repair_tick = Duration::from_secs(3600);
+    let jobs = Jobs::start(parts);
+    for blob in &blobs[1..] {
+        suspect(&world, *blob, 0).await;
+        until_present(&world, &[*blob], &[0]).await;
+    }
+    jobs.stop().await;
+    assert_eq!(world.backends[0].script.fired(reads), 1);
+    assert_eq!(holders(&world, blobs[0], ReplicaState::Suspect), [0]);
+    world.finish().await;
+}
+
 /// Each step is that of a job without memory, as on a new leader.
 #[tokio::test]
 async fn m4_mass_suspicion_pauses_repair_until_an_operator_resumes_it() {
