@@ -105,6 +105,9 @@ async fn read(cell: &mut Cell, range: Range<usize>) {
         Err(error) => Err((Bytes::new(), error)),
     };
     cell.end_fault(&[Get]);
+    // What a read from the first byte on asks for is the beginning of the whole blob.
+    let is_harmless = range.start == 0 && matches!(cell.row.fault, Fault::IgnoreRange);
+    let must_fail = cell.blocks(Get) && !is_harmless;
     let wanted = cell.content.slice(range);
     match read {
         Ok(found) => {
@@ -113,12 +116,12 @@ async fn read(cell: &mut Cell, range: Range<usize>) {
                 "{} bytes came as a success, and are not the object's",
                 found.len()
             );
-            assert!(!cell.blocks(Get), "the fault was without effect");
+            assert!(!must_fail, "the fault was without effect");
         }
         Err((found, error)) => {
             assert!(wanted.starts_with(&found), "wrong bytes were handed out");
             assert!(
-                cell.blocks(Get) && matches!(error, Error::Unavailable { .. }),
+                must_fail && matches!(error, Error::Unavailable { .. }),
                 "{error:?}"
             );
         }
