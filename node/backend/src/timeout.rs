@@ -11,7 +11,7 @@ use futures_util::Stream;
 use raft_types::BackendName;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
-use crate::body::{Body, Progress};
+use crate::body::{Body, BodyError, Progress};
 use crate::capabilities::Capabilities;
 use crate::download::{ByteStream, Download};
 use crate::error::{Error, ErrorKind, Operation, Result};
@@ -22,6 +22,10 @@ use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
 /// Looks at a streamed put in this many parts of its limit: it ends at most one part too late.
 const LOOKS: u32 = 4;
+
+/// A backend that gives a put up after waiting so long for its body is not at fault. Providers do after some 20 s,
+/// and a client may be silent for longer.
+const LONG_STARVED: Duration = Duration::from_secs(5);
 
 /// Targets of a delete that have one limit together: a batch is many requests to a directory.
 const TARGETS_PER_LIMIT: usize = 100;
@@ -62,14 +66,24 @@ impl<B: Backend> Timeout<B> {
 
     /// Lets a put run for as long as it comes further, or has no bytes to take.
     async fn streaming(&self, progress: Progress, mut put: Reply<'_, Stored>) -> Result<Stored> {
-        let look = self.limit / LOOKS;
+        let look = (self.limit / LOOKS).min(LONG_STARVED);
         let mut mark = progress.mark();
         let mut since = Instant::now();
+        let mut moved = since;
         loop {
             if let Ok(answer) = timeout(look, &mut put).await {
-                return answer;
+                let has_waited =
+                    progress.is_starved() && progress.mark() == mark && moved.elapsed() >= LONG_STARVED;
+                return if has_waited {
+                    answer.map_err(blame_source)
+                } else {
+                    answer
+                };
             }
             let now = progress.mark();
+            if now != mark {
+                moved = Instant::now();
+            }
             if now != mark || progress.is_starved() {
                 mark = now;
                 since = Instant::now();
@@ -78,6 +92,19 @@ impl<B: Backend> Timeout<B> {
             }
         }
     }
+}
+
+/// Or a few clients that stall could put a healthy backend out of use for all others.
+fn blame_source(error: Error) -> Error {
+    if !matches!(error.kind(), ErrorKind::Unavailable) {
+        return error;
+    }
+    let backend = Arc::clone(error.backend());
+    Error::new(
+        ErrorKind::Body(BodyError::Source(error.into())),
+        Operation::Put,
+        &backend,
+    )
 }
 
 fn stalled(limit: Duration, operation: Operation, backend: &Arc<BackendName>) -> Error {
@@ -229,6 +256,23 @@ mod tests {
         };
         let timeout = Timeout::new(MemoryBackend::new(name), LIMIT);
         timeout.streaming(progress, storing.boxed()).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backend_that_tires_of_a_silent_source_is_not_to_blame() {
+        let memory = MemoryBackend::new(BackendName::new("idle").unwrap());
+        let backend = Timeout::new(memory, Duration::from_secs(120));
+        for (patience, kind) in [(1, "unavailable"), (20, "body")] {
+            let (mut writer, mut body) = Body::channel(10);
+            writer.write(Bytes::from_static(b"half")).await.unwrap();
+            let progress = body.progress();
+            let put = async {
+                while timeout(Duration::from_secs(patience), body.next()).await.is_ok() {}
+                Err(Error::new(ErrorKind::Unavailable, Operation::Put, backend.name()))
+            };
+            let error = backend.streaming(progress, put.boxed()).await.unwrap_err();
+            assert_eq!(error.kind().label(), kind);
+        }
     }
 
     #[tokio::test(start_paused = true)]
