@@ -78,22 +78,18 @@ fn drain(rig: &Rig<'_>, name: &str) -> Result<f64, SuiteError> {
 
 /// Seconds that rclone takes for the same blobs.
 fn rclone(rig: &Rig<'_>) -> Result<f64, SuiteError> {
+    // Without the last slash rclone asks for the folder as an object, which s3s-fs answers with 500.
     let remote = |provider: usize, folder| {
         format!(
             ":s3,provider=Other,no_check_bucket,access_key_id={ACCESS_KEY},secret_access_key={SECRET_KEY},\
-             endpoint='http://{}':{BUCKET}/{folder}",
+             endpoint='http://{}':{BUCKET}/{folder}/",
             rig.providers[provider].address()
         )
     };
     let mut command = Command::new("rclone");
-    command.env_clear().args([
-        "copy",
-        "--config",
-        "/dev/null",
-        "--fast-list",
-        "--transfers",
-        TRANSFERS,
-    ]);
+    command
+        .env_clear()
+        .args(["copy", "--config", "/dev/null", "--transfers", TRANSFERS]);
     let begun = Instant::now();
     output(command.args([remote(0, ".holdfast"), remote(1, "rclone")]))?;
     let seconds = begun.elapsed().as_secs_f64();
