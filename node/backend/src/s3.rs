@@ -62,6 +62,8 @@ pub struct S3Backend {
     probing: AsyncMutex<JoinSet<Result<Findings>>>,
     /// Set once the provider has said that it knows no DeleteObjects.
     deletes_singly: AtomicBool,
+    /// Set once an answer has named a version, be it that of the identity.
+    names_versions: AtomicBool,
 }
 
 impl S3Backend {
@@ -104,6 +106,7 @@ impl S3Backend {
             versioning: Arc::default(),
             findings: Arc::default(),
             probing: AsyncMutex::default(),
+            names_versions: AtomicBool::default(),
             deletes_singly: AtomicBool::default(),
         })
     }
@@ -123,6 +126,13 @@ impl Backend for S3Backend {
         let findings = *self.findings.lock();
         let is_verified =
             findings.is_some_and(|found| found.etag_is_md5 || found.checksums == ChecksumSupport::Trailer);
+        let versioning = *self.versioning.lock();
+        // A listing of versions goes on after a key, and so has their order.
+        let unprobed = if versioning == Some(Versioning::On) {
+            ListOrder::ByKey
+        } else {
+            ListOrder::Unordered
+        };
         Capabilities {
             create: findings.map_or(CreateSupport::Unchecked, |found| found.create),
             evidence: if is_verified {
@@ -130,11 +140,11 @@ impl Backend for S3Backend {
             } else {
                 EvidenceSupport::None
             },
-            versions: match *self.versioning.lock() {
+            versions: match versioning {
                 None | Some(Versioning::On) => VersionSupport::Versioned,
                 Some(_) => VersionSupport::Unversioned,
             },
-            order: findings.map_or(ListOrder::Unordered, |found| found.order),
+            order: findings.map_or(unprobed, |found| found.order),
             max_put: findings.and_then(|found| found.largest_put).unwrap_or(MAX_PUT),
         }
     }

@@ -80,6 +80,7 @@ impl S3Backend {
             versioning: Arc::clone(&self.versioning),
             findings: Arc::clone(&self.findings),
             probing: Default::default(),
+            names_versions: Default::default(),
             deletes_singly: Default::default(),
         }
     }

@@ -1,12 +1,13 @@
 //! Deletes: a batch in one request where the provider takes that.
 
+use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
 
 use aws_sdk_s3::config::http::HttpRequest;
 use aws_sdk_s3::error::BuildError;
 use aws_sdk_s3::types::{Delete, ObjectIdentifier};
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use md5::{Digest, Md5};
 
 use super::S3Backend;
@@ -22,6 +23,10 @@ impl S3Backend {
     pub(super) async fn remove(&self, targets: &[Target]) -> Result<Vec<Result<()>>> {
         Target::check_batch(targets, &self.name)?;
         let versioning = self.versioning().await?;
+        let mut targets = Cow::Borrowed(targets);
+        if versioning == Versioning::Undisclosed && self.names_versions.load(Ordering::Relaxed) {
+            self.name_versions(targets.to_mut()).await?;
+        }
         // A provider without versions would overlook the one that is named, and delete what is there.
         let can_be_named = |target: &Target| match target.kind {
             TargetKind::Current => true,
@@ -41,6 +46,26 @@ impl S3Backend {
             outcome.map_err(|error| error.with_key(&target.key))
         };
         Ok(targets.iter().map(outcome).collect())
+    }
+
+    /// Asks for the versions that targets lack, where callers cannot list them: a delete without one frees nothing.
+    async fn name_versions(&self, targets: &mut [Target]) -> Result<()> {
+        for some in targets.chunks_mut(SINGLES_AT_ONCE) {
+            let heads: Vec<_> = some.iter_mut().map(|target| self.name_version(target)).collect();
+            try_join_all(heads).await?;
+        }
+        Ok(())
+    }
+
+    async fn name_version(&self, target: &mut Target) -> Result<()> {
+        if target.kind != TargetKind::Current {
+            return Ok(());
+        }
+        match self.read_head(&target.key).await {
+            Ok(head) => target.kind = head.version.map_or(TargetKind::Current, TargetKind::Version),
+            Err(error) => unless_absent(error.with_key(&target.key))?,
+        }
+        Ok(())
     }
 
     async fn remove_named(&self, targets: &[&Target]) -> Result<Vec<Result<()>>> {

@@ -1,5 +1,7 @@
 //! Whether a bucket keeps versions, found out without a write.
 
+use std::sync::atomic::Ordering;
+
 use super::S3Backend;
 use super::failure::Refusal;
 use crate::error::{ErrorKind, Operation, Result};
@@ -65,6 +67,7 @@ impl S3Backend {
     /// The version that an answer names, where a delete may name it too.
     pub(super) fn version(&self, id: Option<&str>) -> Option<ProviderVersion> {
         let id = id.filter(|id| !id.is_empty() && *id != NULL)?;
+        self.names_versions.store(true, Ordering::Relaxed);
         let mut versioning = self.versioning.lock();
         match (*versioning)? {
             Versioning::Unsupported => return None,

@@ -73,3 +73,15 @@ async fn versions_and_markers_are_listed_so_that_each_can_be_freed() {
     );
     assert_eq!(next, Some(entries[1].position()));
 }
+
+#[tokio::test]
+async fn a_version_that_was_lost_and_cannot_be_listed_is_asked_for() {
+    let rig = Rig::new().await;
+    rig.on("ListObjectVersions", Treatment::error(403, "AccessDenied"));
+    rig.header("x-amz-version-id", Some("v7"));
+    rig.put("a", whole()).await.unwrap();
+    assert_eq!(rig.delete(&["a"]).await, ["ok"]);
+    let delete = rig.seen().pop().unwrap().uri.to_string();
+    assert!(delete.contains("versionId=v7"), "{delete}");
+    assert_eq!(rig.delete(&["a"]).await, ["ok"]);
+}
