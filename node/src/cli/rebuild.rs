@@ -94,5 +94,12 @@ fn found(summary: &Summary) -> String {
     let mut lines = vec![format!("settings      {settings}")];
     let count = |kind: &FindingKind| format!("{:<13} {}", kind.name(), summary.record.count(*kind));
     lines.extend(FindingKind::ALL.iter().map(count));
+    if summary.surplus > 0 {
+        lines.push(format!(
+            "warning: {} blobs have more copies than replication.factor of this file; raise it, or those copies \
+             are deleted once the rebuild is accepted",
+            summary.surplus
+        ));
+    }
     lines.join("\n")
 }

@@ -12,12 +12,9 @@ use raft_types::records::{BlobRecord, Content, FindingKind, FindingRecord, Objec
 use raft_types::{BlobId, BucketId, BucketName, IncarnationCounter, Rejection};
 
 use super::catalog::{Catalog, Listed};
-use super::draft::Draft;
+use super::draft::{Draft, PAGE};
 use super::write::Slot;
 use super::{RebuildError, Remains};
-
-/// Rows that are read at a time.
-const PAGE: usize = 1_000;
 
 /// The state that a rebuild began with. Without a backup it is empty, and knows nothing against anything.
 pub(super) struct Backup {

@@ -3,11 +3,15 @@
 use std::fmt::Display;
 
 use raft::{NewLife, Rebuilding, View};
+use raft_machine::queries;
 use raft_types::commands::{Adopt, NewFinding};
 use raft_types::records::{FindingKind, FindingRecord};
 use raft_types::{Outcome, Rejection};
 
 use super::RebuildError;
+
+/// Rows that are read at a time.
+pub(super) const PAGE: usize = 1_000;
 
 /// Takes the steps of a rebuild, and lets no rejection pass unseen.
 #[derive(Debug)]
@@ -41,6 +45,22 @@ impl Draft {
     /// Lists something for the operator.
     pub(super) fn note(&mut self, kind: FindingKind, record: FindingRecord) -> Result<(), RebuildError> {
         self.adopt(Adopt::Finding(NewFinding { kind, record }), "a finding")
+    }
+
+    pub(super) fn blobs_with_more_copies(&self, than: u32) -> Result<u64, RebuildError> {
+        let view = self.view();
+        let (mut count, mut after) = (0, None);
+        loop {
+            let page = queries::blobs_after(&view, after, PAGE)?;
+            let Some((last, _)) = page.last() else {
+                return Ok(count);
+            };
+            after = Some(*last);
+            count += page
+                .iter()
+                .filter(|(_, blob)| blob.present() > than as usize)
+                .count() as u64;
+        }
     }
 
     pub(super) fn commit(self) -> Result<NewLife, RebuildError> {

@@ -31,6 +31,10 @@ pub(crate) enum RebuildError {
         "the backup knows backend {0}, and the configuration does not: name it as it was, and say `--without {0}` if it is gone"
     )]
     UnnamedBackend(BackendName),
+    #[error(
+        "backend {0} is known under another name, or its name as that of another backend: name each once, and as the backup does. If it has replaced an earlier {0}, give it a new name, keep an entry for {0}, and say `--without {0}`"
+    )]
+    OtherBackend(BackendName),
     #[error("{what} belongs to cluster {found}, the first backend to cluster {expected}")]
     OtherCluster {
         what: String,

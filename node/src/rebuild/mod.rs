@@ -97,6 +97,8 @@ pub(crate) struct Summary {
     pub(crate) record: RebuildRecord,
     /// Whether the settings are those of the backup. Otherwise the node's file gives them.
     pub(crate) keeps_settings: bool,
+    /// Blobs with more copies than the file's factor, which deletes those beyond it; 0 where the file does not rule.
+    pub(crate) surplus: u64,
 }
 
 /// One run.
@@ -163,9 +165,15 @@ impl Rebuild<'_> {
         writes::adopt_all(&scan, draft)?;
         backup.note_missing(draft)?;
         let view = draft.view();
+        let keeps_settings = queries::settings(&view)?.is_some();
         Ok(Summary {
             record: queries::rebuild(&view)?.ok_or(RebuildError::Lost("its own record"))?,
-            keeps_settings: queries::settings(&view)?.is_some(),
+            keeps_settings,
+            surplus: if keeps_settings {
+                0
+            } else {
+                draft.blobs_with_more_copies(self.factor)?
+            },
         })
     }
 }

@@ -96,10 +96,9 @@ impl Remains {
                     nonce: source.identity.nonce,
                 },
             });
-            draft.adopt(
-                step,
-                format_args!("name or identity of backend {}", source.name()),
-            )?;
+            draft
+                .offer(step)?
+                .map_err(|_| RebuildError::OtherBackend(source.name().clone()))?;
         }
         for (id, row) in queries::backends(&draft.view())? {
             if row.state.takes_replicas() && !self.reads(id) && !without.contains(&row.name) {

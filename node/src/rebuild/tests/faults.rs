@@ -129,7 +129,7 @@ async fn without_its_keys_or_identities_no_empty_cluster_is_made() {
     assert!(matches!(site.run().await, Err(RebuildError::NoIdentity(_))));
     second.plant(identity, first.bytes(identity).unwrap());
     assert!(
-        matches!(site.run().await, Err(RebuildError::Rejected { .. })),
+        matches!(site.run().await, Err(RebuildError::OtherBackend(_))),
         "one backend under two names"
     );
     second.plant(identity, own);

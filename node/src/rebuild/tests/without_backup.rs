@@ -220,3 +220,15 @@ async fn what_a_destroyed_key_has_wrapped_is_never_rebuilt() {
     assert_eq!(found(&world, FindingKind::Unreadable), [""]);
     finish(world).await;
 }
+
+#[tokio::test]
+async fn copies_that_the_factor_of_the_file_would_delete_are_counted() {
+    let mut site = Site::new(Options::two_copies()).await;
+    site.put("key", 1).await;
+    for (factor, surplus) in [(2, 0), (1, 1)] {
+        site.options.copies = factor;
+        site.folder = tempfile::tempdir().unwrap();
+        assert_eq!(site.run().await.unwrap().summary.unwrap().surplus, surplus);
+    }
+    site.old.shutdown().await;
+}
