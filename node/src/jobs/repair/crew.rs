@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use node_planner::Availability;
 use node_planner::repair::{Findings, Lane, Obstacle, Page, Policy};
 use parking_lot::Mutex;
 use raft::View;
@@ -57,20 +58,29 @@ impl Context {
 
     pub(super) fn policy(&self, view: &View) -> Result<Policy, Fault> {
         let settings = self.shared.backends.policy();
-        let backends = self.shared.backends.candidates(view)?;
+        let mut backends = self.shared.backends.candidates(view)?;
+        let (now, mut refusing) = (Instant::now(), Vec::new());
+        for candidate in &mut backends {
+            let backend = candidate.backend;
+            // Candidates tell the outlook for writes. A full backend still serves as a source.
+            let takes_no_writes = candidate.availability == Availability::Down;
+            if takes_no_writes && self.shared.backends.is_usable(backend) {
+                candidate.availability = Availability::Doubted;
+            }
+            if takes_no_writes || self.targets.lock().obstacle(backend, now).is_some() {
+                refusing.push(backend);
+            }
+        }
         let ids = || backends.iter().map(|candidate| candidate.backend);
         let is_away = |backend: &BackendId| {
             let away_for = self.shared.backends.health(*backend).away_for;
             away_for.is_some_and(|time| time >= settings.replication.unhealthy_threshold)
         };
-        let now = Instant::now();
         Ok(Policy {
             factor: settings.replication.factor.max(1) as usize,
             strategy: settings.routing,
             away: ids().filter(is_away).collect(),
-            refusing: ids()
-                .filter(|backend| self.targets.lock().obstacle(*backend, now).is_some())
-                .collect(),
+            refusing,
             backends,
         })
     }

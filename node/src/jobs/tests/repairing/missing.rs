@@ -1,5 +1,7 @@
 //! Blobs that were committed with too few copies.
 
+use node_planner::Availability;
+
 use super::*;
 
 /// A world in which the keyring is written, and all backends but the first `up` are down.
@@ -138,6 +140,22 @@ async fn a_target_that_refuses_or_lies_is_passed_over() {
         world.assert_handed_over().await;
         world.finish().await;
     }
+}
+
+#[tokio::test]
+async fn a_backend_that_refuses_writes_is_still_a_source() {
+    let world = outage(2, 2, 1).await;
+    let blob = put(&world, "k", SMALL).await;
+    world.backends[0].script.on(Operation::Put, When::Always, FULL);
+    for _ in 0..world.attached.policy().breaker.failure_threshold {
+        world.put("refused", &bytes(2, SMALL)).await.unwrap_err();
+    }
+    let candidates = world.attached.candidates(&world.metadata.local()).unwrap();
+    assert_eq!(candidates[0].availability, Availability::Down);
+    world.bring_up(1).await;
+    world.jobs.repair().await;
+    assert_eq!(present(&world, blob), [0, 1]);
+    world.finish().await;
 }
 
 #[tokio::test]
