@@ -32,6 +32,16 @@ const DEVIATIONS: &[(&str, &str, &str)] = &[
         "each_target_of_a_batch_has_its_own_outcome",
         "It answers success for a version in a bucket that keeps none.",
     ),
+    (
+        "moto",
+        "a_replacement_is_seen_old_or_new_and_never_mixed",
+        "It answers 500 when a key is replaced while it is read.",
+    ),
+    (
+        "moto",
+        "what_stays_is_listed_once_while_other_keys_come_and_go",
+        "It answers 500 when a key goes while it lists.",
+    ),
 ];
 
 /// A server, by name and version.
@@ -76,6 +86,7 @@ impl Server {
         let backend = S3Backend::open(backend_name(), options.clone(), key.clone().into(), PATIENCE)
             .await
             .unwrap();
+        remove_earlier_checks(&backend).await;
         (backend.probe().await.unwrap().unwrap(), Fixture::new(backend))
     }
 
@@ -105,6 +116,25 @@ impl Server {
         DEVIATIONS
             .iter()
             .any(|(server, known, _)| self.title.starts_with(server) && *known == check)
+    }
+}
+
+/// moto's memory grows with what lies in a bucket that is listed, by gigabytes over a run.
+async fn remove_earlier_checks(backend: &S3Backend) {
+    let request = ListRequest::first(Listing::Versions, KeyPrefix::root());
+    loop {
+        let page = backend.list(&request).await.unwrap();
+        let ours = page
+            .entries
+            .iter()
+            .filter(|entry| entry.key.starts_with("check-"));
+        let targets: Vec<_> = ours.map(|entry| entry.target().unwrap()).collect();
+        for outcome in backend.delete(&targets).await.unwrap() {
+            outcome.unwrap();
+        }
+        if page.next.is_none() || targets.is_empty() {
+            return;
+        }
     }
 }
 
