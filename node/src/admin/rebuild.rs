@@ -53,7 +53,7 @@ impl Office {
             .await;
         match accepted.map_err(|error| no_outcome(&error))? {
             Outcome::Done => {
-                tracing::warn!(%admin, "an admin has accepted the rebuild: writes and deletions begin")
+                tracing::warn!(%admin, "an admin has accepted the rebuild: writes and deletions begin");
             }
             outcome => {
                 return Err(Error::Internal(format!(

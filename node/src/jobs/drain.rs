@@ -42,7 +42,7 @@ impl Shared {
         for (backend, row) in queries::backends(&view)? {
             match row.state {
                 BackendState::Draining if opened.is_some_and(|opened| opened <= row.state_index) => {
-                    self.epochs.rotate()
+                    self.epochs.rotate();
                 }
                 BackendState::Removed => self.backends.remove(backend),
                 BackendState::Attaching | BackendState::Active | BackendState::Draining => {}

@@ -199,7 +199,7 @@ async fn execute(way: &Way, arguments: AdminArgs) -> Result<ExitCode, AdminError
         AdminCommand::Backends(command) => {
             command
                 .at(&mut way.open().await?, arguments.timeout, form)
-                .await?
+                .await?;
         }
         AdminCommand::Jobs(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Garbage => form.write(&way.open().await?.garbage().await?, jobs::show_garbage)?,

@@ -52,7 +52,7 @@ async fn get() {
 #[tokio::test]
 async fn range() {
     column(2, async |cell| {
-        read(cell, CHUNK as usize + 9..4 * CHUNK as usize - 9).await
+        read(cell, CHUNK as usize + 9..4 * CHUNK as usize - 9).await;
     })
     .await;
 }
