@@ -90,12 +90,19 @@ async fn every_operation_costs_what_the_reference_says() {
         Store::s3("two").with("quota_bytes", "1GiB"),
     );
     let stores = [&one, &two];
-    let mut cluster = Cluster::start_over(
+    let mut cluster = Cluster::prepare_over(
         3,
         &stores,
         "replication: {factor: 2, write_copies_strict: true}\n",
     )
     .await;
+    // A node that stops has a second to end its epoch. Where that is too short, the leader ends it at the same cost.
+    for node in 0..3 {
+        cluster
+            .node(node)
+            .configure("sessions:\n", "sessions:\n  silent_after: 20s\n");
+    }
+    cluster.run_all().await;
     // What is paid once: identities, the probes of each node, the keyring.
     cluster.client(0).put("/costs", "").await.expect(200);
     for node in 0..3 {
