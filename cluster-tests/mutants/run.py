@@ -48,13 +48,15 @@ def build():
     shutil.copytree(ROOT, tree, symlinks=True, ignore=shutil.ignore_patterns(".git", "target", "demo-data"))
     for path, text in planted().items():
         (tree / path).write_text(text)
-    command = [os.environ.get("CARGO", "cargo"), "test", "--locked", "--package=node", "--lib", "--no-run"]
+    # Without the rest of the workspace, dependencies have other features and are compiled once more.
+    command = [os.environ.get("CARGO", "cargo"), "test", "--locked", "--workspace", "--lib", "--no-run"]
     # Another profile gives their artifacts other names, so no ordinary build takes them for its own.
     command += [f"--config=profile.dev.package.{package}.debug=false" for package in PACKAGES.values()]
     command += ["--message-format=json-render-diagnostics"]
     built = subprocess.run(command, cwd=tree, stdout=subprocess.PIPE, text=True, check=True)
     messages = map(json.loads, built.stdout.splitlines())
-    print(next(message["executable"] for message in messages if message.get("executable")))
+    tests = {message["target"]["name"]: message["executable"] for message in messages if message.get("executable")}
+    print(tests["node"])
 
 
 def outcome(binary, test, bug):
