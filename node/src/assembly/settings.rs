@@ -36,7 +36,9 @@ pub(crate) enum SettingsError {
     #[error("the offer of the settings was answered with {0:?}")]
     Refused(Outcome),
     /// They could not be sealed or opened.
-    #[error("the cluster's settings are sealed under another secret than this node's")]
+    #[error(
+        "the cluster's settings are sealed under another secret than this node's: give it the `cluster.secret` of the others"
+    )]
     Secret(#[source] SealError),
     /// They could not be sealed.
     #[error("the settings could not be sealed")]
@@ -88,6 +90,7 @@ impl Agreement {
     pub(crate) async fn reach(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
         let fingerprint = self.fingerprint(own);
         if !self.was_shown(fingerprint)? {
+            self.check_secret()?;
             // Before the cluster hears of them: what is refused here must not hold for the others.
             if self.would_be_taken()? {
                 self.judge(own)?;
@@ -110,6 +113,29 @@ impl Agreement {
         let others = self.open(&present)?;
         self.check_backends(&others)?;
         Ok(Agreed::Others(Box::new(others)))
+    }
+
+    /// Under another secret an unchanged file looks new, and would become settings that no other node can open. A node
+    /// that is alone shuts nobody out, and has no other way back once its secret is lost.
+    fn check_secret(&self) -> Result<(), SettingsError> {
+        let view = self.metadata.local();
+        let Some(present) = queries::settings(&view)? else {
+            return Ok(());
+        };
+        let Err(error) = self
+            .secret
+            .open(Purpose::Settings, &present.fingerprint.0, &present.content)
+        else {
+            return Ok(());
+        };
+        if queries::nodes(&view)?.len() > 1 {
+            return Err(SettingsError::Secret(error));
+        }
+        tracing::warn!(
+            "the secret of the cluster is another than before: keep a copy of the new one, and the earlier one for \
+             the backups made so far"
+        );
+        Ok(())
     }
 
     /// Whether an offer of this node's file would become the settings, as far as is known here.

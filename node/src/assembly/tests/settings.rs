@@ -319,3 +319,21 @@ async fn settings_under_another_secret_are_not_taken_for_ours() {
     );
     world.finish().await;
 }
+
+#[tokio::test]
+async fn only_a_node_that_is_alone_seals_the_settings_anew_under_another_secret() {
+    let world = World::new().await;
+    let under = |seed| Agreement {
+        secret: Arc::new(secret(seed)),
+        ..agreement(&world, first(&world))
+    };
+    for seed in [1, 2] {
+        assert!(matches!(under(seed).reach(&ann()).await, Ok(Agreed::Own)));
+    }
+    second(&world).await;
+    let before = kept(&world);
+    let refused = under(3).reach(&ann()).await;
+    assert!(matches!(refused, Err(SettingsError::Secret(_))), "{refused:?}");
+    assert_eq!(kept(&world), before);
+    world.finish().await;
+}
