@@ -67,12 +67,6 @@ pub(crate) enum Refused {
         number: u64,
         known: NodeName,
     },
-    #[error("{name} calls as node {number}, but is node {known}")]
-    OtherNumber {
-        name: NodeName,
-        number: u64,
-        known: NodeId,
-    },
     #[error("{name} calls as node {number}, which this node does not know as a member, or not yet")]
     Unknown { name: NodeName, number: u64 },
     #[error("node {0} was removed from the cluster")]
@@ -89,7 +83,7 @@ impl Refused {
             | Self::OtherLife { .. }
             | Self::OtherGroup(_)
             | Self::OtherNode { .. } => Code::FailedPrecondition,
-            Self::OtherName { .. } | Self::OtherNumber { .. } => Code::PermissionDenied,
+            Self::OtherName { .. } => Code::PermissionDenied,
             // Whoever has joined just now asks again.
             Self::Unknown { .. } => Code::Unavailable,
             // Said for nothing else: see [`CallFailed::says_removed`].
@@ -193,7 +187,8 @@ impl Gate {
         }
     }
 
-    /// What a caller is to this node. Name and number must not contradict what is applied here.
+    /// What a caller is to this node. Name and number must not contradict what is applied here. A number has
+    /// one name for ever, but a name gets a new number when its node is removed and joins again.
     fn standing(&self, name: &NodeName, number: RaftId) -> Result<Standing, Refused> {
         let view = self.state.view();
         if let Some(record) = queries::node(&view, NodeId(number))? {
@@ -206,13 +201,6 @@ impl Gate {
                     known: record.name,
                 })
             };
-        }
-        if let Some((known, _)) = queries::node_by_name(&view, name)? {
-            return Err(Refused::OtherNumber {
-                name: name.clone(),
-                number,
-                known,
-            });
         }
         if number <= queries::counters(&view)?.node.0 {
             return Err(Refused::Removed(number));
@@ -231,13 +219,6 @@ impl Gate {
                     name: name.clone(),
                     number,
                     known: founder.name.clone(),
-                });
-            }
-            if founder.name == *name {
-                return Err(Refused::OtherNumber {
-                    name: name.clone(),
-                    number,
-                    known: NodeId(founder.id),
                 });
             }
         }
@@ -342,9 +323,9 @@ mod tests {
         };
         assert_eq!(as_number("node-3", 3), Ok(3));
         assert!(matches!(as_number("node-3", 1), Err(Refused::OtherName { .. })));
-        assert!(matches!(as_number("node-3", 9), Err(Refused::OtherNumber { .. })));
         // Joined since, perhaps: the log that says so may come by this very call.
         assert_eq!(as_number("node-9", 9), Ok(9));
+        assert_eq!(as_number("node-3", 9), Ok(9));
         assert!(matches!(as_number("node-9", 3), Err(Refused::OtherName { .. })));
     }
 
@@ -370,6 +351,12 @@ mod tests {
         let refused = ask("node-9", 9, Standing::Member).unwrap_err();
         assert!(matches!(refused, Refused::Unknown { number: 9, .. }), "{refused}");
         assert_eq!(Status::from(refused).code(), Code::Unavailable);
+        // Removed and joined again while this node was away: it may lead, and is no member here until the log says so.
+        assert_eq!(ask("node-1", 9, Standing::Possible), Ok(9));
+        assert!(matches!(
+            ask("node-1", 9, Standing::Member),
+            Err(Refused::Unknown { .. })
+        ));
     }
 
     #[test]
