@@ -170,6 +170,54 @@ async fn the_first_node_of_a_grown_cluster_that_lost_its_disk_founds_no_second_o
     rig.finish().await;
 }
 
+/// The way of `docs/guides/cluster.md`, with the mistake that lies beside it: the secret of `pki init` for the new nodes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_knew_of_no_cluster_grows_and_whoever_has_another_secret_gets_no_vote() {
+    let mut cluster = Cluster::prepare_growing(3, "").await;
+    let secret = cluster.pki().join("cluster.secret");
+    let first = cluster.node_mut(0);
+    first.configure(&format!("  secret_file: {}\n", secret.display()), "");
+    let file = first.folder().join("holdfast.yaml");
+    let grown = std::fs::read_to_string(&file).unwrap();
+    let (alone, _) = grown.split_once("node_name:").unwrap();
+    std::fs::write(&file, alone.replace("    shared: true\n", "")).unwrap();
+    first.run();
+    first.ready().await;
+    first.client().put("/early", "").await.expect(200);
+    first
+        .client()
+        .put("/early/object", "of one node")
+        .await
+        .expect(200);
+    assert!(first.stop().await.success());
+
+    std::fs::write(&file, grown).unwrap();
+    let mut rig = Rig::on("a_node_that_knew_of_no_cluster_grows", cluster).await;
+    let token = rig.token(&["--uses", "2"]).await;
+    for number in [1, 2] {
+        rig.cluster.give_token(number, &token);
+        rig.cluster.node_mut(number).run();
+    }
+    for number in [1, 2] {
+        let node = rig.cluster.node_mut(number);
+        assert!(!node.end().await.success());
+        assert!(node.last_words().contains("another secret"), "{}", node.log());
+    }
+    rig.until_busy().await;
+    rig.until_voters(1).await;
+
+    std::fs::copy(rig.cluster.node(0).data_dir().join("cluster.secret"), secret).unwrap();
+    for number in [1, 2] {
+        rig.join(number, &token).await;
+    }
+    rig.until_voters(3).await;
+    assert_eq!(
+        rig.cluster.client(2).get("/early/object").await.text(),
+        "of one node"
+    );
+    rig.finish().await;
+}
+
 /// A cluster, and clients of each node whose answers are judged in the end.
 struct Rig {
     cluster: Cluster,
@@ -184,8 +232,12 @@ struct Rig {
 impl Rig {
     /// One node with its clients; others can join.
     async fn start(test: &str, size: usize, extra: &str) -> Self {
-        let rng = Rng::of_test(test);
-        let mut cluster = Cluster::prepare_growing(size, extra).await;
+        Self::on(test, Cluster::prepare_growing(size, extra).await).await
+    }
+
+    /// The same, of nodes that are prepared.
+    async fn on(test: &str, mut cluster: Cluster) -> Self {
+        let (rng, size) = (Rng::of_test(test), cluster.size());
         cluster.node_mut(0).run();
         cluster.node_mut(0).ready().await;
         cluster.client(0).put("/history", "").await.expect(200);

@@ -1,6 +1,6 @@
 //! The task that lets the membership follow the `nodes` table while this node leads.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -137,10 +137,16 @@ impl Reconciler {
             };
             membership.nodes().map(seat).collect()
         };
-        let nodes = queries::nodes(&self.handle.local_view())?;
+        let view = self.handle.local_view();
+        let nodes: BTreeMap<_, _> = queries::nodes(&view)?.into_iter().collect();
+        // A new node takes the log before it finds out whether it can use the settings. One that cannot ends again and
+        // again, and with a vote would take the majority along.
+        let has_settings = queries::settings(&view)?.is_some();
+        let has_started = |node| !has_settings || nodes.get(&node).is_none_or(|record| record.seen.is_some());
         let ready = overview.members.iter().filter(|member| {
             let is_there = member.heard.is_some_and(|heard| heard < SILENCE);
             is_there
+                && has_started(member.node)
                 && member
                     .matched
                     .is_some_and(|matched| matched + CAUGHT_UP >= overview.last_log)
@@ -148,9 +154,9 @@ impl Reconciler {
         Ok(Some(Facts {
             own: overview.leader,
             voters: self.voters,
-            nodes: nodes.into_iter().collect(),
             seats,
             ready: ready.map(|member| member.node).collect(),
+            nodes,
         }))
     }
 
