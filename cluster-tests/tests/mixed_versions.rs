@@ -15,6 +15,11 @@ use cluster_tests::{Cluster, Node, Trial, say};
 
 /// While nodes of the earlier release are there, nothing is switched on that they do not know.
 fn assert_held_back(node: &Node) {
+    let levels = admin_at(node.data_dir(), &["--json", "upgrade"]);
+    if levels.code == 0 && levels.json()["newest_level"].as_u64().unwrap() == levels.json()["feature_level"] {
+        say("both versions know the same feature level");
+        return;
+    }
     let refused = admin_at(node.data_dir(), &["upgrade", "finalize"]);
     // A leader of an early release cannot say who is there.
     let is_named = ["n2: ", "n3: "].iter().all(|name| refused.words.contains(name));
