@@ -33,8 +33,8 @@ async fn clients_see_one_order_while_leaders_are_cut_off_from_their_peers() {
 
 /// Whatever was under way between two nodes is asked again over a new connection, and happens once.
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_between_nodes_that_are_reset_cost_nobody_an_answer() {
-    let test = "connections_between_nodes_that_are_reset_cost_nobody_an_answer";
+async fn connections_between_nodes_that_are_reset_let_nothing_happen_twice() {
+    let test = "connections_between_nodes_that_are_reset_let_nothing_happen_twice";
     let mut trial = Trial::start(test).await;
     let all: Vec<usize> = (0..trial.cluster.size()).collect();
     for round in 0..faults(12) {

@@ -71,7 +71,7 @@ async fn c4_what_was_committed_before_its_answer_was_lost_happens_once() {
     for story in STORIES {
         let mut tries = 1;
         while !happens_once(&mut cluster, story, &format!("/stories/{tries} {}", story.name)).await {
-            assert!(tries < TRIES, "{}: no answer was lost", story.name);
+            assert!(tries < TRIES, "{}: no lost answer was made up for", story.name);
             tries += 1;
         }
         say(&format!("{}: an answer was lost at try {tries}", story.name));
@@ -80,7 +80,7 @@ async fn c4_what_was_committed_before_its_answer_was_lost_happens_once() {
     cluster.assert_equal_states().await;
 }
 
-/// Tells a story; whether the answer was lost in it.
+/// Tells a story; whether the answer was lost in it, and the repetition brought it.
 async fn happens_once(cluster: &mut Cluster, story: Story, path: &str) -> bool {
     if let Some(before) = story.before {
         cluster.client(0).put(path, before).await.expect(200);
@@ -124,7 +124,7 @@ async fn happens_once(cluster: &mut Cluster, story: Story, path: &str) -> bool {
     cluster.node_mut(leader).ready().await;
     cluster.assert_no_orphans().await;
     assert_everywhere(cluster, path, story.since.unwrap_or(BODY)).await;
-    true
+    happened
 }
 
 /// The command itself is held up until its node has given it up and the client was told that nobody knows. It
