@@ -58,7 +58,8 @@ impl Root {
         for double in DOUBLES {
             root.command(double, &format!("echo \"{double} $*\""));
         }
-        // There is no user to give files to.
+        // There is no user to become, or to give files to.
+        root.command("runuser", "shift 3; exec \"$@\"");
         root.command(
             "install",
             "for word; do shift; case $word in -o|-g) skip=1;; *) [ -n \"$skip\" ] || set -- \"$@\" \"$word\"; skip=;; \
@@ -289,6 +290,7 @@ async fn what_the_guide_of_disasters_tells_to_type_ends_in_a_cluster_that_serves
     let config = root.path("etc/holdfast/holdfast.yaml");
     fs::write(&config, root.below(yaml)).unwrap();
     fs::set_permissions(&config, fs::Permissions::from_mode(0o600)).unwrap();
+    fs::write(root.path("etc/default/holdfast"), "").unwrap();
 
     // A node that runs, and a backup of it.
     let assembly = node::assembly::NodeAssembly {

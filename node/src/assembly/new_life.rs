@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io::{BufReader, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use node_crypto::ClusterSecret;
@@ -29,6 +30,16 @@ pub enum NewLifeError {
     /// The directory is refused, or the new life cannot begin.
     #[error(transparent)]
     Raft(#[from] raft::Error),
+    /// Root would leave files that the node cannot open.
+    #[error(
+        "{} belongs to the user with id {owner}, who could not open what root writes there: run this command as that user, for instance by `runuser -u holdfast -- holdfast …`", path.display()
+    )]
+    OtherOwner {
+        /// The data directory's lock, or the nearest folder above it that exists.
+        path: PathBuf,
+        /// Whose it is.
+        owner: u32,
+    },
     /// Others cannot be asked.
     #[error("the other nodes cannot be asked: {0}")]
     Peers(#[source] AssembleError),
@@ -227,6 +238,9 @@ fn unseal(path: &Path, secret: &ClusterSecret) -> Result<impl Read, NewLifeError
 }
 
 pub(super) async fn open(local: &NodeConfig) -> Result<Store, NewLifeError> {
+    if rustix::process::geteuid().is_root() {
+        require_roots_own(&local.data_dir)?;
+    }
     let options = OpenOptions {
         path: local.data_dir.clone(),
         node_name: local.name.clone(),
@@ -234,6 +248,21 @@ pub(super) async fn open(local: &NodeConfig) -> Result<Store, NewLifeError> {
     };
     let opened = tokio::task::spawn_blocking(move || Store::open(options)).await;
     Ok(opened.map_err(|error| raft::Error::NewLife(error.to_string()))??)
+}
+
+/// Whoever has made the lock runs the node. Where it has not run yet, the folder says who will.
+fn require_roots_own(data_dir: &Path) -> Result<(), NewLifeError> {
+    let lock = data_dir.join("LOCK");
+    let nearest = lock
+        .ancestors()
+        .find_map(|path| Some((path, path.metadata().ok()?.uid())));
+    match nearest {
+        Some((path, owner @ 1..)) => Err(NewLifeError::OtherOwner {
+            path: path.to_owned(),
+            owner,
+        }),
+        _ => Ok(()),
+    }
 }
 
 /// The newest life of the cluster that any backend tells of, and which one does.
@@ -260,5 +289,22 @@ pub(super) fn beginning(local: &NodeConfig, newest: Option<&(BackendName, Incarn
     Beginning {
         address: local.cluster.as_ref().map(advertised).unwrap_or_default(),
         above: newest.map(|(_, life)| life.counter).unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests fail by panicking")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn root_keeps_out_of_a_directory_below_the_folder_of_another_user() {
+        let folder = tempfile::tempdir().unwrap();
+        if rustix::process::geteuid().is_root() {
+            require_roots_own(folder.path()).unwrap();
+            std::os::unix::fs::chown(folder.path(), Some(1), None).unwrap();
+        }
+        let refused = require_roots_own(&folder.path().join("metadata"));
+        assert!(matches!(refused, Err(NewLifeError::OtherOwner { path, .. }) if path == folder.path()));
     }
 }
