@@ -19,6 +19,10 @@ use crate::telemetry::sealing::{self, SealingFailure, SealingOperation};
 /// which reports of single replicas would not describe any better.
 const SUSPICION_QUEUE: usize = 1_024;
 
+/// How often broken connections are opened again for one piece, which has a gigabyte at most. A backend that breaks
+/// more often is failing, and each request to it is paid for.
+const REOPENINGS: u32 = 8;
+
 /// Why a piece could not be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {
@@ -80,9 +84,10 @@ pub(crate) struct PieceStream {
     reader: Arc<BlobReader>,
     piece: PieceRead,
     decoder: Decoder,
-    /// Replicas not tried yet, best last.
+    /// Replicas still to be tried, best last.
     untried: Vec<Replica>,
     tried: Vec<AttemptAddress>,
+    reopenings: u32,
     source: Option<Source>,
     last: Option<ReplicaError>,
 }
@@ -93,6 +98,8 @@ struct Source {
     body: ReadBody,
     /// Stored bytes that came and were not decoded yet.
     buffered: Bytes,
+    /// Whether a chunk of it was handed out.
+    has_served: bool,
 }
 
 impl BlobReader {
@@ -138,6 +145,7 @@ impl BlobReader {
             decoder,
             untried,
             tried: Vec::new(),
+            reopenings: 0,
             source: None,
             last: None,
         })
@@ -202,12 +210,13 @@ impl PieceStream {
             };
             match self.advance(&mut source).await {
                 Ok(Some(bytes)) => {
+                    source.has_served = true;
                     self.source = Some(source);
                     raft::failpoint::reach(&["cp_p10"]).await;
                     return Ok(Some(bytes));
                 }
                 Ok(None) => return Ok(None),
-                Err(error) => self.note_failure(&source.replica, error),
+                Err(error) => self.note_break(source, error),
             }
         }
     }
@@ -251,6 +260,7 @@ impl PieceStream {
                         replica,
                         body,
                         buffered: Bytes::new(),
+                        has_served: false,
                     }));
                 }
                 Err(error) => self.note_failure(&replica, error),
@@ -260,6 +270,17 @@ impl PieceStream {
             blob: self.piece.blob,
             last: self.last.take(),
         })
+    }
+
+    /// A connection that has served and then breaks says little against its replica: providers close those that a slow
+    /// client leaves idle. That replica gets another turn, after the others.
+    fn note_break(&mut self, source: Source, error: ReplicaError) {
+        let may_pass = matches!(&error, ReplicaError::Backend(error) if error.class() == Class::Retry);
+        self.note_failure(&source.replica, error);
+        if may_pass && source.has_served && self.reopenings < REOPENINGS {
+            self.reopenings += 1;
+            self.untried.insert(0, source.replica);
+        }
     }
 
     fn note_failure(&mut self, replica: &Replica, error: ReplicaError) {

@@ -111,6 +111,33 @@ async fn a_read_that_breaks_at_any_byte_goes_on_with_the_next_replica() {
 }
 
 #[tokio::test]
+async fn an_only_replica_that_breaks_is_reopened_while_it_serves_and_not_for_ever() {
+    let chunk = CHUNK as usize;
+    let body = bytes(3, 12 * chunk);
+    let mut world = World::new().await;
+    world.put("k", &body).await.unwrap();
+    for (chunks_per_request, requests, is_whole) in [(4, 3, true), (1, 9, false), (0, 1, false)] {
+        let reset = Fault::Reset {
+            keep: chunks_per_request * chunk + chunk / 2,
+            error: || ErrorKind::Unavailable,
+        };
+        let rule = on_reads(&world, 0, When::Always, reset);
+        let read = match world.open("k", 0..u64::MAX).await {
+            Ok(opened) => collect(opened).await.map_err(|(found, _)| found),
+            Err(_) => Err(Bytes::new()),
+        };
+        match read {
+            Ok(found) => assert!(is_whole && found == body),
+            Err(found) => assert!(!is_whole && body.starts_with(&found)),
+        }
+        assert_eq!(world.backends[0].script.fired(rule), requests);
+        world.backends[0].script.end(rule);
+    }
+    assert_eq!(world.jobs.report().await, 0, "nothing speaks against the bytes");
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn both_replicas_may_break_as_long_as_another_is_left() {
     let body = bytes(3, 100_000);
     let options = Options {
