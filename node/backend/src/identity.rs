@@ -168,7 +168,7 @@ pub async fn take_over(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Ide
     put_and_read_back(backend, prefix, identity, PutMode::Replace).await
 }
 
-/// Deletes keyrings, what probes have left, and last the identity of a backend that was removed, so that the
+/// Deletes keyrings, what probes have left, and last the identity of a backend that leaves, so that the
 /// place can be attached anew.
 ///
 /// # Errors

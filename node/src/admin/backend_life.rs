@@ -152,8 +152,15 @@ impl Office {
         if backend.row.state == BackendState::Attaching {
             let attached = self.backends.get(backend.id);
             self.set_state(backend, BackendState::Removed).await?;
-            if let Some(attached) = attached {
-                attached.vacate().await;
+            // Only afterwards: nodes write the identity of an attaching backend again.
+            if let Some(attached) = attached
+                && let Err(error) = attached.vacate().await
+            {
+                tracing::warn!(
+                    backend = %backend.row.name,
+                    error = chain(&error),
+                    "an identity may be left on a removed backend: delete it there"
+                );
             }
             return Ok(());
         }
@@ -214,7 +221,7 @@ impl Office {
             .map_err(|error| no_outcome(&error))?
         {
             Outcome::Rejected(Rejection::BackendClosed(_)) => {
-                Err(backend.refuse("was given up, which cannot be taken back"))
+                Err(backend.refuse("was given up or has had its last sweep, which cannot be taken back"))
             }
             Outcome::Rejected(Rejection::BackendInUse) => {
                 Err(backend.refuse("holds attempts that wait for their deletion"))

@@ -1,10 +1,11 @@
 //! Ends drains (DESIGN 3.5, C7). The copies are moved by `replicate` and their bytes deleted by `collect`; here every
 //! node lets go of the backend, and the leader sweeps it a last time and removes it.
 
+use node_backend::identity::Verdict;
 use node_planner::{SealedEpochs, SweepReach, SweepTask, obstacles};
 use raft_machine::queries;
-use raft_types::commands::SetBackendState;
-use raft_types::records::{BackendRecord, BackendState, SweepPass};
+use raft_types::commands::{DrainBackend, SetBackendState};
+use raft_types::records::{BackendRecord, BackendState, DrainGoal, SweepPass};
 use raft_types::{BackendId, Command, EpochId};
 use tokio::sync::watch;
 
@@ -88,8 +89,8 @@ impl Shared {
             }
             return Ok(());
         }
-        if row.is_abandoned() {
-            return self.set_removed(backend, &row).await.map(drop);
+        if row.is_abandoned() || self.is_vacated(backend, &row).await? {
+            return self.set_removed(backend, &row).await;
         }
         let Some(attached) = self
             .backends
@@ -99,15 +100,51 @@ impl Shared {
             pass.hold("the leader cannot use the backend for its last sweep", 0);
             return Ok(());
         };
-        if !self.sweep_last(&attached, stopped).await? {
+        let sealed = SealedEpochs::read(&self.metadata.local())?;
+        let last = |task| SweepTask {
+            pass: SweepPass::Final,
+            ..task
+        };
+        let outstanding: Vec<_> = sealed.outstanding(backend).map(last).collect();
+        if !self.sweep_last(&attached, &outstanding, stopped).await? {
             pass.hold("the last sweep is repeated until it finds nothing", 0);
             return Ok(());
         }
-        // Only afterwards: until then the drain can be cancelled, and the backend needs its identity.
-        if self.set_removed(backend, &row).await? {
-            attached.vacate().await;
+        // A backend that returns to use needs its second sweeps and its identity.
+        if !self.rule_out_return(backend, &row).await? {
+            return Ok(());
         }
-        Ok(())
+        for task in &outstanding {
+            self.record(&attached, task).await?;
+        }
+        // Before the removal, so that the row has it tried again after a failure or a crash.
+        attached.vacate().await?;
+        self.set_removed(backend, &row).await
+    }
+
+    /// Whether an earlier try has come as far as the identity, which is deleted last.
+    async fn is_vacated(&self, backend: BackendId, row: &BackendRecord) -> Result<bool, JobError> {
+        match self.backends.get(backend) {
+            Some(attached) if row.is_past_return() => {
+                Ok(attached.check_identity().await? == Verdict::Missing)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Makes the drain final. Says whether it is still the one that was swept for, neither begun anew nor given up.
+    async fn rule_out_return(&self, backend: BackendId, swept: &BackendRecord) -> Result<bool, JobError> {
+        let goal = DrainGoal::Vacate;
+        if !swept.is_past_return() {
+            self.compare_and_set(Command::DrainBackend(DrainBackend {
+                backend,
+                goal,
+                keep: 1,
+            }))
+            .await?;
+        }
+        let row = queries::backend(&self.metadata.local(), backend)?;
+        Ok(row.is_some_and(|row| row.state_index == swept.state_index && row.drain_goal() == Some(goal)))
     }
 
     /// One sweep that stands for all that are outstanding, and covers forgotten epochs too: nobody will look there
@@ -115,14 +152,9 @@ impl Shared {
     async fn sweep_last(
         &self,
         attached: &AttachedBackend,
+        outstanding: &[SweepTask],
         stopped: &watch::Receiver<bool>,
     ) -> Result<bool, JobError> {
-        let sealed = SealedEpochs::read(&self.metadata.local())?;
-        let last = |task| SweepTask {
-            pass: SweepPass::Final,
-            ..task
-        };
-        let outstanding: Vec<_> = sealed.outstanding(attached.id).map(last).collect();
         let life = self.incarnation.counter;
         let mut sweeps = vec![SweepTask {
             epoch: EpochId::default(),
@@ -140,26 +172,18 @@ impl Shared {
         }
         // A disk that is not mounted lists nothing, too.
         attached.confirm_identity().await?;
-        for task in &outstanding {
-            self.record(attached, task).await?;
-        }
         Ok(true)
     }
 
-    async fn set_removed(&self, backend: BackendId, row: &BackendRecord) -> Result<bool, JobError> {
-        // It may have been cancelled during the sweep, and a drain begun that is not to remove it.
-        if queries::backend(&self.metadata.local(), backend)?.as_ref() != Some(row) {
-            return Ok(false);
-        }
+    async fn set_removed(&self, backend: BackendId, row: &BackendRecord) -> Result<(), JobError> {
         let remove = SetBackendState {
             backend,
             from: BackendState::Draining,
             to: BackendState::Removed,
         };
-        let is_removed = self.compare_and_set(Command::SetBackendState(remove)).await?;
-        if is_removed {
+        if self.compare_and_set(Command::SetBackendState(remove)).await? {
             tracing::warn!(backend = %row.name, abandoned = row.is_abandoned(), "a backend was removed; its second sweeps are waived");
         }
-        Ok(is_removed)
+        Ok(())
     }
 }

@@ -46,15 +46,11 @@ impl AttachedBackend {
         }
     }
 
-    /// Deletes keyring and identity after the removal. No row is left that would have it tried again, so a failure is
-    /// handed to the operator.
-    pub(crate) async fn vacate(&self) {
-        if let Err(error) = identity::vacate(self.guard.inner(), &self.prefix, self.guard.expected()).await {
-            tracing::warn!(
-                backend = %self.backend.name(),
-                error = &error as &dyn std::error::Error,
-                "keyring and identity may be left on a removed backend: delete them there"
-            );
-        }
+    /// Deletes the keyring, and last the identity.
+    ///
+    /// # Errors
+    /// The identity is not ours, or the backend failed.
+    pub(crate) async fn vacate(&self) -> Result<()> {
+        identity::vacate(self.guard.inner(), &self.prefix, self.guard.expected()).await
     }
 }

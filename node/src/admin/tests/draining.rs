@@ -4,6 +4,7 @@ use api::port::WriteConditions;
 use api::port::admin::{Admin, BackendAction, ChangeBackend, Drain, Error, ListLosses};
 use node_backend::fault::{Fault, When};
 use node_backend::{Backend, ErrorKind, KeyPrefix, ListRequest, Listing, Operation};
+use node_planner::SealedEpochs;
 use raft_machine::invariants::violations;
 use raft_machine::queries;
 use raft_types::commands::RemoveReplica;
@@ -11,7 +12,7 @@ use raft_types::records::BackendState;
 use raft_types::{Command, Outcome};
 
 use super::office;
-use crate::testing::{Options, TestBody, World, bytes, until};
+use crate::testing::{Fate, Options, TestBody, World, bytes, until};
 
 const IDENTITY: &str = ".holdfast/identity";
 
@@ -256,6 +257,41 @@ async fn a_last_sweep_that_outlives_its_drain_spares_an_upload_under_way() {
     );
     drop(ticket);
     world.finish().await;
+}
+
+#[tokio::test]
+async fn a_drain_that_is_cancelled_during_its_last_sweep_waives_no_sweep() {
+    let world = world().await;
+    empty(&world).await;
+    change(&world, BackendAction::Remove).await.unwrap();
+    world.wire.next("DrainBackend", Fate::Held);
+    tokio::join!(world.jobs.drain(), async {
+        world.wire.until_met(1).await;
+        change(&world, BackendAction::Cancel).await.unwrap();
+        world.wire.release();
+    });
+    assert_eq!(state(&world), BackendState::Active);
+    let sealed = SealedEpochs::read(&world.metadata.local()).unwrap();
+    assert!(sealed.outstanding(world.backends[0].id).next().is_some());
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_removal_that_is_cut_off_is_taken_up_again_and_leaves_nothing() {
+    for (command, fate) in [
+        ("RecordSweep", Fate::NotTaken),
+        ("SetBackendState", Fate::NotTaken),
+        ("SetBackendState", Fate::AnswerLost),
+    ] {
+        let world = world().await;
+        empty(&world).await;
+        change(&world, BackendAction::Remove).await.unwrap();
+        world.wire.next(command, fate);
+        world.jobs.drain().await;
+        world.wire.until_met(1).await;
+        change(&world, BackendAction::Cancel).await.unwrap_err();
+        assert_removed_without_a_trace(world).await;
+    }
 }
 
 #[tokio::test]

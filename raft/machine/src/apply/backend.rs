@@ -99,8 +99,8 @@ pub(super) fn set_state<T: ReadTables>(
         return Err(Rejection::Changed.into());
     }
     match (command.from, command.to) {
-        // Bytes that no row knows of any more lie there.
-        (_, BackendState::Active) if record.is_abandoned() => {
+        // Bytes that no row knows of any more may lie there, and its identity may be gone.
+        (_, BackendState::Active) if record.is_past_return() => {
             return Err(Rejection::BackendClosed(command.backend).into());
         }
         // It takes no replica of any epoch, and cannot be swept.

@@ -2,7 +2,7 @@
 
 use raft_types::commands::{AbandonReplicas, DrainBackend};
 use raft_types::keys::{BackendKey, BlobKey, Table, WorkKey};
-use raft_types::records::{BackendState, Drain, Replica, ReplicaState, WorkKind, WorkRecord};
+use raft_types::records::{BackendState, Drain, DrainGoal, Replica, ReplicaState, WorkKind, WorkRecord};
 use raft_types::{BackendId, BlobId, Feature, Outcome, Rejection, limits};
 
 use super::context::Context;
@@ -27,6 +27,14 @@ pub(super) fn begin<T: ReadTables>(
     }
     if record.drain_goal() >= Some(goal) {
         return Ok(Outcome::Done);
+    }
+    // What cannot be taken back rests on an earlier step, which may have been cancelled since.
+    let needed = match goal {
+        DrainGoal::Empty | DrainGoal::Remove | DrainGoal::Abandon => None,
+        DrainGoal::Vacate => Some(DrainGoal::Remove),
+    };
+    if record.drain_goal() < needed {
+        return Err(Rejection::Changed.into());
     }
     let rows = queries::backends(&*context.tx)?;
     let others = rows

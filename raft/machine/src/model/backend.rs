@@ -63,7 +63,7 @@ impl Model {
         if backend.state != from {
             return Err(Rejection::Changed.into());
         }
-        if backend.is_abandoned() && to == BackendState::Active {
+        if backend.is_past_return() && to == BackendState::Active {
             return Err(Rejection::BackendClosed(id).into());
         }
         let in_use = match (from, to) {

@@ -1,7 +1,7 @@
 //! Backends that are emptied or given up.
 
 use raft_types::commands::{AbandonReplicas, DrainBackend};
-use raft_types::records::{BackendState, Drain, WorkRecord};
+use raft_types::records::{BackendState, Drain, DrainGoal, WorkRecord};
 use raft_types::{Feature, Outcome, Rejection, limits};
 
 use super::blob::Fate;
@@ -24,6 +24,9 @@ impl Model {
             }
             BackendState::Active => backend.state_index = self.moment.index,
             BackendState::Draining => {}
+        }
+        if goal == DrainGoal::Vacate && !backend.is_to_be_removed() {
+            return Err(Rejection::Changed.into());
         }
         let held = self.backend_counters(id);
         backend.state = BackendState::Draining;

@@ -63,6 +63,11 @@ impl BackendRecord {
         self.drain_goal() >= Some(DrainGoal::Remove)
     }
 
+    /// Whether its drain can no longer be cancelled.
+    pub fn is_past_return(&self) -> bool {
+        self.drain_goal() >= Some(DrainGoal::Vacate)
+    }
+
     /// Whether it was given up with all that lies there, and is not removed yet.
     pub fn is_abandoned(&self) -> bool {
         self.drain_goal() == Some(DrainGoal::Abandon)
@@ -76,8 +81,11 @@ numbered! {
         1 => Empty,
         /// Once it is empty it is swept and removed.
         2 => Remove,
+        /// Its last sweep has found nothing: second sweeps are waived, keyring and identity deleted. Only of a backend
+        /// that is to be removed. Cannot be taken back.
+        3 => Vacate,
         /// What lies there is forgotten without a request to it, and it is removed. Cannot be taken back.
-        3 => Abandon,
+        4 => Abandon,
     }
 }
 

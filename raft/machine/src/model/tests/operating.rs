@@ -18,13 +18,16 @@ impl History {
             return;
         };
         let backend = self.some_backend(dice);
-        for _ in 0..=dice.below(2) {
-            let drain = DrainBackend {
-                backend,
-                goal: dice.one(DrainGoal::ALL),
-                keep: dice.one(&[1, 0, 2]),
-            };
-            self.send_now(place, Command::DrainBackend(drain), asking);
+        let keep = dice.one(&[1, 0, 2]);
+        // In rising order, since the later goals need earlier ones.
+        for &goal in DrainGoal::ALL {
+            if !dice.once_in(3) {
+                self.send_now(
+                    place,
+                    Command::DrainBackend(DrainBackend { backend, goal, keep }),
+                    asking,
+                );
+            }
         }
         let blobs = (0..dice.below(8)).map(|_| self.some_blob(dice)).collect();
         self.send_now(
