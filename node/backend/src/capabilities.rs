@@ -12,7 +12,7 @@ pub struct Capabilities {
     pub versions: VersionSupport,
     /// In which order a listing comes.
     pub order: ListOrder,
-    /// The longest body of one put, in bytes.
+    /// The longest body of one put that it is known to take, in bytes.
     pub max_put: u64,
 }
 

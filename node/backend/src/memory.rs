@@ -39,6 +39,8 @@ struct Store {
     incomplete: BTreeMap<(String, u64), u64>,
     /// Numbers versions and uploads.
     drawn: u64,
+    /// What a test has it announce instead of [`MAX_PUT`].
+    max_put: Option<u64>,
 }
 
 #[derive(Debug, Clone)]
@@ -118,6 +120,11 @@ impl MemoryBackend {
         let mut store = self.store.lock();
         let id = (key.to_owned(), store.draw());
         store.incomplete.insert(id, size);
+    }
+
+    /// Announces this as its longest put, and goes on taking longer ones, as a provider may.
+    pub fn announce_max_put(&self, bytes: u64) {
+        self.store.lock().max_put = Some(bytes);
     }
 
     /// How many bodies were begun and are not stored.
@@ -368,12 +375,13 @@ impl Backend for MemoryBackend {
     }
 
     fn capabilities(&self) -> Capabilities {
+        let store = self.store.lock();
         Capabilities {
             create: CreateSupport::Refused,
             evidence: EvidenceSupport::Crc64,
             versions: self.versions,
             order: ListOrder::ByKey,
-            max_put: MAX_PUT,
+            max_put: store.max_put.unwrap_or(MAX_PUT),
         }
     }
 

@@ -36,6 +36,8 @@ pub struct Candidate {
     pub used: u64,
     /// Bytes that it may hold.
     pub quota: Option<u64>,
+    /// The longest put that it is known to take. A probe tries few lengths, so a longer one may succeed.
+    pub max_put: u64,
 }
 
 /// Replicas of one blob that need a place.
@@ -47,6 +49,8 @@ pub struct Placement<'a> {
     pub copies: usize,
     /// The size of each.
     pub bytes: u64,
+    /// The longest put that they need: less than `bytes` for a body of several blobs.
+    pub longest_put: u64,
     /// Backends that have a replica and keep it. Their domains are avoided.
     pub holders: &'a [BackendId],
     /// Backends that are not to be chosen.
@@ -64,6 +68,7 @@ impl Candidate {
             domain: Domain(backend.0),
             used: 0,
             quota: None,
+            max_put: u64::MAX,
         }
     }
 
@@ -88,8 +93,8 @@ impl Candidate {
 
 /// Chooses backends, best first; fewer than wanted where there are fewer.
 ///
-/// The domain with the fewest replicas decides first, then health, then the strategy. So replicas share a domain only
-/// where the alternative is to have one replica less.
+/// Those that may refuse a put of this length come last. Then the domain with the fewest replicas decides, then health,
+/// then the strategy. So replicas share a domain only where the alternative is to have one replica less, or to risk it.
 pub fn place(candidates: &[Candidate], placement: &Placement<'_>) -> Vec<BackendId> {
     let mut chosen = Vec::new();
     while chosen.len() < placement.copies
@@ -116,6 +121,7 @@ fn best(candidates: &[Candidate], placement: &Placement<'_>, chosen: &[BackendId
                 RoutingStrategy::Spread => (candidate.share_used(), candidate.used),
             };
             (
+                placement.longest_put > candidate.max_put,
                 neighbours.count(),
                 candidate.availability,
                 load,

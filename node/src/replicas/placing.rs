@@ -82,6 +82,9 @@ impl Backends {
                 domain,
                 used: counters.stored_bytes.saturating_add(counters.garbage_bytes),
                 quota: self.quotas().limit(&row.name),
+                max_put: self
+                    .get(backend)
+                    .map_or(u64::MAX, |attached| attached.backend.capabilities().max_put),
             });
         }
         Ok(candidates)

@@ -44,6 +44,8 @@ pub(crate) struct Route {
     strategy: RoutingStrategy,
     replication: ReplicationSettings,
     bytes: u64,
+    /// Stored bytes of the longest blob so far, so that a short last one stays with the others.
+    longest_put: u64,
     /// Stored bytes of the blobs after the present one.
     to_come: u64,
     /// Room for them on the backends that have a quota.
@@ -68,6 +70,7 @@ impl Route {
             strategy: policy.routing,
             replication: policy.replication,
             bytes,
+            longest_put: 0,
             to_come: 0,
             claims: Vec::new(),
         };
@@ -134,9 +137,10 @@ impl Route {
         holders.is_empty().then(|| self.last_resort())?
     }
 
-    /// Says how many bytes are stored after the blob that begins now.
-    pub(super) fn set_to_come(&mut self, stored: u64) {
-        self.to_come = stored;
+    /// Says how many bytes are stored of the blob that begins now, and after it.
+    pub(super) fn announce_blob(&mut self, stored: u64, to_come: u64) {
+        self.longest_put = self.longest_put.max(stored);
+        self.to_come = to_come;
     }
 
     /// Begins an attempt. Under a quota it reserves for the blobs to come as well, so that a body which does not fit
@@ -204,6 +208,7 @@ impl Route {
             strategy: self.strategy,
             copies,
             bytes: self.bytes,
+            longest_put: self.longest_put,
             holders,
             excluded: &self.excluded,
         };

@@ -182,7 +182,7 @@ impl BlobWriter {
             let to_come: Result<u64, _> = (index + 1..count)
                 .map(|later| shape(later).map(|later| later.stored))
                 .sum();
-            route.set_to_come(to_come?);
+            route.announce_blob(stored, to_come?);
             let bucket = node_crypto::BucketId(facts.bucket.0);
             let sealer = encryption
                 .sealer(bucket, crypto_blob, self.chunk)

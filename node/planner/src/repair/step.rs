@@ -239,6 +239,7 @@ impl Copies<'_> {
             strategy: self.policy.strategy,
             copies: 1,
             bytes: self.stored,
+            longest_put: self.stored,
             holders: &holders,
             excluded: &excluded,
         };

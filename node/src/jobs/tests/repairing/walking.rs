@@ -160,3 +160,20 @@ async fn passes_that_find_nothing_send_no_request_and_no_command() {
     }
     world.finish().await;
 }
+
+#[tokio::test]
+async fn a_backend_comes_last_for_what_exceeds_its_largest_put() {
+    let world = world(3, 1).await;
+    world.backends[0].memory.announce_max_put(SMALL as u64);
+    // With its frame the second one is too long.
+    let (short, long) = (put(&world, "short", 100).await, put(&world, "long", SMALL).await);
+    assert_eq!(present(&world, short), [0]);
+    assert_eq!(present(&world, long), [1]);
+    set_factor(&world, 2);
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, long), [1, 2]);
+    set_factor(&world, 3);
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, long), [0, 1, 2]);
+    world.finish().await;
+}
