@@ -239,7 +239,8 @@ choice!(BackendAction {
     DrainAndRemove,
     Cancel,
     Remove,
-    Abandon
+    Abandon,
+    Fence
 });
 message!(ChangeBackend = ChangeBackendRequest { backend, action });
 message!(

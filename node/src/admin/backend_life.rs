@@ -38,6 +38,7 @@ impl Office {
             BackendAction::DrainAndRemove => self.drain(&named?, DrainGoal::Remove).await,
             BackendAction::Cancel => self.cancel(&named?).await,
             BackendAction::Remove => self.remove(&named?).await,
+            BackendAction::Fence => self.fence(&named?).await,
             BackendAction::Abandon => self.abandon(&named?).await,
             BackendAction::Unknown => Err(Error::Invalid(
                 "this release does not know that action".to_owned(),
@@ -174,14 +175,25 @@ impl Office {
     }
 
     async fn abandon(&self, backend: &Named) -> Result<(), Error> {
+        if backend.row.state == BackendState::Attaching {
+            return self.set_state(backend, BackendState::Removed).await;
+        }
+        if !backend.row.is_fenced() {
+            return Err(backend.refuse("is not fenced, so more may be lost than was listed"));
+        }
+        self.begin_drain(backend, DrainGoal::Abandon, 1).await
+    }
+
+    async fn fence(&self, backend: &Named) -> Result<(), Error> {
         match backend.row.state {
-            BackendState::Attaching => self.set_state(backend, BackendState::Removed).await,
+            // It takes no replica as it is.
+            BackendState::Attaching => Ok(()),
             // One that is draining may answer and still not give up its last copies.
             BackendState::Active if self.answers(backend.id).await => {
                 Err(backend.refuse("answers: `backends drain --remove` takes it out without a loss"))
             }
             // Copies fall short already, and keeping its row brings none back.
-            _ => self.begin_drain(backend, DrainGoal::Abandon, 1).await,
+            _ => self.begin_drain(backend, DrainGoal::Fence, 1).await,
         }
     }
 

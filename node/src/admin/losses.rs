@@ -3,7 +3,7 @@
 use api::port::admin::{Error, ListLosses, Loss, LossPage, Problem};
 use raft_machine::ReadTables;
 use raft_machine::queries::{self, LostContent};
-use raft_types::records::WorkKind;
+use raft_types::records::{BackendRecord, WorkKind};
 
 use super::office::{Office, backend_named, fault};
 
@@ -35,9 +35,13 @@ fn page(tables: &impl ReadTables, request: &ListLosses) -> Result<LossPage, Erro
     let from = hex::decode(&request.from)
         .map_err(|_| Error::Invalid("no page of losses begins there".to_owned()))?;
     let rows = queries::backends(tables).map_err(fault)?.into_iter();
-    let mut gone: Vec<_> = rows
-        .filter_map(|(id, row)| row.is_abandoned().then_some(id))
-        .collect();
+    // Two backends that are given up at once must not count on each other's copies.
+    let is_gone = if request.without.is_some() {
+        BackendRecord::is_fenced
+    } else {
+        BackendRecord::is_abandoned
+    };
+    let mut gone: Vec<_> = rows.filter_map(|(id, row)| is_gone(&row).then_some(id)).collect();
     if let Some(name) = &request.without {
         gone.push(backend_named(tables, name)?.0);
     }

@@ -952,8 +952,10 @@ pub enum BackendAction {
     Cancel = 4,
     /// Removes it; refused while it holds copies.
     Remove = 5,
-    /// Removes it with all that lies there, last copies too.
+    /// Removes it with all that lies there, last copies too. Refused unless it is fenced.
     Abandon = 6,
+    /// Drains a dead one and refuses writes under way too, so that none adds to its losses. Can be cancelled.
+    Fence = 7,
 }
 impl BackendAction {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -969,6 +971,7 @@ impl BackendAction {
             Self::Cancel => "BACKEND_ACTION_CANCEL",
             Self::Remove => "BACKEND_ACTION_REMOVE",
             Self::Abandon => "BACKEND_ACTION_ABANDON",
+            Self::Fence => "BACKEND_ACTION_FENCE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -981,6 +984,7 @@ impl BackendAction {
             "BACKEND_ACTION_CANCEL" => Some(Self::Cancel),
             "BACKEND_ACTION_REMOVE" => Some(Self::Remove),
             "BACKEND_ACTION_ABANDON" => Some(Self::Abandon),
+            "BACKEND_ACTION_FENCE" => Some(Self::Fence),
             _ => None,
         }
     }

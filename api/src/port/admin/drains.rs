@@ -15,8 +15,10 @@ pub enum BackendAction {
     Cancel,
     /// Removes it; refused while it holds copies.
     Remove,
-    /// Removes it with all that lies there, last copies too.
+    /// Removes it with all that lies there, last copies too. Refused unless it is fenced.
     Abandon,
+    /// Drains a dead one and refuses writes under way too, so that none adds to its losses. Can be cancelled.
+    Fence,
 }
 
 /// Begins a step in a backend's life.
@@ -70,7 +72,7 @@ pub struct LossPage {
 }
 
 /// A version or an upload that cannot be read whole.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Loss {
     /// Its bucket.
     pub bucket: String,

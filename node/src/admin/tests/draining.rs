@@ -300,9 +300,12 @@ async fn c7_a_dead_backend_is_given_up_with_a_list_of_what_is_lost() {
     world.copy(world.blobs_of("a")[0], 1).await;
     world.put("dead", &bytes(2, 10)).await.unwrap();
     world.delete("dead").await.unwrap();
-    assert_refused(&world, BackendAction::Abandon, "answers").await;
+    assert_refused(&world, BackendAction::Fence, "answers").await;
     world.take_down(0).await;
     assert_eq!(lost(&world, Some("memory-1")).await, ["b"]);
+    assert_refused(&world, BackendAction::Abandon, "not fenced").await;
+    change(&world, BackendAction::Fence).await.unwrap();
+    assert_eq!(lost(&world, Some("memory-2")).await, ["a", "b"]);
     assert!(lost(&world, None).await.is_empty());
     change(&world, BackendAction::Abandon).await.unwrap();
     assert_refused(&world, BackendAction::Cancel, "given up").await;

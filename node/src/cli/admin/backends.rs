@@ -1,9 +1,10 @@
 //! `holdfast admin backends`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::admin::{AdminClient, CallError};
-use api::port::admin::{BackendAction, ChangeBackend, Drain, ListLosses, Loss};
+use api::port::admin::{BackendAction, ChangeBackend, Drain, Error, ListLosses, Loss};
 use clap::{Args, Subcommand};
 
 use super::show::{self, UNKNOWN};
@@ -100,23 +101,51 @@ impl BackendsCommand {
                 ..
             } => backend.begin(node, BackendAction::Remove).await?,
             Self::Remove { backend, yes, .. } => {
-                let count = list_losses(node, Some(backend.name.clone()), form).await?;
-                eprintln!(
-                    "holdfast: without backend {}, {count} objects and uploads are lost for ever",
-                    backend.name
-                );
-                if !yes {
-                    consent::obtain("give the backend up").await?;
+                if yes {
+                    change(node, &backend.name, BackendAction::Fence).await?;
+                    backend.tell_losses(node, form).await?;
+                } else {
+                    backend.fence_with_consent(node, form).await?;
                 }
                 return Ok(backend.begin(node, BackendAction::Abandon).await?);
             }
-            Self::Lost { without } => return list_losses(node, without, form).await.map(drop),
+            Self::Lost { without } => {
+                return form.write(&all_losses(node, without).await?, |losses| show_losses(losses));
+            }
         }
         form.write(&node.backends().await?, |backends| show::backends(backends))
     }
 }
 
 impl Leaving {
+    async fn tell_losses(&self, node: &mut AdminClient, form: Form) -> Result<Vec<Loss>, AdminError> {
+        let losses = all_losses(node, Some(self.name.clone())).await?;
+        form.write(&losses, |losses| show_losses(losses))?;
+        eprintln!(
+            "holdfast: without backend {}, {} objects and uploads are lost for ever",
+            self.name,
+            losses.len()
+        );
+        Ok(losses)
+    }
+
+    /// Who declines has changed nothing, so the list is made before the fence and has to be checked behind it.
+    async fn fence_with_consent(&self, node: &mut AdminClient, form: Form) -> Result<(), AdminError> {
+        let name = &self.name;
+        let listed = self.tell_losses(node, form).await?;
+        consent::obtain("give the backend up").await?;
+        change(node, name, BackendAction::Fence).await?;
+        let more = count_unlisted(&listed, &all_losses(node, Some(name.clone())).await?);
+        if more == 0 {
+            return Ok(());
+        }
+        let why = format!(
+            "{more} objects and uploads would be lost that were not listed so. Backend {name} is draining and was \
+             not given up: run the command again, or `backends cancel {name}`"
+        );
+        Err(CallError::Said(Error::Changed(why)).into())
+    }
+
     async fn begin(&self, node: &mut AdminClient, action: BackendAction) -> Result<(), CallError> {
         change(node, &self.name, action).await?;
         if self.detach {
@@ -134,12 +163,13 @@ async fn change(node: &mut AdminClient, name: &str, action: BackendAction) -> Re
     .await
 }
 
-/// Writes all of them, and says how many.
-async fn list_losses(
-    node: &mut AdminClient,
-    without: Option<String>,
-    form: Form,
-) -> Result<usize, AdminError> {
+/// How many of `now` are not among `listed`.
+fn count_unlisted(listed: &[Loss], now: &[Loss]) -> usize {
+    let listed: BTreeSet<_> = listed.iter().collect();
+    now.iter().filter(|loss| !listed.contains(loss)).count()
+}
+
+async fn all_losses(node: &mut AdminClient, without: Option<String>) -> Result<Vec<Loss>, CallError> {
     let (mut losses, mut next) = (Vec::new(), Some(String::new()));
     while let Some(from) = next {
         let page = node
@@ -151,8 +181,7 @@ async fn list_losses(
         losses.extend(page.losses);
         next = page.next;
     }
-    form.write(&losses, |losses| show_losses(losses))?;
-    Ok(losses.len())
+    Ok(losses)
 }
 
 fn show_losses(losses: &[Loss]) -> String {
@@ -197,4 +226,21 @@ fn show_drains(drains: &[Drain]) -> String {
         ]);
     }
     text(&table)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_consent_covers_fewer_losses_but_no_others() {
+        let loss = |key: &str, bytes| Loss {
+            key: key.to_owned(),
+            bytes,
+            ..Loss::default()
+        };
+        let listed = [loss("a", 1), loss("b", 1)];
+        assert_eq!(count_unlisted(&listed, &[loss("b", 1)]), 0);
+        assert_eq!(count_unlisted(&listed, &[loss("a", 2), loss("c", 1)]), 2);
+    }
 }

@@ -30,8 +30,9 @@ pub(super) fn begin<T: ReadTables>(
     }
     // What cannot be taken back rests on an earlier step, which may have been cancelled since.
     let needed = match goal {
-        DrainGoal::Empty | DrainGoal::Remove | DrainGoal::Abandon => None,
+        DrainGoal::Empty | DrainGoal::Remove | DrainGoal::Fence => None,
         DrainGoal::Vacate => Some(DrainGoal::Remove),
+        DrainGoal::Abandon => Some(DrainGoal::Fence),
     };
     if record.drain_goal() < needed {
         return Err(Rejection::Changed.into());

@@ -192,9 +192,7 @@ pub(super) fn check_replica<T: ReadTables>(
     )?;
     match backend.state {
         BackendState::Active => Ok(()),
-        BackendState::Draining if epoch.opened_index < backend.state_index && !backend.is_abandoned() => {
-            Ok(())
-        }
+        BackendState::Draining if epoch.opened_index < backend.state_index && !backend.is_fenced() => Ok(()),
         _ => Err(closed.into()),
     }
 }

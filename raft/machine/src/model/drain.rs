@@ -25,7 +25,9 @@ impl Model {
             BackendState::Active => backend.state_index = self.moment.index,
             BackendState::Draining => {}
         }
-        if goal == DrainGoal::Vacate && !backend.is_to_be_removed() {
+        if (goal == DrainGoal::Vacate && !backend.is_to_be_removed())
+            || (goal == DrainGoal::Abandon && !backend.is_fenced())
+        {
             return Err(Rejection::Changed.into());
         }
         let held = self.backend_counters(id);

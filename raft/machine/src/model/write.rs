@@ -107,7 +107,7 @@ impl Model {
         let backend = self.backends.get(&replica.backend).ok_or(closed.clone())?;
         match backend.state {
             BackendState::Active => Ok(()),
-            BackendState::Draining if epoch.opened_index < backend.state_index && !backend.is_abandoned() => {
+            BackendState::Draining if epoch.opened_index < backend.state_index && !backend.is_fenced() => {
                 Ok(())
             }
             _ => Err(closed.into()),

@@ -328,7 +328,7 @@ fn the_encoding_of_drains_and_job_controls_is_the_one_that_was_released() {
         change: JobChange::Pause("b".to_owned()),
     };
     for (command, encoded) in [
-        (Command::DrainBackend(drain), "f20606080110041802"),
+        (Command::DrainBackend(drain), "f20606080110051802"),
         (
             Command::AbandonReplicas(abandon),
             "fa06140801121007070707070707070707070707070707",

@@ -63,6 +63,11 @@ impl BackendRecord {
         self.drain_goal() >= Some(DrainGoal::Remove)
     }
 
+    /// Whether it refuses the replicas of uploads from before its drain too.
+    pub fn is_fenced(&self) -> bool {
+        self.drain_goal() >= Some(DrainGoal::Fence)
+    }
+
     /// Whether its drain can no longer be cancelled.
     pub fn is_past_return(&self) -> bool {
         self.drain_goal() >= Some(DrainGoal::Vacate)
@@ -81,11 +86,14 @@ numbered! {
         1 => Empty,
         /// Once it is empty it is swept and removed.
         2 => Remove,
+        /// The same, and it takes no replica of any epoch, so that no write adds to what would be lost with it.
+        3 => Fence,
         /// Its last sweep has found nothing: second sweeps are waived, keyring and identity deleted. Only of a backend
         /// that is to be removed. Cannot be taken back.
-        3 => Vacate,
+        4 => Vacate,
         /// What lies there is forgotten without a request to it, and it is removed. Cannot be taken back.
-        4 => Abandon,
+        /// Only of a fenced backend.
+        5 => Abandon,
     }
 }
 

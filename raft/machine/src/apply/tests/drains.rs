@@ -71,6 +71,7 @@ fn c7_a_last_copy_goes_only_with_an_abandoned_backend_and_leaves_its_metadata() 
     machine.done(drain(1, DrainGoal::Remove));
     assert_eq!(machine.rejection(abandon(&blobs)), Rejection::Changed);
 
+    machine.done(drain(1, DrainGoal::Fence));
     machine.done(drain(1, DrainGoal::Abandon));
     let closed = Rejection::BackendClosed(ONE);
     assert_eq!(machine.rejection(end_drain(BackendState::Active)), closed);
@@ -93,9 +94,27 @@ fn c7_a_last_copy_goes_only_with_an_abandoned_backend_and_leaves_its_metadata() 
 }
 
 #[test]
+fn a_backend_is_given_up_only_behind_a_fence_that_stops_writes_under_way() {
+    let mut machine = Machine::ready();
+    machine.done(drain(1, DrainGoal::Fence));
+    let written = machine.written(10);
+    let late = machine.commit("late", written);
+    assert_eq!(
+        machine.rejection(Command::CommitObject(Box::new(late))),
+        Rejection::BackendClosed(ONE)
+    );
+    machine.done(end_drain(BackendState::Active));
+    assert_eq!(
+        machine.rejection(drain(1, DrainGoal::Abandon)),
+        Rejection::Changed
+    );
+}
+
+#[test]
 fn a_copy_that_was_under_way_ends_a_loss() {
     let mut machine = Machine::ready();
     let blob = put_on(&mut machine, "only", &[1]);
+    machine.done(drain(1, DrainGoal::Fence));
     machine.done(drain(1, DrainGoal::Abandon));
     machine.done(abandon(&[blob]));
     let stored = machine.blob(blob).unwrap().content.unwrap().stored;
