@@ -1,4 +1,4 @@
-//! Mass suspicion pauses repair until an operator resumes it (M4).
+//! Mass suspicion pauses repair, and with it the walk, until an operator resumes it (M4).
 
 use bytes::Bytes;
 use node_planner::repair::{SUSPICION_WINDOW_MILLIS, Suspicions};
@@ -8,7 +8,7 @@ use raft_types::{BlobId, Feature, MillisUtc};
 use crate::jobs::{Job, JobError, Pass, Shared, now};
 use crate::telemetry::names;
 
-const ADVICE: &str = "mass suspicion: too many copies were reported missing or damaged within an hour; check the \
+pub(super) const ADVICE: &str = "mass suspicion: too many copies were reported missing or damaged within an hour; check the \
                       nodes and backends, then run `holdfast admin jobs resume repair`";
 
 /// The cursor of the job while the alarm has paused it. Otherwise the cursor is empty, or the time up to which an
@@ -30,8 +30,7 @@ impl Alarm {
 
     /// Sets the gauge, on every node: an alert must not depend on who leads.
     pub(super) fn show(&self, shared: &Shared) -> Result<(), JobError> {
-        let record = shared.job_record(Job::Repair)?;
-        let has_paused = record.paused && record.cursor == RAISED;
+        let has_paused = has_paused(shared)?;
         let leads = shared.metadata.leads();
         metrics::gauge!(names::MASS_SUSPICION).set(f64::from(has_paused || (leads && self.is_raised)));
         Ok(())
@@ -73,6 +72,12 @@ impl Alarm {
         }
         Ok(())
     }
+}
+
+/// Whether `repair` is paused by the alarm, as opposed to an operator.
+pub(super) fn has_paused(shared: &Shared) -> Result<bool, JobError> {
+    let record = shared.job_record(Job::Repair)?;
+    Ok(record.paused && record.cursor == RAISED)
 }
 
 fn replicas(shared: &Shared) -> Result<u64, Fault> {

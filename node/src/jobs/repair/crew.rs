@@ -12,6 +12,7 @@ use raft_types::{BackendId, BlobId};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinError, JoinSet};
 
+use super::alarm;
 use super::backoff::Backoff;
 use super::claims::Claims;
 use super::pace::Pace;
@@ -45,7 +46,11 @@ pub(super) struct Context {
 
 impl Context {
     pub(super) fn may_run(&self) -> bool {
-        !self.is_stopping() && self.shared.may_run(self.job)
+        // The alarm holds the walk too: that removes copies, and its reads make further suspects. A row that cannot
+        // be read is reported by the turn of `repair`.
+        !self.is_stopping()
+            && self.shared.may_run(self.job)
+            && matches!(alarm::has_paused(&self.shared), Ok(false))
     }
 
     pub(super) fn is_stopping(&self) -> bool {

@@ -12,6 +12,7 @@ use node_planner::repair::Lane;
 use raft_types::BlobId;
 use tokio::sync::watch;
 
+use super::alarm;
 use super::claims::Claims;
 use super::crew::Crew;
 use super::scan::{Scan, show_held};
@@ -60,6 +61,11 @@ impl Walk {
         if !self.crew.context.may_run() {
             self.crew.stand_by();
             metrics::gauge!(names::BLOBS_HELD, "job" => Job::Replicate.name()).set(0.0);
+            if self.shared.may_run(Job::Replicate) && alarm::has_paused(&self.shared)? {
+                self.shared
+                    .begin_pass(Job::Replicate, None)
+                    .hold(alarm::ADVICE, 0);
+            }
             return Ok(());
         }
         if self.crew.take_news()? {

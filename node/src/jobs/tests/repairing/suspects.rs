@@ -124,3 +124,21 @@ async fn m4_suspects_that_were_mended_at_once_count_too() {
     jobs.stop().await;
     world.finish().await;
 }
+
+#[tokio::test]
+async fn m4_mass_suspicion_holds_the_walk_until_repair_is_resumed() {
+    let world = world(2, 2).await;
+    let sound = put(&world, "sound", SMALL).await;
+    for blob in put_many(&world, 33).await {
+        suspect(&world, blob, 0).await;
+    }
+    world.jobs.repair().await;
+    set_factor(&world, 1);
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, sound), [0, 1]);
+    resume(&world, Job::Repair).await;
+    world.jobs.repair().await;
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, sound).len(), 1);
+    world.finish().await;
+}
