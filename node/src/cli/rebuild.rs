@@ -34,6 +34,9 @@ pub(super) struct RebuildArgs {
     /// forge them.
     #[arg(long, value_name = "WHAT")]
     unencrypted: Option<Unencrypted>,
+    /// Goes on although blobs have more copies than the file asks for. Those are deleted once the rebuild is accepted.
+    #[arg(long)]
+    drop_surplus: bool,
     /// A node that is lost for ever, although it cannot be asked whether it lives. May be given several times.
     #[arg(long, value_name = "NAME")]
     dead: Vec<NodeName>,
@@ -56,6 +59,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         owners: arguments.owner.into_iter().collect(),
         skip: arguments.skip.into_iter().collect(),
         unencrypted: arguments.unencrypted,
+        drop_surplus: arguments.drop_surplus,
     };
     let spinner = ProgressBar::new_spinner();
     let show =

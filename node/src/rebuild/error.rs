@@ -65,6 +65,10 @@ pub(crate) enum RebuildError {
         "bucket {0} is another one in the keyring than in the backup: the cluster went on from an earlier state than this backup; take another backup, or none"
     )]
     OtherHistory(String),
+    #[error(
+        "{blobs} blobs have more copies than replication.factor {factor} of this file would keep: set the factor that the cluster had, or say `--drop-surplus`. What was verified is not read again"
+    )]
+    Surplus { blobs: u64, factor: u32 },
     #[error("{what} contradicts the backup or another backend: {rejection:?}")]
     Rejected { what: String, rejection: Rejection },
     #[error(transparent)]

@@ -63,6 +63,8 @@ pub(crate) struct Choices {
     pub(crate) skip: BTreeSet<BlobId>,
     /// What becomes of blobs in clear where encrypted ones are expected; unsaid, the first ends the rebuild.
     pub(crate) unencrypted: Option<Unencrypted>,
+    /// Whether copies beyond the factor of the file may be deleted; otherwise they end the rebuild.
+    pub(crate) drop_surplus: bool,
 }
 
 /// What becomes of a blob that no key vouches for.
@@ -166,14 +168,22 @@ impl Rebuild<'_> {
         backup.note_missing(draft)?;
         let view = draft.view();
         let keeps_settings = queries::settings(&view)?.is_some();
+        let factor = self.factor;
+        let surplus = if keeps_settings {
+            0
+        } else {
+            draft.blobs_with_more_copies(factor)?
+        };
+        if surplus > 0 && !self.choices.drop_surplus {
+            return Err(RebuildError::Surplus {
+                blobs: surplus,
+                factor,
+            });
+        }
         Ok(Summary {
             record: queries::rebuild(&view)?.ok_or(RebuildError::Lost("its own record"))?,
             keeps_settings,
-            surplus: if keeps_settings {
-                0
-            } else {
-                draft.blobs_with_more_copies(self.factor)?
-            },
+            surplus,
         })
     }
 }

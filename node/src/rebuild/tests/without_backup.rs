@@ -222,13 +222,16 @@ async fn what_a_destroyed_key_has_wrapped_is_never_rebuilt() {
 }
 
 #[tokio::test]
-async fn copies_that_the_factor_of_the_file_would_delete_are_counted() {
+async fn copies_that_the_factor_of_the_file_would_delete_need_the_word_of_the_operator() {
     let mut site = Site::new(Options::two_copies()).await;
     site.put("key", 1).await;
-    for (factor, surplus) in [(2, 0), (1, 1)] {
-        site.options.copies = factor;
-        site.folder = tempfile::tempdir().unwrap();
-        assert_eq!(site.run().await.unwrap().summary.unwrap().surplus, surplus);
-    }
+    site.options.copies = 1;
+    let refused = site.run().await;
+    assert!(
+        matches!(refused, Err(RebuildError::Surplus { blobs: 1, factor: 1 })),
+        "{refused:?}"
+    );
+    site.choices.drop_surplus = true;
+    assert_eq!(site.run().await.unwrap().summary.unwrap().surplus, 1);
     site.old.shutdown().await;
 }
