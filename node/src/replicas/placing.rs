@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use node_backend::breaker::Outlook;
+use node_backend::identity::Verdict;
 use node_planner::{Availability, Candidate, Domain, Health};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::BackendId;
@@ -31,6 +32,14 @@ impl Backends {
     /// Whether requests to a backend are worth making.
     pub(crate) fn is_usable(&self, id: BackendId) -> bool {
         self.health(id).availability != Availability::Down
+    }
+
+    /// Whether a backend answers and its identity is gone, which leaves it readable (DESIGN 3.4).
+    pub(crate) fn is_read_only(&self, id: BackendId) -> bool {
+        self.get(id).is_some_and(|attached| {
+            attached.guard.verdict() == Some(Verdict::Missing)
+                && availability(attached.circuit.reading().reads) != Availability::Down
+        })
     }
 
     /// Sorts replicas, best first.

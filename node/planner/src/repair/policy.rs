@@ -18,6 +18,8 @@ pub struct Policy {
     pub away: Vec<BackendId>,
     /// Those that have refused copies lately, and are offered none for the moment.
     pub refusing: Vec<BackendId>,
+    /// Those that count as down and can be read all the same. They are sources, and no copy goes on their word.
+    pub read_only: Vec<BackendId>,
 }
 
 impl Policy {
@@ -30,6 +32,7 @@ impl Policy {
         };
         self.factor != earlier.factor
             || self.away != earlier.away
+            || self.read_only != earlier.read_only
             || self
                 .backends
                 .iter()
@@ -52,6 +55,10 @@ impl Policy {
     pub(super) fn is_reachable(&self, backend: BackendId) -> bool {
         self.backend(backend)
             .is_some_and(|found| found.availability != Availability::Down)
+    }
+
+    pub(super) fn is_source(&self, backend: BackendId) -> bool {
+        self.is_reachable(backend) || self.read_only.contains(&backend)
     }
 
     pub(super) fn is_active(&self, backend: BackendId) -> bool {

@@ -219,7 +219,7 @@ impl Copies<'_> {
         }
         let readable = self
             .in_state(ReplicaState::Present)
-            .filter(|replica| self.is_readable(replica));
+            .filter(|replica| self.policy.is_source(replica.backend) && !self.findings.has_failed(replica));
         let sources: Vec<_> = readable.cloned().collect();
         if sources.is_empty() {
             return Err(Obstacle::NoSource);

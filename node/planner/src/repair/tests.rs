@@ -38,6 +38,7 @@ impl Case {
                 backends: (0..backends).map(BackendId).map(Candidate::new).collect(),
                 away: Vec::new(),
                 refusing: Vec::new(),
+                read_only: Vec::new(),
             },
             record: BlobRecord {
                 content: Some(content),

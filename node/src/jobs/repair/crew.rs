@@ -86,6 +86,9 @@ impl Context {
             strategy: settings.routing,
             away: ids().filter(is_away).collect(),
             refusing,
+            read_only: ids()
+                .filter(|backend| self.shared.backends.is_read_only(*backend))
+                .collect(),
             backends,
         })
     }

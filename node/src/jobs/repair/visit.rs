@@ -186,7 +186,9 @@ impl Visit {
     /// A replica could not be read. What speaks against its bytes is reported as a client's read would.
     async fn unread(&mut self, address: AttemptAddress, error: &JobError) -> Result<Flow, JobError> {
         let blob = self.blob;
-        if !matches!(error, JobError::Backend(error) if error.class() == Class::Suspect) {
+        let is_in_doubt = matches!(error, JobError::Backend(error) if error.class() == Class::Suspect);
+        // A place without our identity may be a folder that is not mounted.
+        if !is_in_doubt || self.context.shared.backends.is_read_only(address.backend) {
             self.fail(error);
             self.findings.note(address, Finding::Unreadable);
             return Ok(Flow::Continue(()));

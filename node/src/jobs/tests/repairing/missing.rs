@@ -1,5 +1,6 @@
 //! Blobs that were committed with too few copies.
 
+use node_backend::{BackendKey, KeyPrefix, Verdict};
 use node_planner::Availability;
 
 use super::*;
@@ -155,6 +156,32 @@ async fn a_backend_that_refuses_writes_is_still_a_source() {
     world.bring_up(1).await;
     world.jobs.repair().await;
     assert_eq!(present(&world, blob), [0, 1]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_backend_without_its_identity_is_a_source_and_gets_no_suspects() {
+    let world = outage(2, 2, 1).await;
+    let (sound, damaged) = (
+        put(&world, "sound", SMALL).await,
+        put(&world, "damaged", SMALL).await,
+    );
+    flip(&world, damaged, 0);
+    let memory = &world.backends[0].memory;
+    let attached = world.attached.get(world.backends[0].id).unwrap();
+    let identity = BackendKey::identity(&KeyPrefix::root()).unwrap();
+    let ours = memory.bytes(identity.as_str()).unwrap();
+    memory.lose(identity.as_str());
+    assert_eq!(attached.check_identity().await.unwrap(), Verdict::Missing);
+    world.bring_up(1).await;
+    world.jobs.repair().await;
+    assert_eq!(present(&world, sound), [0, 1]);
+    assert_eq!(present(&world, damaged), [0]);
+
+    flip(&world, damaged, 0);
+    memory.plant(identity.as_str(), ours);
+    world.bring_up(0).await;
+    world.jobs.repair().await;
     world.finish().await;
 }
 
