@@ -96,7 +96,7 @@ async fn every_operation_costs_what_the_reference_says() {
         "replication: {factor: 2, write_copies_strict: true}\n",
     )
     .await;
-    // A node that stops has a second to end its epoch. Where that is too short, the leader ends it at the same cost.
+    // A node that stops has limited time to end its epoch. If that is too short, the leader ends it at the same cost.
     for node in 0..3 {
         cluster
             .node(node)

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use raft::Node;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::adopted::{Adopted, KeepAdopted};
 use super::digests::Digests;
@@ -30,9 +30,16 @@ use crate::replicas::Epochs;
 /// How long a node that stops tries to let another one lead.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
 
-/// How long a node that stops tries to end its epoch and its session. That needs a majority, which is gone where
-/// all nodes are stopped at once; then the next boot ends them.
-const CLOSING_LIMIT: Duration = Duration::from_secs(1);
+/// How long a node that stops tries to end its epoch and its session while a majority is there: several commits
+/// on a busy disk, and a third of what the whole stop may take.
+const CLOSING_LIMIT: Duration = Duration::from_secs(10);
+
+/// A majority that confirms no read for so long is gone, as where all nodes are stopped at once. Peers are taken for
+/// silent after the same time.
+const MAJORITY_LIMIT: Duration = Duration::from_secs(2);
+
+/// Between two such reads: small beside their limit.
+const MAJORITY_PAUSE: Duration = Duration::from_millis(50);
 
 /// A started node.
 #[derive(Debug)]
@@ -93,8 +100,16 @@ impl RunningNode {
         jobs.stop().await;
         drop(gauges);
         drop(inventory);
-        if timeout(CLOSING_LIMIT, self.end_session()).await.is_err() {
-            tracing::info!("no majority is there to end this node's session; its next boot does");
+        let has_majority = || self.metadata.answers_reads(MAJORITY_LIMIT);
+        match timeout(
+            CLOSING_LIMIT,
+            as_long_as(has_majority, self.end_session().boxed()),
+        )
+        .await
+        {
+            Ok(Some(())) => {}
+            Ok(None) => tracing::info!("no majority is there to end this node's session; its next boot does"),
+            Err(_) => tracing::warn!("this node's session was not ended in time; its next boot ends it"),
         }
         if let Err(error) = node.shutdown().await {
             tracing::error!(
@@ -120,6 +135,23 @@ impl RunningNode {
                 "the session was not ended in order"
             );
         }
+    }
+}
+
+/// Does `work`, and gives it up once there is no majority.
+async fn as_long_as<Answer: Future<Output = bool>>(
+    mut has_majority: impl FnMut() -> Answer,
+    work: BoxFuture<'_, ()>,
+) -> Option<()> {
+    let gone = async move {
+        while has_majority().await {
+            sleep(MAJORITY_PAUSE).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = work => Some(()),
+        () = gone => None,
     }
 }
 
@@ -211,5 +243,32 @@ impl Lifecycle for RunningNode {
             }
         }
         .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn closing_goes_on_while_a_majority_answers() {
+        let (asked, mut count) = watch::channel(0_u32);
+        let has_majority = || {
+            asked.send_modify(|count| *count += 1);
+            ready(true)
+        };
+        let slow = async move {
+            count.wait_for(|count| *count > 1).await.unwrap();
+        };
+        assert_eq!(as_long_as(has_majority, slow.boxed()).await, Some(()));
+    }
+
+    #[tokio::test]
+    async fn closing_is_given_up_when_the_majority_goes() {
+        let mut answers = [true, false].into_iter();
+        let has_majority = || ready(answers.next().unwrap());
+        assert_eq!(as_long_as(has_majority, pending().boxed()).await, None);
     }
 }
