@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use cluster_tests::hooks::{self, Hooks};
 use cluster_tests::port::Port;
 use cluster_tests::{Client, backend, node, tools, wait};
 use tempfile::TempDir;
@@ -31,6 +32,9 @@ struct Demo {
     /// What it has said until it was ready.
     welcome: String,
     client: [Client; 3],
+    /// Its nodes inherit one folder, in which the last to start serves the inventory.
+    hooks: Hooks,
+    backend: PathBuf,
 }
 
 /// Three nodes have their listeners at these distances.
@@ -50,11 +54,13 @@ fn command(data: &Path, ports: &Ports) -> Command {
 
 impl Demo {
     async fn start(data: &Path, ports: &Ports) -> Self {
-        Self::run(&mut command(data, ports), ports).await
+        Self::run(&mut command(data, ports), data, ports).await
     }
 
-    async fn run(command: &mut Command, ports: &Ports) -> Self {
+    async fn run(command: &mut Command, data: &Path, ports: &Ports) -> Self {
+        let hooks = Hooks::make();
         let mut process = command
+            .env(hooks::VARIABLE, hooks.path())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -91,6 +97,8 @@ impl Demo {
             words,
             welcome,
             client,
+            hooks,
+            backend: data.join("backend-1"),
         }
     }
 
@@ -122,8 +130,9 @@ impl Demo {
         .await
     }
 
-    /// Sends a signal, waits for the end, and looks whether it has said more than it should.
+    /// Audits the backend, sends a signal, waits for the end, and looks whether it has said more than it should.
     async fn end(mut self, signal: &str) -> ExitStatus {
+        self.hooks.audit(&[self.backend.as_path()]).await;
         send(signal, self.process.id().unwrap());
         let status = wait::within("the end of the demo", PATIENCE, self.process.wait());
         let status = status.await.unwrap();
@@ -248,7 +257,7 @@ async fn the_lines_that_a_demo_prints_work_as_they_are_and_no_process_shows_its_
         .arg(&overlay)
         .env("HOLDFAST_DEMO_ACCESS_KEY", "the-users-own-key")
         .env("HOLDFAST_DEMO_SECRET_KEY", SECRET);
-    let demo = Demo::run(&mut command, &ports).await;
+    let demo = Demo::run(&mut command, &data, &ports).await;
 
     let (_, lines) = demo.welcome.split_once("Try it:").unwrap();
     let (lines, _) = lines.split_once("Kill a node").unwrap();
@@ -297,5 +306,6 @@ async fn refused_without(port: &Port, ports: &Ports) {
         "{words}"
     );
     assert!(!folder.path().join("demo/node-1").exists());
+    assert!(!folder.path().join("demo/backend-1/.holdfast").exists());
     assert!(demo.stdout.is_empty());
 }

@@ -324,6 +324,13 @@ async fn a_backup_brings_a_cluster_back_that_has_lost_all_nodes_and_what_it_does
     }
 }
 
+/// Starts the node of a new life, and compares its state with the backend.
+async fn start_and_audit(node: &mut Node) {
+    node.run();
+    node.ready().await;
+    node.assert_no_orphans().await;
+}
+
 /// Starts the first node if it does not run, and lets the others join it.
 async fn grow(cluster: &mut Cluster) {
     if !cluster.node(0).is_started() {
@@ -383,6 +390,10 @@ async fn a_restore_with_the_file_of_a_living_node_is_refused_though_that_names_n
     cluster.node_mut(1).kill();
     let done = restore();
     assert!(done.status.success(), "{}", words(&done));
+    cluster
+        .node(0)
+        .configure(&data_dir, &elsewhere.display().to_string());
+    start_and_audit(cluster.node_mut(0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -390,6 +401,8 @@ async fn a_member_that_lives_and_cannot_be_talked_to_is_not_taken_for_dead() {
     let mut cluster = Cluster::prepare_growing(2, "").await;
     grow(&mut cluster).await;
     cluster.node_mut(0).kill();
+    let config = cluster.node(0).folder().join("holdfast.yaml");
+    let yaml = std::fs::read_to_string(&config).unwrap();
     // With a certificate of another authority it is a stranger to the other node, and that one to it.
     let strange = cluster.node(0).folder().join("pki");
     for arguments in [&["pki", "init"][..], &["pki", "issue", "n1"]] {
@@ -414,6 +427,9 @@ async fn a_member_that_lives_and_cannot_be_talked_to_is_not_taken_for_dead() {
     );
     let done = holdfast(cluster.node(0), "recover", &["--yes", "--dead", "n2"]);
     assert!(done.status.success(), "{}", words(&done));
+    cluster.node_mut(1).kill();
+    std::fs::write(&config, yaml).unwrap();
+    start_and_audit(cluster.node_mut(0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -434,6 +450,8 @@ async fn a_survivor_without_a_section_of_the_cluster_takes_nobody_for_dead() {
     cluster.node_mut(1).kill();
     let done = holdfast(cluster.node(0), "recover", &["--yes", "--dead", "n2"]);
     assert!(done.status.success(), "{}", words(&done));
+    std::fs::write(&file, yaml).unwrap();
+    start_and_audit(cluster.node_mut(0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -457,4 +475,6 @@ async fn what_is_no_backup_is_refused_and_nothing_is_made() {
     assert!(words(&refused).contains("no backup"), "{}", words(&refused));
     let left: Vec<_> = std::fs::read_dir(node.data_dir()).unwrap().collect();
     assert_eq!(left.len(), 1, "{left:?}");
+    // There is no state to audit, so anything on the backend would be an orphan.
+    assert_eq!(std::fs::read_dir(node.backend()).unwrap().count(), 0);
 }
