@@ -2,7 +2,7 @@
 //!
 //! The state machine knows no clock: each entry carries the time at which its leader appended it, and
 //! apply uses the largest seen so far. So one wrong clock on a leader could move the whole cluster
-//! into the future for good. Before a node stamps, its clock is compared with those of its peers; see
+//! into the future for good. Before a node stamps, its clock is compared with those of its peers and backends; see
 //! [`ClockVerdict`].
 
 mod comparison;
@@ -64,16 +64,6 @@ pub(crate) trait ClockComparison: Send + Sync + 'static {
     /// What is to be said of this node's clock, which shows `own`. Called for every entry, so it must not
     /// wait.
     fn verdict(&self, own: MillisUtc) -> ClockVerdict;
-}
-
-/// No clocks to compare with: a cluster of one.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct NoOtherClocks;
-
-impl ClockComparison for NoOtherClocks {
-    fn verdict(&self, _: MillisUtc) -> ClockVerdict {
-        ClockVerdict::TooFew
-    }
 }
 
 /// A clock and what it is compared with.

@@ -1,5 +1,9 @@
 //! What a backend can do beyond what the contract demands of each.
 
+use std::time::Instant;
+
+use raft_types::MillisUtc;
+
 /// What a backend can do. A remote one learns this by a probe, so a caller asks each time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -14,6 +18,17 @@ pub struct Capabilities {
     pub order: ListOrder,
     /// The longest body of one put that it is known to take, in bytes.
     pub max_put: u64,
+    /// The time that it has told last, if it tells any.
+    pub clock: Option<ClockReading>,
+}
+
+/// What the clock of a provider has shown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClockReading {
+    /// Its time, give or take a second.
+    pub shown: MillisUtc,
+    /// When, by this machine's monotonic clock.
+    pub at: Instant,
 }
 
 /// What happens to a create whose key is taken.

@@ -167,6 +167,7 @@ impl Backend for FsBackend {
             versions: VersionSupport::Unversioned,
             order: ListOrder::ByKey,
             max_put: MAX_FILE,
+            clock: None,
         }
     }
 

@@ -10,7 +10,9 @@ use raft_types::BackendName;
 use raft_types::checksum::Crc64;
 
 use crate::body::Body;
-use crate::capabilities::{Capabilities, CreateSupport, EvidenceSupport, ListOrder, VersionSupport};
+use crate::capabilities::{
+    Capabilities, ClockReading, CreateSupport, EvidenceSupport, ListOrder, VersionSupport,
+};
 use crate::download::{ByteRange, Download, ReadBody};
 use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::key::{BackendKey, KeyKind};
@@ -41,6 +43,7 @@ struct Store {
     drawn: u64,
     /// What a test has it announce instead of [`MAX_PUT`].
     max_put: Option<u64>,
+    clock: Option<ClockReading>,
 }
 
 #[derive(Debug, Clone)]
@@ -125,6 +128,11 @@ impl MemoryBackend {
     /// Announces this as its longest put, and goes on taking longer ones, as a provider may.
     pub fn announce_max_put(&self, bytes: u64) {
         self.store.lock().max_put = Some(bytes);
+    }
+
+    /// Tells this time, as a provider does with each answer.
+    pub fn tell_time(&self, reading: ClockReading) {
+        self.store.lock().clock = Some(reading);
     }
 
     /// How many bodies were begun and are not stored.
@@ -382,6 +390,7 @@ impl Backend for MemoryBackend {
             versions: self.versions,
             order: ListOrder::ByKey,
             max_put: store.max_put.unwrap_or(MAX_PUT),
+            clock: store.clock,
         }
     }
 

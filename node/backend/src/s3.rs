@@ -9,6 +9,7 @@
 
 mod access_key;
 mod client;
+mod clock;
 mod connector;
 mod failure;
 mod list;
@@ -37,7 +38,9 @@ pub use access_key::{AccessKey, KeySource};
 pub use options::{Addressing, Checksums, Endpoint, InvalidEndpoint, Payload, S3Options, SdkHeaders};
 
 use crate::body::Body;
-use crate::capabilities::{Capabilities, CreateSupport, EvidenceSupport, ListOrder, VersionSupport};
+use crate::capabilities::{
+    Capabilities, ClockReading, CreateSupport, EvidenceSupport, ListOrder, VersionSupport,
+};
 use crate::download::Download;
 use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::findings::{ChecksumSupport, Findings, Versioning};
@@ -58,6 +61,7 @@ pub struct S3Backend {
     timeout: Duration,
     versioning: Arc<Mutex<Option<Versioning>>>,
     findings: Arc<Mutex<Option<Findings>>>,
+    clock: Arc<Mutex<Option<ClockReading>>>,
     /// The probe that runs, if any: many first puts cost one.
     probing: AsyncMutex<JoinSet<Result<Findings>>>,
     /// Set once the provider has said that it knows no DeleteObjects.
@@ -99,6 +103,7 @@ impl S3Backend {
         let connector = connector::Connector::new(&options.endpoint, roots, timeout)
             .map_err(|cause| Error::new(ErrorKind::Unavailable, Operation::Open, &name).with_source(cause))?;
         Ok(Self {
+            clock: Arc::clone(&connector.clock),
             client: client::build(&name, &options, keys, connector),
             name,
             options,
@@ -146,6 +151,7 @@ impl Backend for S3Backend {
             },
             order: findings.map_or(unprobed, |found| found.order),
             max_put: findings.and_then(|found| found.largest_put).unwrap_or(MAX_PUT),
+            clock: *self.clock.lock(),
         }
     }
 

@@ -1,5 +1,5 @@
-//! Probes backends that have failed, and listens to what other nodes say of them. Runs on every node; a backend
-//! against which nothing speaks gets no request from here.
+//! Probes backends that have failed, listens to what other nodes say of them, and passes on the time that they tell.
+//! Runs on every node; a backend against which nothing speaks gets no request from here.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,6 +32,10 @@ pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
 async fn probe(shared: &Shared, stopped: &mut watch::Receiver<bool>) {
     let mut probes = PerBackend::default();
     while next_turn(stopped, PROBE_INTERVAL).await {
+        shared
+            .metadata
+            .handle()
+            .set_backend_clocks(&shared.backends.clocks());
         for attached in shared.backends.all() {
             probes.start(attached.id, async move { attached.probe_if_due().await });
         }

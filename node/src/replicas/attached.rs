@@ -9,9 +9,9 @@ use node_backend::breaker::{Breaker, Circuit, CircuitState};
 use node_backend::identity::{Identity, Verdict};
 use node_backend::{Backend, BackendKey, Guard, KeyError, KeyPrefix};
 use parking_lot::Mutex;
-use raft_types::BackendName;
 use raft_types::address::PhysicalKey;
 use raft_types::ids::BackendId;
+use raft_types::{BackendName, MillisUtc};
 
 use super::policy::StoragePolicy;
 use super::quotas::Quotas;
@@ -150,6 +150,27 @@ impl Backends {
     /// All attached backends, by id.
     pub(crate) fn all(&self) -> Vec<Arc<AttachedBackend>> {
         self.by_id.load().values().cloned().collect()
+    }
+
+    /// The time that each failure domain has told last, and when. Several buckets on one server are one clock, and
+    /// must not outvote the nodes.
+    pub(crate) fn clocks(&self) -> Vec<(MillisUtc, Instant)> {
+        let policy = self.policy();
+        let mut latest = BTreeMap::new();
+        for attached in self.all() {
+            if let Some(reading) = attached.backend.capabilities().clock
+                && let Some((_, domain)) = policy.locate(attached.backend.name())
+            {
+                let known = latest.entry(domain).or_insert(reading);
+                if known.at < reading.at {
+                    *known = reading;
+                }
+            }
+        }
+        latest
+            .into_values()
+            .map(|reading| (reading.shown, reading.at))
+            .collect()
     }
 
     /// Whether something may be written to the backend of this name.

@@ -578,7 +578,7 @@ pub const CATALOGUE: &[Metric] = &[
     gauge(
         "holdfast_raft_clock_offset_seconds",
         &[],
-        "How far this node's clock is ahead of the median of all nodes' clocks; 0 with fewer than three.",
+        "How far this node's clock is ahead of the median of nodes' and backends' clocks; 0 with fewer than three.",
     ),
     gauge(
         "holdfast_raft_clock_trusted",

@@ -1,4 +1,4 @@
-//! This node's clock among those of its peers.
+//! This node's clock among those of its peers and backends.
 //!
 //! What a peer has said is kept with the moment of the monotonic clock at which it was said, so that it can
 //! be told at any time what the peer's clock shows now. A jump of the own clock is therefore seen before the
@@ -20,13 +20,14 @@ const KEPT: Duration = Duration::from_secs(10 * 60);
 /// Clocks needed to tell which one is wrong.
 const ENOUGH: usize = 3;
 
-/// The clocks of peers, as this node has heard them.
+/// The clocks of peers and backends, as this node has heard them.
 #[derive(Debug, Default)]
 pub(crate) struct PeerClocks(Mutex<Heard>);
 
 #[derive(Debug, Default)]
 struct Heard {
     clocks: BTreeMap<NodeName, Reading>,
+    backends: Vec<Reading>,
     /// Every peer was asked once: who has said nothing by then is not there.
     asked_all: bool,
 }
@@ -38,7 +39,37 @@ struct Reading {
     at: Instant,
 }
 
+impl Reading {
+    fn counts(&self, now: Instant) -> bool {
+        now.saturating_duration_since(self.at) < KEPT
+    }
+
+    /// By how many milliseconds that clock is ahead of the own one now.
+    fn ahead(&self, own: MillisUtc, now: Instant) -> i64 {
+        let since = now.saturating_duration_since(self.at).as_millis();
+        let shows = i128::from(self.shown.0) + i128::try_from(since).unwrap_or(i128::MAX);
+        let ahead = shows - i128::from(own.0);
+        let far = if ahead < 0 { i64::MIN } else { i64::MAX };
+        i64::try_from(ahead).unwrap_or(far)
+    }
+}
+
 impl PeerClocks {
+    /// For a cluster of one, which has nobody to wait for.
+    pub(crate) fn without_peers() -> Self {
+        let clocks = Self::default();
+        clocks.asked_all();
+        clocks
+    }
+
+    /// Takes what the clocks of backends have shown and when, in the place of all that they showed before.
+    pub(crate) fn set_backends(&self, readings: &[(MillisUtc, Instant)]) {
+        self.0.lock().backends = readings
+            .iter()
+            .map(|&(shown, at)| Reading { shown, at })
+            .collect();
+    }
+
     /// Takes the answer of a peer to a question that was asked at `asked` and answered by `answered`.
     pub(crate) fn heard(&self, peer: &NodeName, shown: MillisUtc, asked: Instant, answered: Instant) {
         let exchange = answered.saturating_duration_since(asked);
@@ -57,9 +88,7 @@ impl PeerClocks {
 
     /// Milliseconds by which the median of all clocks is ahead of the own one; `None` with too few of them.
     pub(crate) fn median_ahead(&self, own: MillisUtc, at: Instant) -> Option<i64> {
-        let ahead = self.ahead(own, at);
-        let mut all: Vec<i64> = ahead.into_values().chain([0]).collect();
-        all.sort_unstable();
+        let all = self.all_ahead(own, at);
         (all.len() >= ENOUGH).then(|| median(&all))
     }
 
@@ -76,8 +105,7 @@ impl PeerClocks {
     }
 
     fn judge(&self, own: MillisUtc, at: Instant) -> ClockVerdict {
-        let mut all: Vec<i64> = self.ahead(own, at).into_values().chain([0]).collect();
-        all.sort_unstable();
+        let all = self.all_ahead(own, at);
         if all.len() < ENOUGH {
             let asked_all = self.0.lock().asked_all;
             return if asked_all {
@@ -98,21 +126,23 @@ impl PeerClocks {
         }
     }
 
+    /// By how many milliseconds every clock, the own one too, is ahead of the own one now; sorted.
+    fn all_ahead(&self, own: MillisUtc, now: Instant) -> Vec<i64> {
+        let mut all: Vec<i64> = self.ahead(own, now).into_values().chain([0]).collect();
+        let heard = self.0.lock();
+        let backends = heard.backends.iter().filter(|reading| reading.counts(now));
+        all.extend(backends.map(|reading| reading.ahead(own, now)));
+        all.sort_unstable();
+        all
+    }
+
     /// By how many milliseconds each peer's clock is ahead of the own one now.
     fn ahead(&self, own: MillisUtc, now: Instant) -> BTreeMap<NodeName, i64> {
         let mut heard = self.0.lock();
-        heard
-            .clocks
-            .retain(|_, reading| now.saturating_duration_since(reading.at) < KEPT);
+        heard.clocks.retain(|_, reading| reading.counts(now));
         let readings = heard.clocks.iter();
         readings
-            .map(|(peer, reading)| {
-                let since = now.saturating_duration_since(reading.at).as_millis();
-                let shows = i128::from(reading.shown.0) + i128::try_from(since).unwrap_or(i128::MAX);
-                let ahead = shows - i128::from(own.0);
-                let far = if ahead < 0 { i64::MIN } else { i64::MAX };
-                (peer.clone(), i64::try_from(ahead).unwrap_or(far))
-            })
+            .map(|(peer, reading)| (peer.clone(), reading.ahead(own, now)))
             .collect()
     }
 }
@@ -197,6 +227,18 @@ mod tests {
         assert_eq!(judged(NOON + 63_000), ClockVerdict::Off);
         assert_eq!(judged(NOON), ClockVerdict::Off);
         assert_eq!(clocks.median_ahead(MillisUtc(NOON), later), Some(60_000));
+    }
+
+    #[test]
+    fn a_backend_decides_between_two_nodes_while_it_is_heard_and_is_no_heir() {
+        let (at, own) = (Instant::now(), MillisUtc(NOON));
+        let clocks = clocks(&[60_000], at);
+        clocks.set_backends(&[(own, at)]);
+        assert_eq!(clocks.judge(own, at), ClockVerdict::Agrees);
+        clocks.set_backends(&[(MillisUtc(NOON + 60_000), at)]);
+        assert_eq!(clocks.judge(own, at), ClockVerdict::Off);
+        assert_eq!(clocks.agreeing(own, at).len(), 1);
+        assert_eq!(clocks.all_ahead(own, at + KEPT), [0]);
     }
 
     #[test]

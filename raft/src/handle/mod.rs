@@ -18,7 +18,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raft_machine::Effect;
-use raft_types::{BootNonce, ClusterId, DiskId, Envelope, NodeId, NodeName, Proposal, Record, SessionId};
+use raft_types::{
+    BootNonce, ClusterId, DiskId, Envelope, MillisUtc, NodeId, NodeName, Proposal, Record, SessionId,
+};
 use tokio::sync::{broadcast, watch};
 
 pub use barrier::{BarrierError, ReadIndex};
@@ -36,7 +38,7 @@ pub(crate) use reads::RoutedReads;
 pub(crate) use reports::Reports;
 pub(crate) use sole::SoleLeader;
 
-use crate::clock::{ClockVerdict, ComparedClock};
+use crate::clock::{ClockVerdict, ComparedClock, PeerClocks};
 use crate::consensus::TypeConfig;
 use crate::directory::Identity;
 use crate::error::Error;
@@ -95,6 +97,7 @@ pub(crate) struct Shared {
     pub(crate) reach: Option<Arc<Reach>>,
     pub(crate) reports: Reports,
     pub(crate) clock: ComparedClock,
+    pub(crate) clocks: Arc<PeerClocks>,
     pub(crate) barrier: Barrier,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) boots: Mutex<Boots>,
@@ -240,7 +243,12 @@ impl MetadataHandle {
         leadership
     }
 
-    /// What is to be said of this node's clock, compared with those of its peers.
+    /// Says what the clocks of all backends have shown, and when. Each counts like that of a peer.
+    pub fn set_backend_clocks(&self, readings: &[(MillisUtc, Instant)]) {
+        self.shared.clocks.set_backends(readings);
+    }
+
+    /// What is to be said of this node's clock, compared with those of its peers and backends.
     #[must_use]
     pub fn clock_verdict(&self) -> ClockVerdict {
         self.shared.clock.verdict()

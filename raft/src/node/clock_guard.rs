@@ -18,7 +18,7 @@ const ELECTION_LIMIT: Duration = Duration::from_secs(2);
 /// Looks between two tries: where nobody can take over, asking again and again would only hold up writes.
 const LOOKS_BETWEEN_TRIES: u32 = 20;
 
-/// Watches the clock of a node that has peers.
+/// Watches the clock of a node.
 pub(super) struct ClockGuard {
     pub(super) handle: MetadataHandle,
     pub(super) clock: ComparedClock,
@@ -29,7 +29,12 @@ impl ClockGuard {
     /// Runs until the node stops.
     pub(super) async fn run(self, mut stopping: watch::Receiver<bool>) {
         let metrics = ClockMetrics::register();
-        let mut said = ClockVerdict::NotYet;
+        // That a node without peers starts with too few clocks is no news.
+        let mut said = if self.handle.shared().reach.is_some() {
+            ClockVerdict::NotYet
+        } else {
+            ClockVerdict::TooFew
+        };
         let mut pause = 0;
         loop {
             let verdict = self.clock.verdict();

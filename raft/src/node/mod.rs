@@ -19,7 +19,7 @@ use raft_types::{ClusterId, DiskId, NodeId, NodeName};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::clock::{Clock, ComparedClock, NoOtherClocks, Stamper, SystemClock};
+use crate::clock::{Clock, ComparedClock, PeerClocks, Stamper, SystemClock};
 use crate::compaction::CompactionLimits;
 use crate::directory::{Identity, Phase, Store};
 use crate::error::Error;
@@ -293,12 +293,13 @@ impl Launch {
         let network = peering.map(|peering| {
             PeerNetwork::start(peering, &store, Arc::clone(&options.clock), stopping.subscribe())
         });
+        let clocks = match &network {
+            Some(network) => network.clocks(),
+            None => Arc::new(PeerClocks::without_peers()),
+        };
         let clock = ComparedClock {
             clock: options.clock,
-            others: match &network {
-                Some(network) => network.clocks(),
-                None => Arc::new(NoOtherClocks),
-            },
+            others: Arc::<PeerClocks>::clone(&clocks),
         };
         if let Some(network) = &network {
             let is_founder = store.membership().is_some_and(|known| !known.founders.is_empty());
@@ -356,6 +357,7 @@ impl Launch {
             reach: reach.clone(),
             reports: Reports::default(),
             clock: clock.clone(),
+            clocks: Arc::clone(&clocks),
             barrier: Barrier::start(
                 RoutedReads {
                     raft: raft.clone(),
@@ -394,18 +396,18 @@ impl Launch {
             tokio::spawn(reconciler.run(stopping.subscribe()));
             tokio::spawn(end_when_removed(gate.removed(), store.fatal.clone()));
             network.open(gate, raft.clone(), handle.clone(), &store.path);
-            let guard = ClockGuard {
-                handle: handle.clone(),
-                clock,
-                clocks: network.clocks(),
-            };
-            tokio::spawn(guard.run(stopping.subscribe()));
             let network = Arc::new(network);
             if let Some(reach) = reach {
                 Arc::clone(&network).announce(reach, others, stopping.subscribe());
             }
             network.compare_clocks(raft, stopping.subscribe());
         }
+        let guard = ClockGuard {
+            handle: handle.clone(),
+            clock,
+            clocks,
+        };
+        tokio::spawn(guard.run(stopping.subscribe()));
         Ok(Parts {
             handle,
             log: store.log,

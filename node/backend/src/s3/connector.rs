@@ -3,7 +3,7 @@
 //! HTTP/2 is not offered: all bodies would share one connection and its window.
 
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use aws_sdk_s3::config::http::{HttpRequest, HttpResponse};
 use aws_sdk_s3::error::{BoxError, ConnectorError};
@@ -16,10 +16,13 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::{HttpConnector as TcpConnector, capture_connection};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::{Notify, OnceCell};
 
+use super::clock;
 use super::options::Endpoint;
+use crate::capabilities::ClockReading;
 
 /// Time for two lost SYNs; after that another backend is the better bet.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,6 +40,8 @@ const MAX_DOCUMENT: usize = 16 << 20;
 pub(super) struct Connector {
     pool: Client<HttpsConnector<TcpConnector>, SdkBody>,
     scheme: Scheme,
+    /// What the last answer has said that told the time.
+    pub(super) clock: Arc<Mutex<Option<ClockReading>>>,
 }
 
 /// What the SDK does not tell of an exchange; filled in where a request carries it as an extension.
@@ -81,6 +86,7 @@ impl Connector {
         Ok(Self {
             pool,
             scheme: endpoint.scheme().clone(),
+            clock: Arc::default(),
         })
     }
 
@@ -110,9 +116,13 @@ impl HttpConnector for Connector {
         let wants_object =
             request.method() == Method::GET && matches!(request.uri().query(), None | Some("x-id=GetObject"));
         let upload = (request.method() == Method::PUT).then(|| capture_connection(&mut request));
+        let (latest, asked) = (Arc::clone(&self.clock), Instant::now());
         let response = self.pool.request(request);
         HttpConnectorFuture::new(async move {
             let response = response.await.map_err(|cause| ConnectorError::io(cause.into()))?;
+            if let Some(reading) = clock::reading(response.headers(), asked, asked.elapsed()) {
+                *latest.lock() = Some(reading);
+            }
             // A server that has refused a body unread closes the connection, and not each one says so.
             if !response.status().is_success()
                 && let Some(upload) = &upload

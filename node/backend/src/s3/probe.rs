@@ -79,6 +79,7 @@ impl S3Backend {
             timeout: self.timeout,
             versioning: Arc::clone(&self.versioning),
             findings: Arc::clone(&self.findings),
+            clock: Arc::clone(&self.clock),
             probing: Default::default(),
             names_versions: Default::default(),
             deletes_singly: Default::default(),

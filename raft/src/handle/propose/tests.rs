@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use raft_types::MillisUtc;
 
 use super::*;
-use crate::clock::{Clock, ComparedClock, NoOtherClocks};
+use crate::clock::{Clock, ComparedClock, PeerClocks};
 use crate::consensus::{Peer, log_id};
 use crate::state::Answers;
 
@@ -103,7 +103,7 @@ fn proposer() -> (Arc<Proposer>, Log) {
     let log = Log::default();
     let stamper = Stamper::new(ComparedClock {
         clock: Arc::new(Noon),
-        others: Arc::new(NoOtherClocks),
+        others: Arc::new(PeerClocks::without_peers()),
     });
     (Arc::new(Proposer::start(log.clone(), stamper)), log)
 }

@@ -1,7 +1,11 @@
 //! Backends that fail: replaced within a write, avoided by the next ones, probed.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use node_backend::capabilities::ClockReading;
+use raft::ClockVerdict;
+use raft_types::MillisUtc;
 
 use super::*;
 use crate::config::Shortage;
@@ -164,6 +168,32 @@ async fn probes_go_to_the_failing_backend_alone_until_it_is_back() {
     })
     .await;
     assert_eq!(healthy.fired(needless), 0);
+    jobs.stop().await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn c6_the_clocks_of_two_failure_domains_outvote_a_node() {
+    async fn until_verdict(world: &World, wanted: ClockVerdict) {
+        until("the verdict", || async {
+            let verdict = world.metadata.handle().clock_verdict();
+            (verdict == wanted).then_some(()).ok_or(format!("{verdict:?}"))
+        })
+        .await;
+    }
+
+    let mut world = world(2, 2, 2).await;
+    let long_ago = ClockReading {
+        shown: MillisUtc(1_000),
+        at: Instant::now(),
+    };
+    for backend in &world.backends {
+        backend.memory.tell_time(long_ago);
+    }
+    let jobs = Jobs::start(world.take_jobs());
+    until_verdict(&world, ClockVerdict::Off).await;
+    share_a_domain(&world, [0, 1]);
+    until_verdict(&world, ClockVerdict::TooFew).await;
     jobs.stop().await;
     world.finish().await;
 }
