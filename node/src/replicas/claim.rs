@@ -13,6 +13,7 @@ pub(super) struct Claim {
     epoch: InFlight,
     backend: BackendId,
     bytes: u64,
+    has_begun: bool,
 }
 
 impl Claim {
@@ -21,6 +22,7 @@ impl Claim {
             epoch,
             backend,
             bytes,
+            has_begun: false,
         }
     }
 
@@ -40,6 +42,12 @@ impl Claim {
     /// Leaves so many of them to the ticket of an attempt.
     pub(super) fn take(&mut self, stored: u64) {
         self.bytes -= stored;
+        self.has_begun = true;
+    }
+
+    /// Whether an attempt has taken some, so that the epoch counts the backend as used.
+    pub(super) fn has_begun(&self) -> bool {
+        self.has_begun
     }
 
     /// Frees what is left.

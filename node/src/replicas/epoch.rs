@@ -309,6 +309,10 @@ impl Epochs {
     ) -> Result<(Ticket, PhysicalKey), EpochsError> {
         let backend = claim.backend();
         let number = loop {
+            // Room that moves to another epoch may be taken on the way, which would fail a body in its middle.
+            if claim.has_begun() && self.is_kept_unsealed(claim.epoch()) {
+                break claim.epoch().next_attempt.fetch_add(1, Ordering::Relaxed);
+            }
             match claim.epoch().take_number(backend) {
                 Some(number) if number < self.limits.attempts => break number,
                 _ => Box::pin(self.carry_over(claim)).await?,
@@ -327,6 +331,13 @@ impl Epochs {
             Ticket::new(blob, address, stored, epoch, self.discards.clone()),
             key,
         ))
+    }
+
+    /// Whether the sealing of an epoch still waits for its claims.
+    fn is_kept_unsealed(&self, epoch: &EpochInUse) -> bool {
+        let closed = epoch.usage.lock().closed;
+        epoch.session == self.metadata.session().id()
+            && closed.is_none_or(|at| at.elapsed() < self.limits.force_seal_after)
     }
 
     /// Moves a claim out of an epoch that has ended. It is given back first: there may not be room for it twice.

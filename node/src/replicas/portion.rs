@@ -54,7 +54,7 @@ pub(crate) enum ReserveError {
 pub(super) enum Trim {
     /// Where another epoch has asked for them, or would not know that it can.
     IfWanted,
-    /// The epoch begins no more attempts.
+    /// The epoch takes no more claims.
     Always,
 }
 

@@ -261,7 +261,26 @@ async fn a_body_of_several_blobs_has_room_for_all_before_its_first_byte() {
 }
 
 #[tokio::test]
-async fn a_body_takes_its_room_along_into_the_next_epoch() {
+async fn room_is_kept_for_a_body_that_has_begun_and_asked_for_anew_for_one_that_has_not() {
+    let world = limited(Options::default(), &[QUOTA]).await;
+    let (backend, blob) = (world.backends[0].id, BlobId([7; 16]));
+    let mut begun = world.epochs.claim(backend, 2_000).await.unwrap();
+    let mut waiting = world.epochs.claim(backend, 1_000).await.unwrap();
+    let (first, _) = world.epochs.begin_within(&mut begun, blob, 1_000).await.unwrap();
+    set_quotas(&world, &[1]);
+    world.jobs.advance().await.unwrap();
+    let (second, _) = world.epochs.begin_within(&mut begun, blob, 1_000).await.unwrap();
+    let refused = world.epochs.begin_within(&mut waiting, blob, 1_000).await;
+    assert!(matches!(refused, Err(EpochsError::NoRoom { .. })), "{refused:?}");
+    assert_eq!(used_and_reserved(&world), (0, 2_000));
+    first.withdraw();
+    second.withdraw();
+    drop((begun, waiting));
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_body_stays_in_the_epoch_that_holds_its_room() {
     let epochs = EpochLimits {
         attempts: 1,
         ..EpochLimits::default()
@@ -276,7 +295,7 @@ async fn a_body_takes_its_room_along_into_the_next_epoch() {
     )
     .await;
     world.put("key", &bytes(1, 90_000)).await.unwrap();
-    assert_eq!(world.rows().epochs.len(), 3);
+    assert_eq!(world.rows().epochs.len(), 1);
     world.jobs.advance().await.unwrap();
     assert_eq!(used_and_reserved(&world), (lying_on(&world, 0), 0));
     world.finish().await;
