@@ -91,7 +91,7 @@ impl Model {
 
     fn bury_unreferenced(&mut self, id: BlobId) {
         let Some(blob) = self.blobs.get(&id) else { return };
-        let is_dead = blob.not_removing() == 0;
+        let is_dead = blob.not_removing() == 0 && blob.lost.is_none();
         if is_dead || self.references_of(id) > 0 {
             return;
         }

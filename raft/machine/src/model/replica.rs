@@ -194,7 +194,8 @@ impl Model {
 
     /// Lets all replicas of a blob be deleted that nothing refers to any more.
     pub(super) fn bury(&mut self, id: BlobId, index: u64) {
-        let Some(mut blob) = self.blobs.get(&id).cloned() else {
+        // Of a blob that was lost with its backend nothing is left to delete.
+        let Some(mut blob) = self.blobs.remove(&id).filter(|blob| !blob.replicas.is_empty()) else {
             return;
         };
         let death = Death {

@@ -11,6 +11,7 @@ mod coverage;
 mod dice;
 mod ending;
 mod history;
+mod losses;
 mod members;
 mod objects;
 mod operating;
@@ -53,9 +54,10 @@ fn live(steps: Vec<Step>) -> History {
 
 /// `PROPTEST_CASES` says how many histories; without it as many as fit into some seconds.
 fn config(cases: u32) -> ProptestConfig {
-    // Histories shrink well, and a short one is worth the wait.
+    // Histories shrink well, and a short one is worth a wait; but a failure must not look like a test that hangs.
     let config = ProptestConfig {
         max_shrink_iters: 20_000,
+        max_shrink_time: 60_000,
         ..ProptestConfig::default()
     };
     match std::env::var_os("PROPTEST_CASES") {

@@ -13,6 +13,16 @@ use super::history::History;
 pub(super) const JOBS: [&str; 2] = ["collect", "repair"];
 
 impl History {
+    pub(super) fn at_the_newest_level() -> Self {
+        let mut history = History::new();
+        let known_to = history.model.open_sessions().collect();
+        history.send_first(Command::RaiseFeatureLevel(RaiseFeatureLevel {
+            level: FeatureLevel::NEWEST,
+            known_to,
+        }));
+        history
+    }
+
     pub(super) fn drain_some_backend(&mut self, dice: &mut Dice, asking: &mut Dice) {
         let Some(place) = self.some_operator(dice, asking) else {
             return;

@@ -56,7 +56,7 @@ impl History {
         self.begin_life("node-1", DiskId([1; 16]));
     }
 
-    fn go_on(&mut self, steps: Vec<Step>) {
+    pub(super) fn go_on(&mut self, steps: Vec<Step>) {
         for (action, dice, asking) in steps {
             self.act(action, Dice::new(dice), Dice::new(asking));
         }

@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
-use raft_types::commands::{Command, RaiseFeatureLevel, Reserve, TrimReservation};
-use raft_types::{FeatureLevel, SessionId};
+use raft_types::SessionId;
+use raft_types::commands::{Command, Reserve, TrimReservation};
 
 use super::dice::{Dice, WORDS};
 use super::history::History;
@@ -15,12 +15,7 @@ fn steps(number: std::ops::Range<usize>) -> impl Strategy<Value = Vec<(Step, [u6
 }
 
 fn live(steps: Vec<(Step, [u64; WORDS])>) -> History {
-    let mut history = History::new();
-    let known_to = history.model.open_sessions().collect();
-    history.send_first(Command::RaiseFeatureLevel(RaiseFeatureLevel {
-        level: FeatureLevel::NEWEST,
-        known_to,
-    }));
+    let mut history = History::at_the_newest_level();
     for ((action, dice, asking), reserving) in steps {
         history.act(action, Dice::new(dice), Dice::new(asking));
         let dice = &mut Dice::new(reserving);
