@@ -34,7 +34,7 @@ struct Demo {
     client: [Client; 3],
     /// Its nodes inherit one folder, in which the last to start serves the inventory.
     hooks: Hooks,
-    backend: PathBuf,
+    backends: [PathBuf; 2],
 }
 
 /// Three nodes have their listeners at these distances.
@@ -98,7 +98,7 @@ impl Demo {
             welcome,
             client,
             hooks,
-            backend: data.join("backend-1"),
+            backends: ["backend-1", "backend-2"].map(|name| data.join(name)),
         }
     }
 
@@ -130,9 +130,11 @@ impl Demo {
         .await
     }
 
-    /// Audits the backend, sends a signal, waits for the end, and looks whether it has said more than it should.
+    /// Audits the backends, sends a signal, waits for the end, and looks whether it has said more than it should.
     async fn end(mut self, signal: &str) -> ExitStatus {
-        self.hooks.audit(&[self.backend.as_path()]).await;
+        self.hooks
+            .audit(&self.backends.each_ref().map(PathBuf::as_path))
+            .await;
         send(signal, self.process.id().unwrap());
         let status = wait::within("the end of the demo", PATIENCE, self.process.wait());
         let status = status.await.unwrap();
@@ -230,12 +232,18 @@ async fn a_demo_of_three_nodes_bears_the_death_of_one_stops_in_order_and_finds_i
         third.client[0].get("/demo/kept").await.expect(200).text(),
         "by all"
     );
-    wait::until("one object on the backend and nothing else", PATIENCE, || async {
-        let lies_there = backend::attempts(&data.join("backend-1"));
-        (lies_there.len() == 1)
-            .then_some(())
-            .ok_or(format!("{lies_there:?}"))
-    })
+    wait::until(
+        "one object on each backend and nothing else",
+        PATIENCE,
+        || async {
+            let lies_there = third.backends.each_ref().map(|folder| backend::attempts(folder));
+            lies_there
+                .iter()
+                .all(|attempts| attempts.len() == 1)
+                .then_some(())
+                .ok_or(format!("{lies_there:?}"))
+        },
+    )
     .await;
     assert!(third.end("TERM").await.success());
 }

@@ -102,7 +102,7 @@ fn warnings_go_to_standard_error_and_a_missing_file_is_refused() {
 }
 
 #[test]
-fn a_wrong_command_line_ends_with_2_and_what_is_not_built_with_1() {
+fn a_wrong_command_line_ends_with_2() {
     for arguments in [
         &["serve"][..],
         &[],
@@ -111,25 +111,11 @@ fn a_wrong_command_line_ends_with_2_and_what_is_not_built_with_1() {
         &["config", "check"],
         &["demo", "--access-key", "only-half"],
         &["demo", "--nodes", "0"],
+        &["demo", "--backends", "0"],
         &["demo", "--port", "65536"],
     ] {
         assert_eq!(output(arguments).0, Some(2), "{arguments:?}");
     }
-    let folder = TempDir::new().unwrap();
-    let data = folder.path().to_str().unwrap();
-    assert_eq!(
-        output(&["demo", "--backends", "2", "--data", data]),
-        (
-            Some(1),
-            String::new(),
-            "holdfast: copies on several backends are not built yet: --backends can only be 1\n".to_owned()
-        )
-    );
-    assert_eq!(
-        fs::read_dir(folder.path()).unwrap().count(),
-        0,
-        "something was made"
-    );
 }
 
 #[test]

@@ -1,15 +1,15 @@
 //! The configuration of a demo's node.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::folder::{Credentials, DemoFolder, name};
-use super::{BUCKET, PORT_STEP, USER};
+use super::{BUCKET, COPIES, PORT_STEP, USER};
 
 /// What the configurations of a demo are made of.
 pub(super) struct Embedded<'a> {
     pub(super) folder: &'a DemoFolder,
-    pub(super) backend: &'a Path,
+    pub(super) backends: &'a [PathBuf],
     pub(super) master_key: &'a Path,
     pub(super) nodes: u32,
     pub(super) port: u16,
@@ -26,16 +26,24 @@ impl Embedded<'_> {
              encryption:\n  enabled: true\n  master_key_file: {}\n\
              buckets:\n  - name: {BUCKET}\n\
              users:\n  - name: {USER}\n    access_key_id: {}\n    secret_access_key: {}\n    allowed_buckets: [\"*\"]\n\
-             backends:\n  - name: backend-1\n    type: fs\n    path: {}\n",
+             replication:\n  factor: {}\n\
+             backends:\n",
             self.address(number, 0),
             path(&self.folder.node(number)),
             path(self.master_key),
             scalar(&self.credentials.access_key),
             scalar(self.credentials.secret_key.expose()),
-            path(self.backend),
+            self.backends.len().min(COPIES as usize),
         );
+        for (number, folder) in (1..).zip(self.backends) {
+            let (folder, shared) = (path(folder), self.nodes > 1);
+            // Writing to a text cannot fail.
+            let _ = writeln!(
+                text,
+                "  - {{name: backend-{number}, type: fs, path: {folder}, shared: {shared}}}"
+            );
+        }
         if self.nodes > 1 {
-            text.push_str("    shared: true\n");
             self.cluster(number, &mut text);
         }
         text

@@ -1,6 +1,6 @@
 //! What a demo keeps in its folder: its size, its keys, its certificates.
 //!
-//! Everything is found again by the next demo; nothing that is there is replaced.
+//! Everything is found again by the next demo; no key that is there is replaced.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -11,7 +11,7 @@ use node_crypto::keys::create_key_file;
 use raft_types::NodeName;
 use time::OffsetDateTime;
 
-use super::{DemoError, MOST_NODES};
+use super::{COPIES, DemoError, MOST_NODES};
 use crate::config::Secret;
 use crate::peers::AdminName;
 use crate::pki::{self, Existing, Subject};
@@ -26,6 +26,8 @@ pub(super) const CREDENTIALS: &str = "credentials";
 const MASTER_KEY: &str = "master.key";
 /// The file that says how many nodes the demo has. Demos of one node that were begun earlier have none.
 const NODES: &str = "nodes";
+/// The file that says how many backends it has.
+const BACKENDS: &str = "backends";
 /// The folder of the certificate authority.
 const PKI: &str = "pki";
 /// Days that certificates are made for: half of what their authority lives, since a demo is not there to show
@@ -95,11 +97,30 @@ impl DemoFolder {
         keep(&path, &format!("{nodes}\n")).map_err(io_error("write", &path))
     }
 
-    /// The folder of a backend, counted from 1.
-    pub(super) fn backend(&self, number: u32) -> Result<PathBuf, DemoError> {
-        let path = self.0.join(format!("backend-{number}"));
-        make_folder(&path)?;
-        Ok(path)
+    /// The folders of the backends: as many as are asked for, else as many as there were.
+    pub(super) fn backends(&self, asked: Option<u32>) -> Result<Vec<PathBuf>, DemoError> {
+        let folder = |number| self.0.join(format!("backend-{number}"));
+        // Written down and not counted: who tries the demo removes one of them to see what happens.
+        let path = self.0.join(BACKENDS);
+        let kept = fs::read_to_string(&path)
+            .ok()
+            .and_then(|text| text.trim().parse().ok());
+        // Demos of earlier releases have one, and do not say so.
+        let found = kept.or(folder(1).exists().then_some(1));
+        let count = asked.or(found).unwrap_or(COPIES);
+        if let Some(found) = found.filter(|found| *found > count) {
+            return Err(DemoError::MoreBackends {
+                path: self.0.clone(),
+                found,
+            });
+        }
+        if kept != Some(count) {
+            keep(&path, &format!("{count}\n")).map_err(io_error("write", &path))?;
+        }
+        (1..=count)
+            .map(folder)
+            .map(|path| make_folder(&path).map(|()| path))
+            .collect()
     }
 
     /// The file of the master key.

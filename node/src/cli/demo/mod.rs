@@ -22,6 +22,8 @@ pub(super) use welcome::{Place, Welcome};
 pub(crate) const BUCKET: &str = "demo";
 /// The user that its words are written for.
 const USER: &str = "demo";
+/// Copies of each object, and the backends of a new demo: the fewest of which one can be lost.
+const COPIES: u32 = 2;
 /// How many nodes a new demo has, unless it is told: as few as go on without one of them.
 const NODES: u32 = 3;
 /// Most nodes of a demo; more are slower and show nothing new.
@@ -59,9 +61,9 @@ pub(crate) struct DemoArgs {
         hide_env_values = true
     )]
     secret_key: Option<String>,
-    /// How many backends. Copies on several are not built yet, so it can only be 1.
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
-    backends: u32,
+    /// How many backends; with several, each object lies on two [default: 2, or as many as the folder has].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=16))]
+    backends: Option<u32>,
     /// Configuration that is merged over the embedded one of each node; its buckets and users are added.
     #[arg(long, value_name = "OVERLAY.yaml")]
     config: Option<PathBuf>,
@@ -98,9 +100,17 @@ pub(crate) struct Demo {
 /// Why a demo cannot start.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DemoError {
-    /// Something was asked for that does not exist yet.
-    #[error("{0}")]
-    NotBuilt(&'static str),
+    /// The folder has more backends than were asked for.
+    #[error(
+        "the demo in {} has {found} backends and keeps them; --data with another folder begins one with fewer",
+        path.display()
+    )]
+    MoreBackends {
+        /// The folder.
+        path: PathBuf,
+        /// Its number of backends.
+        found: u32,
+    },
     /// The folder holds a demo of another size.
     #[error(
         "the demo in {} has {found} {} and keeps them; --data with another folder begins one of {asked}",
@@ -163,11 +173,6 @@ impl Demo {
     /// # Errors
     /// What is missing or wrong.
     pub(crate) fn prepare(args: &DemoArgs) -> Result<Self, DemoError> {
-        if args.backends != 1 {
-            return Err(DemoError::NotBuilt(
-                "copies on several backends are not built yet: --backends can only be 1",
-            ));
-        }
         let folder = DemoFolder::open(&args.data)?;
         let nodes = nodes_of(&folder, args.nodes)?;
         if nodes > 1 {
@@ -190,7 +195,7 @@ impl Demo {
             None => folder.credentials()?,
         };
         let embedded = embedded::Embedded {
-            backend: &folder.backend(1)?,
+            backends: &folder.backends(args.backends)?,
             master_key: &folder.master_key()?,
             folder: &folder,
             nodes,
@@ -296,7 +301,7 @@ mod tests {
             port: 9000,
             access_key: None,
             secret_key: None,
-            backends: 1,
+            backends: None,
             config: None,
         }
     }
@@ -495,12 +500,28 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_built_is_refused_in_words() {
+    fn a_demo_has_two_copies_on_two_backends_and_keeps_as_many_as_it_was_given() {
         let folder = tempfile::tempdir().unwrap();
-        let asked = DemoArgs {
-            backends: 2,
-            ..args(folder.path())
+        let start = |data, backends| {
+            let demo = Demo::prepare(&DemoArgs {
+                backends,
+                ..args(&folder.path().join(data))
+            })?;
+            let settings = demo.loader(1).load().unwrap().config.cluster;
+            Ok((settings.backends.len(), settings.replication.factor))
         };
-        assert!(matches!(Demo::prepare(&asked), Err(DemoError::NotBuilt(_))));
+        assert_eq!(start("usual", None).unwrap(), (2, 2));
+        for (asked, expected) in [
+            (Some(1), (1, 1)),
+            (None, (1, 1)),
+            (Some(3), (3, 2)),
+            (None, (3, 2)),
+        ] {
+            assert_eq!(start("grown", asked).unwrap(), expected);
+        }
+        assert!(matches!(
+            start("grown", Some(2)),
+            Err(DemoError::MoreBackends { found: 3, .. })
+        ));
     }
 }
