@@ -1,4 +1,4 @@
-//! `holdfast demo --nodes 1` as a user meets it. Demos of several nodes: `cluster-tests/tests/demo.rs`.
+//! `holdfast demo --nodes 1` as a user meets it. Demos of several nodes: `cluster-tests/tests/deployments/demo.rs`.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,0 +1,336 @@
+//! What `deploy/` ships works: three nodes run on its configurations, with only addresses and folders changed.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use cluster_tests::hooks::{self, Hooks};
+use cluster_tests::port::Port;
+use cluster_tests::{Client, backend, node, tools, wait};
+use http::Method;
+use tempfile::TempDir;
+
+/// How long a step may take. Debug builds on a busy machine are slow.
+const PATIENCE: Duration = Duration::from_secs(90);
+const ACCESS_KEY: &str = "shipped-access-key";
+const SECRET_KEY: &str = "a-secret-of-the-shipped-0123456789";
+/// The machines of the shipped configurations.
+const MACHINES: [&str; 3] = ["10.0.0.11", "10.0.0.12", "10.0.0.13"];
+
+fn deploy(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(path)
+}
+
+/// Three machines: folders and ports, and what lies on all of them.
+struct Machines {
+    folder: TempDir,
+    s3: [Port; 3],
+    peers: [Port; 3],
+    admins: [Port; 3],
+    hooks: [Hooks; 3],
+    running: Vec<Child>,
+}
+
+impl Machines {
+    /// With an authority, certificates for `names`, and a master key, made as the guides say.
+    fn new(names: [&str; 3]) -> Self {
+        let folder = TempDir::new().unwrap();
+        let machines = Self {
+            s3: [(); 3].map(|()| Port::reserve()),
+            peers: [(); 3].map(|()| Port::reserve()),
+            admins: [(); 3].map(|()| Port::reserve()),
+            hooks: [(); 3].map(|()| Hooks::make()),
+            running: Vec::new(),
+            folder,
+        };
+        let pki = machines.pki("");
+        let holdfast = |arguments: &[&str]| {
+            tools::succeed(
+                Command::new(node::binary())
+                    .args(arguments)
+                    .arg("--dir")
+                    .arg(&pki),
+            );
+        };
+        holdfast(&["pki", "init", "--cluster", "example"]);
+        for name in names {
+            holdfast(&["pki", "issue", name]);
+        }
+        private(
+            &machines.pki("master.key"),
+            "tkfuSZO8G46y4oV3sh4ZBQ48Hpr9KT9z5AAAi0UzZAo=\n",
+        );
+        fs::create_dir(machines.shared()).unwrap();
+        machines
+    }
+
+    fn pki(&self, file: &str) -> PathBuf {
+        self.folder.path().join("pki").join(file)
+    }
+
+    /// The directory that all machines see.
+    fn shared(&self) -> PathBuf {
+        self.folder.path().join("shared")
+    }
+
+    /// A folder of one machine alone.
+    fn own(&self, machine: usize, name: &str) -> PathBuf {
+        let path = self.folder.path().join(format!("machine-{machine}")).join(name);
+        fs::create_dir_all(&path).unwrap();
+        path
+    }
+
+    /// A configuration with this machine's addresses and folders in the place of those that it ships with.
+    fn installed(&self, machine: usize, yaml: &str) -> String {
+        let mut yaml = yaml.to_owned();
+        let mut replace = |from: &str, to: String| {
+            assert_eq!(yaml.matches(from).count(), 1, "{from:?} in\n{yaml}");
+            yaml = yaml.replace(from, &to);
+        };
+        for (address, port) in MACHINES.iter().zip(&self.peers) {
+            replace(&format!("{address}:9100"), port.address().to_string());
+        }
+        replace("\":9000\"", format!("\"{}\"", self.s3[machine].address()));
+        replace("\":9100\"", format!("\"{}\"", self.peers[machine].address()));
+        replace("\":9200\"", format!("\"{}\"", self.admins[machine].address()));
+        let data = self.own(machine, "data");
+        replace(
+            "/var/lib/holdfast/metadata",
+            data.join("metadata").display().to_string(),
+        );
+        replace("/srv/holdfast", self.shared().display().to_string());
+        yaml
+    }
+
+    /// Runs a node as its machine would.
+    fn run(&mut self, machine: usize, arguments: &[String]) {
+        let log = fs::File::create(self.own(machine, "").join("log")).unwrap();
+        let child = Command::new(node::binary())
+            .args(arguments)
+            .env(hooks::VARIABLE, self.hooks[machine].path())
+            .env("HOLDFAST_ADMIN_ACCESS_KEY", ACCESS_KEY)
+            .env("HOLDFAST_ADMIN_SECRET_KEY", SECRET_KEY)
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(log)
+            .spawn()
+            .unwrap();
+        self.running.push(child);
+    }
+
+    /// Writes through the first node and reads through the others.
+    async fn assert_one_cluster(&self) {
+        let clients: Vec<_> = self
+            .s3
+            .iter()
+            .map(|port| Client::new(port.address(), ACCESS_KEY, SECRET_KEY))
+            .collect();
+        for (machine, client) in clients.iter().enumerate() {
+            wait::until("a node that is ready", PATIENCE, || async {
+                match client.try_send(Method::GET, "/health/ready", &[], &[], "").await {
+                    Ok(answer) if answer.status == 200 => Ok(()),
+                    answer => {
+                        let log = fs::read_to_string(self.own(machine, "").join("log"));
+                        Err(format!("{answer:?}\n{}", log.unwrap_or_default()))
+                    }
+                }
+            })
+            .await;
+        }
+        clients[0].put("/shipped", "").await.expect(200);
+        clients[0].put("/shipped/one", "for all").await.expect(200);
+        for client in &clients {
+            assert_eq!(client.get("/shipped/one").await.expect(200).text(), "for all");
+        }
+        wait::until("one object on the backend and nothing else", PATIENCE, || async {
+            let lies_there = backend::attempts(&self.shared());
+            (lies_there.len() == 1)
+                .then_some(())
+                .ok_or(format!("{lies_there:?}"))
+        })
+        .await;
+        self.hooks[0].audit(&[&self.shared()]).await;
+    }
+}
+
+impl Drop for Machines {
+    fn drop(&mut self) {
+        for node in &mut self.running {
+            let _ = node.kill();
+            let _ = node.wait();
+        }
+    }
+}
+
+fn private(path: &Path, content: &str) {
+    fs::write(path, content).unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_nodes_on_the_shipped_configurations_are_one_cluster() {
+    let mut machines = Machines::new(["node-1", "node-2", "node-3"]);
+    let shipped = [1, 2, 3].map(|node| {
+        let path = deploy("three-nodes").join(format!("node-{node}.yaml"));
+        fs::read_to_string(path).unwrap()
+    });
+    for machine in 0..3 {
+        let name = format!("node-{}", machine + 1);
+        let only_difference = shipped[0].replacen("node_name: node-1\n", &format!("node_name: {name}\n"), 1);
+        assert_eq!(
+            shipped[machine], only_difference,
+            "whoever changes one file changes all"
+        );
+
+        // The files of this machine, where its configuration looks for them.
+        let etc = machines.own(machine, "etc");
+        for (from, to) in [
+            ("ca.crt", "ca.crt"),
+            ("cluster.secret", "cluster.secret"),
+            ("master.key", "master.key"),
+            (&format!("{name}.crt"), "node.crt"),
+            (&format!("{name}.key"), "node.key"),
+        ] {
+            fs::copy(machines.pki(from), etc.join(to)).unwrap();
+        }
+        let yaml = machines.installed(machine, &shipped[machine]);
+        let yaml = yaml.replace("/etc/holdfast", etc.to_str().unwrap());
+        let config = etc.join("holdfast.yaml");
+        private(&config, &yaml);
+        machines.run(
+            machine,
+            &["serve".into(), "--config".into(), config.display().to_string()],
+        );
+    }
+    machines.assert_one_cluster().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_the_nomad_job_renders_for_its_three_allocations_is_one_cluster() {
+    const TEST: &str = "what_the_nomad_job_renders_for_its_three_allocations_is_one_cluster";
+    let Some(hcl) = tools::find_or_skip(TEST, "hcl2tojson") else {
+        return;
+    };
+    // The interpreter whose packages hold the parser.
+    let python = hcl.with_file_name("python");
+    let mut machines = Machines::new(["node-0", "node-1", "node-2"]);
+    private(&machines.pki("access.key"), ACCESS_KEY);
+    private(&machines.pki("secret.key"), SECRET_KEY);
+    let mut items = vec![
+        ("ca_crt".to_owned(), "ca.crt".to_owned()),
+        ("cluster_secret".to_owned(), "cluster.secret".to_owned()),
+        ("master_key".to_owned(), "master.key".to_owned()),
+        ("access_key".to_owned(), "access.key".to_owned()),
+        ("secret_key".to_owned(), "secret.key".to_owned()),
+    ];
+    for node in 0..3 {
+        for kind in ["crt", "key"] {
+            items.push((format!("node_{node}_{kind}"), format!("node-{node}.{kind}")));
+        }
+    }
+    for machine in 0..3 {
+        let secrets = machines.own(machine, "secrets");
+        let mut render = Command::new(&python);
+        render
+            .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tools/render_nomad_job.py"))
+            .arg(deploy("nomad/holdfast.nomad.hcl"))
+            .arg(machine.to_string())
+            .arg(&secrets);
+        for (item, file) in &items {
+            render.arg(format!("{item}={}", machines.pki(file).display()));
+        }
+        let rendered = tools::succeed(&mut render);
+        let arguments: Vec<_> = String::from_utf8(rendered.stdout)
+            .unwrap()
+            .lines()
+            .map(str::to_owned)
+            .collect();
+        let config = secrets.join("holdfast.yaml");
+        let yaml = machines.installed(machine, &fs::read_to_string(&config).unwrap());
+        fs::remove_file(&config).unwrap();
+        private(&config, &yaml);
+        machines.run(machine, &arguments);
+    }
+    machines.assert_one_cluster().await;
+}
+
+#[test]
+fn units_start_a_node_again_for_as_long_as_it_takes_unless_only_an_operator_can_help() {
+    for unit in ["three-nodes/holdfast.service", "examples/holdfast.service"] {
+        let lines = fs::read_to_string(deploy(unit)).unwrap();
+        for wanted in ["StartLimitIntervalSec=0", "RestartPreventExitStatus=5"] {
+            assert!(lines.lines().any(|line| line == wanted), "{unit}: {wanted}");
+        }
+    }
+}
+
+#[test]
+fn the_unit_of_a_node_is_accepted_and_hardened() {
+    const TEST: &str = "the_unit_of_a_node_is_accepted_and_hardened";
+    /// Most that `systemd-analyze security` may see in it, in tenths of its points: 100 is no protection at all.
+    const EXPOSURE: &str = "15";
+    let Some(analyze) = tools::find_or_skip(TEST, "systemd-analyze") else {
+        return;
+    };
+    let folder = TempDir::new().unwrap();
+    let unit = fs::read_to_string(deploy("three-nodes/holdfast.service")).unwrap();
+    let installed = unit.replace("/usr/local/bin/holdfast", node::binary().to_str().unwrap());
+    assert_ne!(unit, installed);
+    let path = folder.path().join("holdfast.service");
+    fs::write(&path, installed).unwrap();
+    let verified = tools::succeed(Command::new(&analyze).arg("verify").arg(&path));
+    let words = String::from_utf8_lossy(&verified.stderr).into_owned();
+    let ours: Vec<_> = words
+        .lines()
+        .filter(|line| line.contains("holdfast.service"))
+        .collect();
+    assert!(ours.is_empty(), "{ours:?}");
+    tools::succeed(
+        Command::new(&analyze)
+            .args(["security", "--offline=true", "--threshold", EXPOSURE])
+            .arg(&path),
+    );
+}
+
+#[test]
+fn an_upgrade_is_tested_from_what_has_landed_last() {
+    let test = "an_upgrade_is_tested_from_what_has_landed_last";
+    let Some(git) = tools::find_or_skip(test, "git") else {
+        return;
+    };
+    let folder = TempDir::new().unwrap();
+    let (checkout, target) = (folder.path().join("checkout"), folder.path().join("target"));
+    fs::create_dir_all(checkout.join("deploy")).unwrap();
+    fs::create_dir_all(target.join("debug")).unwrap();
+    fs::write(target.join("debug/holdfast"), "what a build has made").unwrap();
+    fs::copy(deploy("test-upgrade"), checkout.join("deploy/test-upgrade")).unwrap();
+    let git = |arguments: &[&str]| {
+        let mut git = Command::new(&git);
+        git.args(["-c", "user.name=t", "-c", "user.email=t@example.com"]);
+        tools::succeed(git.args(arguments).current_dir(&checkout));
+    };
+    let from = |commit: &[&str]| {
+        let mut script = Command::new(checkout.join("deploy/test-upgrade"));
+        // Builds nothing, and tests nothing.
+        script
+            .args(commit)
+            .env("CARGO", "true")
+            .env("CARGO_TARGET_DIR", &target);
+        let said = String::from_utf8(tools::succeed(&mut script).stderr).unwrap();
+        said.trim().rsplit(' ').next().unwrap_or_default().to_owned()
+    };
+    git(&["init", "-q", "-b", "main"]);
+    git(&["add", "."]);
+    for landed in ["first", "second", "third"] {
+        git(&["commit", "-q", "--allow-empty", "-m", landed]);
+    }
+    assert_eq!(from(&[]), "second", "on the main branch itself");
+    git(&["checkout", "-q", "-b", "work"]);
+    for own in ["begun", "done"] {
+        git(&["commit", "-q", "--allow-empty", "-m", own]);
+    }
+    assert_eq!(from(&[]), "third", "on a branch, without a remote");
+    assert_eq!(from(&["main~2"]), "first", "by name");
+}

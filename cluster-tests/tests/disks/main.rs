@@ -1,0 +1,17 @@
+//! A node on disks that fill up, fail, hang and lose power: one file per fault.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking"
+)]
+
+mod backend_disk_fails;
+mod backend_disk_hangs;
+mod backend_disk_slow;
+mod data_disk_fails;
+mod power_loss;
+mod power_loss_boundaries;
+mod power_loss_first_start;
+mod power_loss_log_switch;

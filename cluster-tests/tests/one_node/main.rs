@@ -1,0 +1,17 @@
+//! What a node promises by itself: one file per property.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking"
+)]
+
+mod acknowledged;
+mod backends_of_the_file;
+mod encryption_switched;
+mod front_end;
+mod golden_directories;
+mod history;
+mod racing_creates;
+mod shell;

@@ -1,0 +1,19 @@
+//! The life of a cluster, and what its operator does to it: one file per property.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking"
+)]
+
+mod admin;
+mod fast_restart;
+mod first_writes;
+mod golden_clusters;
+mod leader_cut_off;
+mod membership;
+mod new_life;
+mod node_down;
+mod read_after_write;
+mod readiness;
