@@ -1,55 +1,83 @@
-//! Which backends should hold the keyring, as backends come and go.
+//! Which backends should hold the keyring: all that stay, so that it survives whatever a blob survives (ADR 5).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::keys::Table;
-use raft_types::records::BackendState;
+use raft_types::BackendId;
+use raft_types::records::{BackendState, KeyringRecord};
 
 use crate::replicas::{AttachedBackend, Backends};
 
-/// Backends that hold the keyring; with fewer attached, all of them.
-pub(super) const KEYRING_COPIES: usize = 2;
+/// Turns between two tries at most, 17 minutes by default: a provider that refuses for good bills every one.
+const LONGEST_PAUSE: u64 = 1024;
 
-/// Decides when a keyring that says the right thing is written again.
+/// Decides when backends that lack the keyring are offered it.
 #[derive(Debug, Default)]
 pub(super) struct Holders {
-    /// Revision of keys or backends at which a further copy was last tried for. Once each: a backend that refuses it
-    /// must not cost the other a write at every turn.
-    tried: AtomicU64,
+    shortage: Mutex<Shortage>,
+}
+
+/// For how many turns the same backends have lacked the same keyring.
+#[derive(Debug, Default)]
+struct Shortage {
+    revision: u64,
+    lacking: Vec<BackendId>,
+    turns: u64,
 }
 
 impl Holders {
-    /// Whether it lies on a backend that leaves, or on too few, and could lie better.
-    pub(super) fn should_change(&self, tables: &impl ReadTables, backends: &Backends) -> Result<bool, Fault> {
-        let Some(keyring) = queries::keyring(tables)? else {
-            return Ok(false);
-        };
-        let (mut usable, mut has_leaving) = (Vec::new(), false);
-        for (id, row) in queries::backends(tables)? {
-            has_leaving |= is_leaving(row.state) && keyring.backends.contains(&id);
-            if row.state == BackendState::Active && backends.is_usable(id) {
-                usable.push(id);
-            }
+    /// The backends that are to get a copy at this turn: at once, then at pauses that double.
+    pub(super) fn due(
+        &self,
+        tables: &impl ReadTables,
+        backends: &Backends,
+        keyring: &KeyringRecord,
+    ) -> Result<Vec<Arc<AttachedBackend>>, Fault> {
+        let mut targets = eligible(tables, backends)?;
+        targets
+            .retain(|attached| backends.is_usable(attached.id) && !keyring.backends.contains(&attached.id));
+        if targets.is_empty() {
+            return Ok(targets);
         }
-        if has_leaving {
-            return Ok(!usable.is_empty());
+        let lacking: Vec<_> = targets.iter().map(|attached| attached.id).collect();
+        let mut shortage = self.shortage.lock();
+        if shortage.revision != keyring.revision || shortage.lacking != lacking {
+            *shortage = Shortage {
+                revision: keyring.revision,
+                lacking,
+                turns: 0,
+            };
         }
-        let revision = keyring.revision.max(queries::revision(tables, Table::Backends)?);
-        let is_short = keyring.backends.len() < usable.len().min(KEYRING_COPIES);
-        Ok(is_short && self.tried.swap(revision, Ordering::Relaxed) != revision)
+        shortage.turns += 1;
+        let is_due = shortage.turns.is_power_of_two() || shortage.turns.is_multiple_of(LONGEST_PAUSE);
+        Ok(if is_due { targets } else { Vec::new() })
     }
 }
 
-/// The attached backends that may take a keyring.
+/// Whether the keyring lies on a backend that leaves, and another could take it.
+pub(super) fn should_move(tables: &impl ReadTables, backends: &Backends) -> Result<bool, Fault> {
+    let Some(keyring) = queries::keyring(tables)? else {
+        return Ok(false);
+    };
+    let (mut has_leaving, mut has_usable) = (false, false);
+    for (id, row) in queries::backends(tables)? {
+        has_leaving |= is_leaving(row.state) && keyring.backends.contains(&id);
+        has_usable |= row.state == BackendState::Active && backends.is_usable(id);
+    }
+    Ok(has_leaving && has_usable)
+}
+
+/// The attached backends that may take a keyring. One that the settings have dropped is still attached.
 pub(super) fn eligible(
     tables: &impl ReadTables,
     backends: &Backends,
 ) -> Result<Vec<Arc<AttachedBackend>>, Fault> {
+    let policy = backends.policy();
     let staying = queries::backends(tables)?
         .into_iter()
-        .filter(|(_, row)| !is_leaving(row.state));
+        .filter(|(_, row)| !is_leaving(row.state))
+        .filter(|(_, row)| policy.backends.iter().any(|listed| listed.name == row.name));
     Ok(staying.filter_map(|(id, _)| backends.get(id)).collect())
 }
 

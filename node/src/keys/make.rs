@@ -12,15 +12,15 @@ use raft_machine::queries;
 use raft_types::commands::{ActivateKey, ProveKey, RecordKeyring};
 use raft_types::keys::Table;
 use raft_types::records::{BlobContent, BucketRecord, Identity, KeyState};
-use raft_types::{BucketId, Command, KeyVersion, Outcome, Rejection, SessionId};
+use raft_types::{BackendId, BucketId, Command, KeyVersion, Outcome, Rejection, SessionId};
 
 use super::contents::{self, ContentsError};
-use super::holders::{self, Holders, KEYRING_COPIES};
+use super::holders::{self, Holders};
 use super::keyring_object::{self, KeyringObjectError};
 use super::stored::WrappedBucketKey;
 use super::table::KeyTable;
 use crate::metadata::Metadata;
-use crate::replicas::Backends;
+use crate::replicas::{AttachedBackend, Backends};
 
 /// How long a new key waits for the proofs of the other nodes: far longer than the leader needs to find that
 /// one of them is away.
@@ -393,12 +393,13 @@ impl BucketKeys {
         if queries::rebuild_pending(&self.metadata.local()).map_err(ContentsError::from)? {
             return Ok(());
         }
-        let moves = self
-            .holders
-            .should_change(&self.metadata.local(), &self.backends)
-            .map_err(ContentsError::from)?;
-        if (!moves && self.is_keyring_current()?) || self.sealing.master().is_none() {
+        let Some(own) = self.sealing.master() else {
             return Ok(());
+        };
+        let moves =
+            holders::should_move(&self.metadata.local(), &self.backends).map_err(ContentsError::from)?;
+        if !moves && self.is_keyring_current()? {
+            return self.add_missing_copies(own).await;
         }
         let _only_one = self.making.lock().await;
         if !moves && self.is_keyring_current()? {
@@ -407,13 +408,40 @@ impl BucketKeys {
         let Some(contents) = self.write_keyring().await? else {
             return Ok(());
         };
-        // Backends that hold no copy of this one may hold one of an earlier one.
-        let all = self.backends.all();
-        let removing = all
+        // One that stays and has refused this keyring keeps the earlier one, which opens nearly all that lies there.
+        let staying =
+            holders::eligible(&self.metadata.local(), &self.backends).map_err(ContentsError::from)?;
+        let mut leaving = self.backends.all();
+        leaving.retain(|attached| staying.iter().all(|other| other.id != attached.id));
+        let removing = leaving
             .iter()
             .map(|attached| keyring_object::remove_earlier(attached, &contents));
         join_all(removing).await;
         Ok(())
+    }
+
+    /// Offers the recorded keyring to backends that lack it. Costs its holders no request, and holds up no new key.
+    async fn add_missing_copies(&self, own: &Master) -> Result<(), KeysError> {
+        let Some(keyring) = queries::keyring(&self.metadata.local()).map_err(ContentsError::from)? else {
+            return Ok(());
+        };
+        let due = self
+            .holders
+            .due(&self.metadata.local(), &self.backends, &keyring)
+            .map_err(ContentsError::from)?;
+        if due.is_empty() {
+            return Ok(());
+        }
+        let contents = self.keyring_contents(own)?;
+        // The keys have just changed: the next turn writes to all.
+        if contents.revision != keyring.revision {
+            return Ok(());
+        }
+        // Refusals are logged, and tried again.
+        let Ok(verified) = write_copies(due, &contents, &own.key).await else {
+            return Ok(());
+        };
+        self.record_keyring(&contents, &verified, keyring.backends).await
     }
 
     /// Whether the keyring that was written last says what the state does. None is needed before the first
@@ -431,7 +459,25 @@ impl BucketKeys {
         let Some(own) = self.sealing.master() else {
             return Ok(None);
         };
-        let master = &own.key;
+        let contents = self.keyring_contents(own)?;
+        let eligible =
+            holders::eligible(&self.metadata.local(), &self.backends).map_err(ContentsError::from)?;
+        let (usable, down): (Vec<_>, Vec<_>) = eligible
+            .into_iter()
+            .partition(|attached| self.backends.is_usable(attached.id));
+        let mut written = write_copies(usable, &contents, &own.key).await;
+        // A write waits for this, so a backend that is down is tried only where no other has taken it.
+        for attached in down {
+            if written.is_err() {
+                written = write_copies(vec![attached], &contents, &own.key).await;
+            }
+        }
+        let verified = written?;
+        self.record_keyring(&contents, &verified, Vec::new()).await?;
+        Ok(Some(contents))
+    }
+
+    fn keyring_contents(&self, own: &Master) -> Result<KeyringContents, KeysError> {
         let mut contents = self.read_contents()?;
         if contents.masters.is_empty() {
             // The last key is gone: what vouches for a keyring without keys is the master key still.
@@ -439,49 +485,30 @@ impl BucketKeys {
             contents.active_master = Some(entry.version);
             contents.masters.push(entry);
         }
-        let mut verified = Vec::new();
-        let mut last = None;
-        let mut backends =
-            holders::eligible(&self.metadata.local(), &self.backends).map_err(ContentsError::from)?;
-        backends.sort_by_cached_key(|attached| !self.backends.is_usable(attached.id));
-        for attached in backends {
-            // A write waits for this, so a backend that is down is tried only where no other has taken it.
-            let enough = if self.backends.is_usable(attached.id) {
-                KEYRING_COPIES
-            } else {
-                1
-            };
-            if verified.len() >= enough {
-                break;
-            }
-            match keyring_object::write(&attached, &contents, master).await {
-                Ok(()) => verified.push(attached),
-                Err(error) => {
-                    tracing::warn!(
-                        backend = %attached.backend.name(),
-                        error = &error as &dyn std::error::Error,
-                        "the keyring could not be written"
-                    );
-                    last = Some(error);
-                }
-            }
-        }
-        if verified.is_empty() {
-            return Err(KeysError::Keyring(last));
-        }
+        Ok(contents)
+    }
+
+    /// Records that the keyring lies on `verified`, beside the `backends` that held it before.
+    async fn record_keyring(
+        &self,
+        contents: &KeyringContents,
+        verified: &[Arc<AttachedBackend>],
+        mut backends: Vec<BackendId>,
+    ) -> Result<(), KeysError> {
+        backends.extend(verified.iter().map(|attached| attached.id));
         let record = RecordKeyring {
             revision: contents.revision,
-            backends: verified.iter().map(|attached| attached.id).collect(),
+            backends,
         };
         match self.metadata.execute(Command::RecordKeyring(record)).await? {
-            Outcome::Done => Ok(Some(contents)),
+            Outcome::Done => Ok(()),
             // Another node has written that of later keys, and may have looked for earlier ones before this one
             // was there.
             Outcome::Rejected(Rejection::Changed) => {
                 for attached in verified {
-                    keyring_object::take_back(&attached, &contents).await;
+                    keyring_object::take_back(attached, contents).await;
                 }
-                Ok(Some(contents))
+                Ok(())
             }
             outcome => Err(KeysError::Refused {
                 command: "RecordKeyring",
@@ -503,6 +530,38 @@ impl BucketKeys {
             }),
         }
     }
+}
+
+/// Writes a keyring to all `targets` at once. Returns those on which it was verified: at least one.
+async fn write_copies(
+    targets: Vec<Arc<AttachedBackend>>,
+    contents: &KeyringContents,
+    master: &MasterKey,
+) -> Result<Vec<Arc<AttachedBackend>>, KeysError> {
+    let results = join_all(
+        targets
+            .iter()
+            .map(|attached| keyring_object::write(attached, contents, master)),
+    )
+    .await;
+    let (mut verified, mut last) = (Vec::new(), None);
+    for (attached, result) in targets.into_iter().zip(results) {
+        match result {
+            Ok(()) => verified.push(attached),
+            Err(error) => {
+                tracing::warn!(
+                    backend = %attached.backend.name(),
+                    error = &error as &dyn std::error::Error,
+                    "the keyring could not be written"
+                );
+                last = Some(error);
+            }
+        }
+    }
+    if verified.is_empty() {
+        return Err(KeysError::Keyring(last));
+    }
+    Ok(verified)
 }
 
 fn read_table(metadata: &Metadata, identity: &Identity, sealing: &Sealing) -> Result<KeyTable, KeysError> {

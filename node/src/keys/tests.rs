@@ -76,9 +76,9 @@ async fn a_key_wraps_nothing_before_its_keyring_was_verified_on_a_backend() {
 }
 
 #[tokio::test]
-async fn the_keyring_lies_on_two_backends_and_on_others_where_one_of_them_fails() {
+async fn the_keyring_lies_on_every_backend_that_takes_it() {
     let world = World::with(Options {
-        backends: 3,
+        backends: 4,
         ..Options::default()
     })
     .await;
@@ -90,8 +90,38 @@ async fn the_keyring_lies_on_two_backends_and_on_others_where_one_of_them_fails(
         Fault::FailBefore(|| ErrorKind::Full),
     );
     world.put("k", &bytes(1, 100)).await.unwrap();
-    let found: Vec<_> = (0..3).map(|backend| keyrings(&world, backend).len()).collect();
-    assert_eq!(found, [0, 1, 1]);
+    let found: Vec<_> = (0..4).map(|backend| keyrings(&world, backend).len()).collect();
+    assert_eq!(found, [0, 1, 1, 1]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_backend_that_refuses_a_keyring_keeps_the_earlier_one_and_is_tried_ever_more_seldom() {
+    let world = World::with(Options::two_copies()).await;
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    let earlier = keyrings(&world, 1);
+    let [healthy, refusing] = [0, 1].map(|backend| world.backends[backend].script.clone());
+    let full = Fault::FailBefore(|| ErrorKind::Full);
+    let tries = refusing.on(Operation::Put, When::Always, full.clone());
+    let turns = async |count: u32| {
+        for _ in 0..count {
+            world.keys.keep_keyring().await.unwrap();
+        }
+    };
+    // The activation of the key has left a keyring to write.
+    turns(1).await;
+    assert_ne!(keyrings(&world, 0), earlier);
+    let needless = healthy.on(Operation::Put, When::Always, full.clone());
+    turns(8).await;
+    assert_eq!(refusing.fired(tries), 1 + 4);
+    assert_eq!(keyrings(&world, 1), earlier);
+
+    refusing.end_all();
+    turns(8).await;
+    assert_eq!(keyrings(&world, 1), keyrings(&world, 0));
+    let further = refusing.on(Operation::Put, When::Always, full);
+    turns(16).await;
+    assert_eq!((healthy.fired(needless), refusing.fired(further)), (0, 0));
     world.finish().await;
 }
 
@@ -144,10 +174,9 @@ async fn the_key_of_a_deleted_bucket_leaves_a_backend_that_takes_no_keyring_any_
         ..Options::default()
     })
     .await;
-    let full = Fault::FailBefore(|| ErrorKind::Full);
-    on_keyrings(&world, 0, Operation::Put, When::First(1), full);
     world.put("k", &bytes(1, 100)).await.unwrap();
     assert_eq!(keyrings(&world, 2).len(), 1);
+    world.change_policy(|policy| policy.backends.truncate(2));
     world.delete("k").await.unwrap();
     world.delete_bucket().await.unwrap();
     world.keys.keep_keyring().await.unwrap();
