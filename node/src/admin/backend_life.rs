@@ -33,7 +33,7 @@ impl Office {
         let named = self.find_backend(name.clone()).await;
         match action {
             BackendAction::Attach if matches!(named, Err(Error::NotFound(_))) => self.enter(&name).await,
-            BackendAction::Attach => self.restore_identity(&named?).await,
+            BackendAction::Attach => self.restore_system_objects(&named?).await,
             BackendAction::Drain => self.drain(&named?, DrainGoal::Empty).await,
             BackendAction::DrainAndRemove => self.drain(&named?, DrainGoal::Remove).await,
             BackendAction::Cancel => self.cancel(&named?).await,
@@ -78,7 +78,7 @@ impl Office {
             .map_err(|error| Error::Unavailable(chain(&error)))
     }
 
-    async fn restore_identity(&self, backend: &Named) -> Result<(), Error> {
+    async fn restore_system_objects(&self, backend: &Named) -> Result<(), Error> {
         if backend.row.state == BackendState::Attaching {
             return Ok(());
         }
@@ -95,7 +95,11 @@ impl Office {
                  `backends remove --accept-loss` and attach it anew",
             ));
         }
-        attached.restore_identity().await.map_err(failed)
+        attached.restore_identity().await.map_err(failed)?;
+        self.keys
+            .restore_keyring()
+            .await
+            .map_err(|error| Error::Unavailable(chain(&error)))
     }
 
     async fn drain(&self, backend: &Named, goal: DrainGoal) -> Result<(), Error> {

@@ -420,6 +420,19 @@ impl BucketKeys {
         Ok(())
     }
 
+    /// Writes the keyring again, if there is one: a backend may have lost the copy that the state knows of.
+    ///
+    /// # Errors
+    /// No backend took it. One that refuses alone is no holder any more, so the leader goes on trying.
+    pub(crate) async fn restore_keyring(&self) -> Result<(), KeysError> {
+        let recorded = queries::keyring(&self.metadata.local()).map_err(ContentsError::from)?;
+        let is_rebuilding = queries::rebuild_pending(&self.metadata.local()).map_err(ContentsError::from)?;
+        if recorded.is_none() || is_rebuilding {
+            return Ok(());
+        }
+        self.write_keyring().await.map(drop)
+    }
+
     /// Offers the recorded keyring to backends that lack it. Costs its holders no request, and holds up no new key.
     async fn add_missing_copies(&self, own: &Master) -> Result<(), KeysError> {
         let Some(keyring) = queries::keyring(&self.metadata.local()).map_err(ContentsError::from)? else {

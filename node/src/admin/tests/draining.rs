@@ -335,6 +335,22 @@ async fn c7_a_dead_backend_is_given_up_with_a_list_of_what_is_lost() {
 }
 
 #[tokio::test]
+async fn attach_writes_a_lost_keyring_again() {
+    let world = world().await;
+    world.keys.keep_keyring().await.unwrap();
+    let memory = &world.backends[0].memory;
+    let keyring = memory
+        .keys()
+        .into_iter()
+        .find(|key| key.contains("/keyring/"))
+        .unwrap();
+    assert!(memory.lose(IDENTITY) && memory.lose(&keyring));
+    change(&world, BackendAction::Attach).await.unwrap();
+    assert!(memory.bytes(&keyring).is_some());
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn c2_attach_writes_a_missing_identity_but_not_into_an_empty_or_foreign_place() {
     let world = world().await;
     let memory = &world.backends[0].memory;
