@@ -16,7 +16,7 @@ pub(crate) struct NodeReport {
     pub(crate) horizon: u64,
     /// Backends whose identity the node has read and found to be ours.
     pub(crate) identified: Vec<BackendId>,
-    /// Backends whose circuits are open there: a hint, which other nodes check for themselves.
+    /// Backends that fail there, or lack our identity: a hint, which other nodes check for themselves.
     pub(crate) failing: Vec<BackendId>,
     /// How the node is.
     pub(crate) about: About,

@@ -47,15 +47,16 @@ impl Backends {
         node_planner::read_order(replicas, |id| self.health(id));
     }
 
-    /// The backends whose circuits are open here.
+    /// The backends whose circuits are open here, or that were found not to be ours: an emptied one fails no
+    /// request and gets no suspects, so nothing else would tell the leader.
     pub(crate) fn failing(&self) -> Vec<BackendId> {
         let all = self.all().into_iter();
-        all.filter(|attached| attached.circuit.reading().open_for.is_some())
+        all.filter(|attached| attached.circuit.reading().open_for.is_some() || !attached.takes_writes())
             .map(|attached| attached.id)
             .collect()
     }
 
-    /// Notes which circuits are open on other nodes.
+    /// Notes which backends are failing on other nodes.
     pub(crate) fn take_hints(&self, failing: &BTreeSet<BackendId>) {
         for attached in self.all() {
             if failing.contains(&attached.id) {

@@ -149,6 +149,19 @@ async fn a_hint_is_checked_and_opens_only_what_fails_here_too() {
 }
 
 #[tokio::test]
+async fn an_emptied_backend_is_found_by_a_hint_and_told_to_the_others() {
+    let world = world(2, 1, 1).await;
+    world.change_policy(|policy| policy.breaker.enabled = true);
+    let id = world.backends[0].id;
+    assert!(world.backends[0].memory.lose(".holdfast/identity"));
+    world.attached.take_hints(&BTreeSet::from([id]));
+    world.attached.get(id).unwrap().probe_if_due().await;
+    assert!(world.attached.health(id).away_for.is_some());
+    assert_eq!(world.attached.failing(), [id]);
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn probes_go_to_the_failing_backend_alone_until_it_is_back() {
     let mut world = world(2, 2, 2).await;
     // The activation of the key has left the jobs a keyring to write and read back.
