@@ -189,6 +189,17 @@ fn a_suspect_that_was_replaced_in_place_goes_although_the_blob_stays_short() {
 }
 
 #[test]
+fn a_suspect_on_a_full_backend_stays_until_there_is_room_for_its_replacement() {
+    let mut case = Case::new(2, 2, &[(0, Suspect), (1, Present)]);
+    case.damage(0);
+    case.policy.backends[0].used = 110;
+    case.policy.backends[0].quota = Some(110);
+    assert_eq!(case.run(), ["verify 0", "NoTarget"]);
+    case.policy.backends[0].quota = Some(220);
+    assert_eq!(case.run(), ["verify 0", "copy 1 to 0", "remove 0"]);
+}
+
+#[test]
 fn m4_suspects_never_remove_each_other() {
     let mut case = Case::new(1, 3, &[(0, Suspect), (1, Suspect)]);
     case.damage(0);
