@@ -131,7 +131,7 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
     loop {
         tokio::time::sleep(pause).await;
         let waited = std::mem::replace(&mut pause, INTERVAL);
-        if adapter == Adapter::Current && parts.backends.takes_writes(&settings.name) {
+        if adapter == Adapter::Current && !needs_opening(&parts.backends, &settings) {
             told = None;
             continue;
         }
@@ -149,6 +149,12 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
             told = Some(why);
         }
     }
+}
+
+/// A directory's adapter holds its root open, and that descriptor stays dead when the disk is mounted again.
+pub(super) fn needs_opening(backends: &Backends, settings: &BackendSettings) -> bool {
+    let is_directory = matches!(settings.kind, BackendKind::Fs { .. });
+    !backends.takes_writes(&settings.name) || (is_directory && backends.is_cut_off(&settings.name))
 }
 
 async fn attach(parts: &AttachParts, settings: &BackendSettings) -> Result<(), AttachError> {

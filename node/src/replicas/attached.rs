@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use node_backend::breaker::{Breaker, Circuit, CircuitState};
 use node_backend::identity::{Identity, Verdict};
-use node_backend::{Backend, BackendKey, Guard, KeyError, KeyPrefix};
+use node_backend::{Backend, BackendKey, ErrorKind, Guard, KeyError, KeyPrefix};
 use parking_lot::Mutex;
 use raft_types::address::PhysicalKey;
 use raft_types::ids::BackendId;
@@ -31,6 +32,8 @@ pub(crate) struct AttachedBackend {
     pub(super) guard: Arc<Guard<Breaker<Arc<dyn Backend>>>>,
     /// When it was first noticed that the identity is not ours.
     not_ours_since: Mutex<Option<Instant>>,
+    /// Whether the last check of the identity did not reach the backend.
+    is_cut_off: AtomicBool,
 }
 
 impl AttachedBackend {
@@ -54,6 +57,7 @@ impl AttachedBackend {
             circuit,
             guard,
             not_ours_since: Mutex::default(),
+            is_cut_off: AtomicBool::new(false),
         })
     }
 
@@ -62,7 +66,13 @@ impl AttachedBackend {
     /// # Errors
     /// The backend could not be asked.
     pub(crate) async fn check_identity(&self) -> node_backend::Result<Verdict> {
-        self.guard.check().await
+        let checked = self.guard.check().await;
+        // Not `Throttled`: a directory whose threads all hang must not be given new ones.
+        let is_cut_off = checked
+            .as_ref()
+            .is_err_and(|error| matches!(error.kind(), ErrorKind::Unavailable));
+        self.is_cut_off.store(is_cut_off, Ordering::Relaxed);
+        checked
     }
 
     /// Whether it was ours when it was looked at last, so that something may be written to it.
@@ -179,6 +189,14 @@ impl Backends {
         attached
             .values()
             .any(|attached| **attached.backend.name() == *name && attached.takes_writes())
+    }
+
+    /// Whether the adapter of this name did not even reach the identity when that was checked last.
+    pub(crate) fn is_cut_off(&self, name: &BackendName) -> bool {
+        let attached = self.by_id.load();
+        attached
+            .values()
+            .any(|attached| **attached.backend.name() == *name && attached.is_cut_off.load(Ordering::Relaxed))
     }
 
     /// Drops the adapter of a backend that was removed. Reads under way keep theirs.

@@ -15,6 +15,8 @@ use raft_types::{BackendName, BackendNonce};
 
 use crate::assembly::Attacher;
 use crate::assembly::backends::AttachError;
+use crate::assembly::keep_attaching::needs_opening;
+use crate::config::{BackendKind, BackendSettings, Sharing};
 use crate::replicas::Backends;
 use crate::testing::{Fate, World, bytes};
 
@@ -214,5 +216,33 @@ async fn one_place_under_two_names_is_found() {
     );
     let attached = disk.attach(&world, "memory").await.unwrap().all();
     assert_eq!(attached[0].check_identity().await.unwrap(), Verdict::Ours);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_directory_that_fails_its_probe_is_opened_anew_unless_its_threads_hang() {
+    let world = World::new().await;
+    let disk = Disk::new("disk");
+    let backends = disk.attach(&world, "fs").await.unwrap();
+    let settings = BackendSettings {
+        name: disk.name.clone(),
+        kind: BackendKind::Fs {
+            path: "/mnt/disk".into(),
+            sharing: Sharing::Shared,
+        },
+        domain: None,
+        quota: None,
+    };
+    let attached = backends.all().remove(0);
+    let busy = Fault::FailBefore(|| ErrorKind::Throttled { retry_after: None });
+    let dead = Fault::FailBefore(|| ErrorKind::Unavailable);
+    for (fault, expected) in [(busy, false), (dead, true)] {
+        disk.script.on(Operation::Get, When::Always, fault);
+        attached.check_identity().await.unwrap_err();
+        assert_eq!(needs_opening(&backends, &settings), expected);
+        disk.script.end_all();
+    }
+    disk.attach_to(&world, &backends, "fs").await.unwrap();
+    assert!(!needs_opening(&backends, &settings));
     world.finish().await;
 }
