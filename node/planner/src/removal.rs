@@ -44,6 +44,11 @@ pub fn obstacles(
     if queries::keyring(tables)?.is_some_and(|keyring| keyring.backends.contains(&backend)) {
         found.insert(Obstacle::Keyring);
     }
+    found.extend(
+        queries::quarantined_lives(tables)?
+            .into_iter()
+            .map(Obstacle::Quarantine),
+    );
     for (_, epoch) in queries::epochs(tables)? {
         if epoch.opened_index > row.state_index {
             break;
@@ -54,8 +59,7 @@ pub fn obstacles(
             .is_none_or(|closing| closing.used.contains(&backend));
         found.extend(match queries::epoch_state(tables, &epoch)? {
             EpochState::Open | EpochState::Closing => may_use.then_some(Obstacle::Session(epoch.session)),
-            EpochState::Quarantined => Some(Obstacle::Quarantine(epoch.incarnation)),
-            EpochState::Sealed(_) => None,
+            EpochState::Quarantined | EpochState::Sealed(_) => None,
         });
     }
     Ok(found)

@@ -20,12 +20,25 @@ pub struct SweepTask {
     pub pass: SweepPass,
 }
 
+impl SweepTask {
+    /// The sweep of all ended epochs of the present life. It belongs to no epoch, and is not recorded.
+    #[must_use]
+    pub fn ended_epochs(life: IncarnationCounter) -> Self {
+        Self {
+            epoch: EpochId::default(),
+            incarnation: life,
+            reach: SweepReach::EndedEpochs,
+            pass: SweepPass::Final,
+        }
+    }
+}
+
 /// What a sweep looks through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SweepReach {
     /// The epoch itself.
     Epoch,
-    /// Every epoch of its life that has ended, forgotten ones too: the last sweep of a backend.
+    /// Every epoch of its life that has ended, forgotten ones too.
     EndedEpochs,
     /// Everything of its life, and of lives that branched off it of which the state has never heard: two restores of
     /// one backup do not know of each other.

@@ -6,7 +6,7 @@ use node_planner::{SealedEpochs, SweepReach, SweepTask, obstacles};
 use raft_machine::queries;
 use raft_types::commands::{DrainBackend, SetBackendState};
 use raft_types::records::{BackendRecord, BackendState, DrainGoal, SweepPass};
-use raft_types::{BackendId, Command, EpochId};
+use raft_types::{BackendId, Command};
 use tokio::sync::watch;
 
 use super::per_backend::PerBackend;
@@ -106,7 +106,7 @@ impl Shared {
             ..task
         };
         let outstanding: Vec<_> = sealed.outstanding(backend).map(last).collect();
-        if !self.sweep_last(&attached, &outstanding, stopped).await? {
+        if !self.sweep_last(&attached, stopped).await? {
             pass.hold("the last sweep is repeated until it finds nothing", 0);
             return Ok(());
         }
@@ -152,17 +152,23 @@ impl Shared {
     async fn sweep_last(
         &self,
         attached: &AttachedBackend,
-        outstanding: &[SweepTask],
         stopped: &watch::Receiver<bool>,
     ) -> Result<bool, JobError> {
         let life = self.incarnation.counter;
-        let mut sweeps = vec![SweepTask {
-            epoch: EpochId::default(),
-            incarnation: life,
-            reach: SweepReach::EndedEpochs,
-            pass: SweepPass::Final,
-        }];
-        sweeps.extend(outstanding.iter().filter(|task| task.incarnation != life));
+        let present = SweepTask::ended_epochs(life);
+        let mut sweeps = vec![present];
+        // None of them is in quarantine: that is an obstacle.
+        let lives = queries::incarnations(&self.metadata.local())?;
+        sweeps.extend(
+            lives
+                .first()
+                .filter(|(first, _)| *first < life)
+                .map(|(first, _)| SweepTask {
+                    incarnation: *first,
+                    reach: SweepReach::Lives { until: life },
+                    ..present
+                }),
+        );
         for task in &sweeps {
             match self.sweep(attached, task, stopped).await? {
                 Swept::Clean => {}

@@ -1,6 +1,7 @@
 //! A world writes, and another one is rebuilt from its backends.
 
 mod faults;
+mod removal;
 mod with_backup;
 mod without_backup;
 

@@ -4,7 +4,7 @@ use raft_types::commands::{ActivateBackend, AttachBackend, SetBackendState};
 use raft_types::keys::{BackendKey, BackendNameKey, CountersKey, Table};
 use raft_types::limits::ROWS_SCANNED;
 use raft_types::records::{BackendNameRecord, BackendRecord, BackendState};
-use raft_types::{BackendId, Outcome, Rejection};
+use raft_types::{BackendId, Feature, Outcome, Rejection};
 
 use super::context::Context;
 use super::numbered::required;
@@ -135,6 +135,12 @@ fn check_unused<T: ReadTables>(
     record: &BackendRecord,
 ) -> Result<(), Stop> {
     check_empty(context, backend)?;
+    // Releases before that level go by the epochs alone, and all nodes must decide alike.
+    if queries::has_feature(&*context.tx, Feature::Drains)?
+        && !queries::quarantined_lives(&*context.tx)?.is_empty()
+    {
+        return Err(Rejection::BackendInUse.into());
+    }
     let mut epochs = queries::epochs_opened_until(&*context.tx, record.state_index, ROWS_SCANNED)?;
     context.scanned(epochs.len())?;
     if epochs.len() == ROWS_SCANNED {

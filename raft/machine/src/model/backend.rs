@@ -2,7 +2,7 @@
 
 use raft_types::commands::{ActivateBackend, AttachBackend, SetBackendState};
 use raft_types::records::{BackendCounters, BackendRecord, BackendState, EpochRecord};
-use raft_types::{BackendId, BackendName, Outcome, Rejection};
+use raft_types::{BackendId, BackendName, Feature, Outcome, Rejection};
 
 use super::blob::Fate;
 use super::{Model, No, malformed};
@@ -72,7 +72,8 @@ impl Model {
             (BackendState::Attaching, BackendState::Removed) => self.holds_anything(id),
             (BackendState::Draining, BackendState::Removed) => {
                 self.holds_anything(id)
-                    || (!backend.is_abandoned() && self.may_be_written(id, backend.state_index))
+                    || (!backend.is_abandoned()
+                        && (self.keeps_a_life() || self.may_be_written(id, backend.state_index)))
             }
             _ => return malformed("a backend does not go from there to there"),
         };
@@ -96,6 +97,11 @@ impl Model {
             .values()
             .flat_map(|blob| &blob.replicas)
             .any(|replica| replica.address.backend == id)
+    }
+
+    fn keeps_a_life(&self) -> bool {
+        let mut earlier = self.lives.range(..self.incarnation_now());
+        self.has(Feature::Drains) && earlier.any(|(_, life)| life.quarantine_ended.is_none())
     }
 
     /// Whether an epoch from before the drain may still bring something, or is not swept there.

@@ -3,7 +3,7 @@
 use raft_types::keys::{EpochKey, KeyRange, Table, TableKey};
 use raft_types::limits::ROWS_SCANNED;
 use raft_types::records::{BackendState, EpochRecord, Seal, SessionRecord, SweepPass};
-use raft_types::{BackendId, EpochId, SessionId};
+use raft_types::{BackendId, EpochId, IncarnationCounter, SessionId};
 
 use super::{backends, counters, identity, incarnation, incarnations, session};
 use crate::fault::Fault;
@@ -50,6 +50,16 @@ fn is_quarantined(tables: &impl ReadTables, record: &EpochRecord) -> Result<bool
     let counter = record.incarnation;
     let is_present = identity(tables)?.is_none_or(|identity| identity.incarnation.counter <= counter);
     Ok(!is_present && incarnation(tables, counter)?.is_none_or(|life| life.quarantine_ended.is_none()))
+}
+
+/// The earlier lives whose quarantine has not ended. The state may know no epoch of them, as after a rebuild.
+pub fn quarantined_lives(tables: &impl ReadTables) -> Result<Vec<IncarnationCounter>, Fault> {
+    let present = identity(tables)?.map(|identity| identity.incarnation.counter);
+    Ok(incarnations(tables)?
+        .into_iter()
+        .filter(|(life, record)| Some(*life) < present && record.quarantine_ended.is_none())
+        .map(|(life, _)| life)
+        .collect())
 }
 
 /// All epochs that are not forgotten, in the order of their ids.
