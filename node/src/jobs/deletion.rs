@@ -29,9 +29,10 @@ pub(super) async fn delete_attempts(
     // One listing that fails is enough for a batch: each may take a whole timeout.
     let mut lists = true;
     let mut versions = Versions::new();
+    let is_versioned = || attached.backend.capabilities().versions == VersionSupport::Versioned;
+    let was_versioned = is_versioned();
     for (place, attempt) in attempts.iter().enumerate() {
-        let is_versioned = attached.backend.capabilities().versions == VersionSupport::Versioned;
-        if !is_versioned || attempt.kind != TargetKind::Current {
+        if !is_versioned() || attempt.kind != TargetKind::Current {
             targets.push(attempt.clone());
         } else {
             if lists
@@ -61,6 +62,10 @@ pub(super) async fn delete_attempts(
                 gone[*place] = false;
             }
         }
+    }
+    // Another request may have found that out just before the delete, which the adapter then takes as meant.
+    if !was_versioned && is_versioned() {
+        gone.fill(false);
     }
     Ok(gone)
 }

@@ -35,12 +35,18 @@ impl S3Backend {
         };
         let named: Vec<&Target> = targets.iter().filter(|target| can_be_named(target)).collect();
         let mut outcomes = self.remove_named(&named).await?.into_iter();
+        // The caller took it that no version is needed. Its next try lists them.
+        let was_misled = versioning == Versioning::Off && *self.versioning.lock() == Some(Versioning::On);
         let outcome = |target: &Target| {
             let outcome = if can_be_named(target) {
                 outcomes.next()
             } else {
                 None
             };
+            if was_misled && target.kind == TargetKind::Current {
+                let why = "versioning was switched on, so the bytes may only be hidden";
+                return Err(self.garbled(Operation::Delete, why).with_key(&target.key));
+            }
             let impossible = ErrorKind::invalid("the provider keeps no such version or upload");
             let outcome = outcome.unwrap_or_else(|| Err(self.error(impossible, Operation::Delete)));
             outcome.map_err(|error| error.with_key(&target.key))
@@ -98,6 +104,12 @@ impl S3Backend {
             .key(target.key.as_str());
         let request = request.set_version_id(version(target).map(str::to_owned));
         let answer = self.answer(Operation::Delete, request.send()).await;
+        if answer
+            .as_ref()
+            .is_ok_and(|answer| answer.delete_marker() == Some(true))
+        {
+            self.note_marker();
+        }
         answer
             .map(drop)
             .or_else(unless_absent)
@@ -123,6 +135,13 @@ impl S3Backend {
                 request.customize().mutate_request(use_content_md5).send(),
             )
             .await?;
+        if answer
+            .deleted()
+            .iter()
+            .any(|deleted| deleted.delete_marker() == Some(true))
+        {
+            self.note_marker();
+        }
         let deleted: HashSet<_> = answer.deleted().iter().map(|deleted| deleted.key()).collect();
         let errors: HashMap<_, _> = answer
             .errors()

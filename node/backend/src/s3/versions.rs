@@ -64,6 +64,15 @@ impl S3Backend {
         }
     }
 
+    /// A delete was answered with a marker, which only a bucket with versions makes.
+    pub(super) fn note_marker(&self) {
+        self.names_versions.store(true, Ordering::Relaxed);
+        let mut versioning = self.versioning.lock();
+        if *versioning == Some(Versioning::Off) {
+            *versioning = Some(Versioning::On);
+        }
+    }
+
     /// The version that an answer names, where a delete may name it too.
     pub(super) fn version(&self, id: Option<&str>) -> Option<ProviderVersion> {
         let id = id.filter(|id| !id.is_empty() && *id != NULL)?;

@@ -85,3 +85,19 @@ async fn a_version_that_was_lost_and_cannot_be_listed_is_asked_for() {
     assert!(delete.contains("versionId=v7"), "{delete}");
     assert_eq!(rig.delete(&["a"]).await, ["ok"]);
 }
+
+#[tokio::test]
+async fn a_delete_that_is_answered_with_an_unexpected_marker_has_failed() {
+    for names in [&["a"][..], &["a", "b"]] {
+        let rig = Rig::new().await;
+        rig.on("ListObjectVersions", document("ListVersionsResult", ""));
+        assert_eq!(rig.probe().await.versioning, Versioning::Off);
+        rig.put("a", whole()).await.unwrap();
+        rig.header("x-amz-delete-marker", Some("true"));
+        let marked = "<Deleted><Key>a</Key><DeleteMarker>true</DeleteMarker></Deleted>\
+                      <Deleted><Key>b</Key><DeleteMarker>true</DeleteMarker></Deleted>";
+        rig.on("DeleteObjects", document("DeleteResult", marked));
+        assert!(!rig.delete(names).await.contains(&"ok"), "{names:?}");
+        assert_eq!(rig.backend.capabilities().versions, VersionSupport::Versioned);
+    }
+}
