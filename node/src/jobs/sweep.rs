@@ -33,7 +33,19 @@ pub(super) enum Swept {
 
 pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
     let mut backends = PerBackend::default();
+    // Apart from those: listing a whole backend may take hours.
+    let mut thorough = PerBackend::default();
+    // Requests from before this process or its lead are not followed, or every election would list everything.
+    let requests = || {
+        shared
+            .job_record(Job::Sweep)
+            .ok()
+            .map(|record| record.runs_requested)
+    };
+    let mut seen = requests();
     while shared.next_turn_of(&[Job::Sweep], &mut stopped).await {
+        let before = std::mem::replace(&mut seen, requests());
+        let is_requested = before.is_some() && seen > before;
         if !shared.may_run(Job::Sweep) {
             continue;
         }
@@ -47,6 +59,13 @@ pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
         for backend in shared.backends_where(Job::Sweep, |row| {
             row.state.takes_replicas() && !row.is_abandoned()
         }) {
+            if is_requested && let Some(attached) = shared.usable_for(Job::Sweep, backend) {
+                let (shared, stopped) = (shared.clone(), stopped.clone());
+                thorough.start(
+                    backend,
+                    async move { shared.sweep_ended(&attached, &stopped).await },
+                );
+            }
             if !shared.itself.board.take_turn(Job::Sweep, backend) {
                 continue;
             }
@@ -64,6 +83,7 @@ pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
         }
     }
     backends.finish().await;
+    thorough.finish().await;
 }
 
 impl Shared {
@@ -107,6 +127,22 @@ impl Shared {
                 }
                 Err(error) => return pass.fail(&error),
             }
+        }
+    }
+
+    /// Finds what a backend has kept in epochs that are forgotten. Tried once: each try lists all that lies there.
+    async fn sweep_ended(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
+        let task = SweepTask::ended_epochs(self.incarnation.counter);
+        let warn = |error: &(dyn std::error::Error + 'static)| {
+            tracing::warn!(backend = %attached.backend.name(), error, "ended epochs were not swept: ask again");
+        };
+        match self.sweep(attached, &task, stopped).await {
+            Ok(Swept::Clean | Swept::Wholly) => {
+                tracing::info!(backend = %attached.backend.name(), "all ended epochs were swept");
+            }
+            Ok(Swept::Stopped) => {}
+            Ok(Swept::Partly(error)) => warn(&error),
+            Err(error) => warn(&error),
         }
     }
 
@@ -205,7 +241,7 @@ impl Shared {
             let Some(physical) = range.attempt(&entry.key) else {
                 continue;
             };
-            // The drain may have been cancelled meanwhile, and an upload be under way.
+            // An upload may be under way, even in the last sweep of a drain: that may have been cancelled.
             if task.reach == SweepReach::EndedEpochs && !has_ended(&view, physical.epoch)? {
                 continue;
             }

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::{ErrorKind, Operation};
+use raft_types::commands::JobChange;
 use raft_types::ids::Incarnation;
 use raft_types::records::SweepPass;
 use raft_types::{Attempt, BlobId, ClusterId, EpochId, IncarnationCounter, PhysicalKey};
 
-use crate::jobs::JobTimes;
-use crate::testing::{Options, World, bytes};
+use crate::jobs::{Job, JobTimes, Jobs};
+use crate::testing::{Options, World, bytes, until};
 
 /// A world with an object in a sealed epoch that was not swept yet.
 async fn sealed() -> (World, EpochId) {
@@ -318,5 +319,39 @@ async fn c6_a_clock_that_jumped_forward_once_holds_up_no_second_sweep() {
     })
     .await;
     world.jobs.set_times(Options::default().times);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_sweep_that_is_asked_for_covers_forgotten_epochs_and_spares_open_ones() {
+    let (mut world, epoch) = sealed().await;
+    for _ in 0..2 {
+        world.jobs.sweep().await;
+    }
+    assert!(world.rows().epochs.is_empty());
+    world.put("later", &bytes(3, 500)).await.unwrap();
+    let orphan = physical(&world, epoch, 9).to_string();
+    let under_way = physical(&world, EpochId(epoch.0 + 1), 9).to_string();
+    plant(&world, &orphan);
+    plant(&world, &under_way);
+    let jobs = Jobs::start(world.take_jobs());
+    until("the sweep", || async {
+        // Each time: the job may not have started yet.
+        world
+            .metadata
+            .execute(Job::Sweep.control(JobChange::Run))
+            .await
+            .unwrap();
+        let left = world.attempts_on(0);
+        if left.contains(&orphan) {
+            Err(format!("{left:?}"))
+        } else {
+            Ok(())
+        }
+    })
+    .await;
+    jobs.stop().await;
+    assert!(world.backends[0].memory.lose(&under_way));
+    assert!(world.get("kept").await.unwrap() == bytes(1, 500));
     world.finish().await;
 }
