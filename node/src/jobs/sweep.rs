@@ -199,7 +199,8 @@ impl Shared {
                 tag,
             }
         };
-        let mut range = SweepRange::new(self.cluster, incarnation, task, &attached.prefix);
+        let order = attached.backend.capabilities().order;
+        let mut range = SweepRange::new(self.cluster, incarnation, task, &attached.prefix, order);
         let mut swept = Swept::Clean;
         for listing in [Listing::Incomplete, Listing::Versions] {
             let mut request = ListRequest::first(listing, range.prefix()?);

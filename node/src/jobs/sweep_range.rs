@@ -1,5 +1,6 @@
 //! Which keys of a backend a sweep is about.
 
+use node_backend::capabilities::ListOrder;
 use node_backend::{KeyError, KeyPrefix, Position};
 use node_planner::{SweepReach, SweepTask};
 use raft_types::{ClusterId, EpochId, Incarnation, IncarnationCounter, PhysicalKey};
@@ -10,6 +11,8 @@ pub(super) struct SweepRange {
     cluster: ClusterId,
     /// The prefix of the backend.
     prefix: KeyPrefix,
+    /// Only a listing by key may begin late and end early.
+    order: ListOrder,
     within: Within,
 }
 
@@ -31,6 +34,7 @@ impl SweepRange {
         incarnation: Incarnation,
         task: &SweepTask,
         prefix: &KeyPrefix,
+        order: ListOrder,
     ) -> Self {
         let within = match task.reach {
             SweepReach::Epoch => Within::Epoch(incarnation, task.epoch),
@@ -44,6 +48,7 @@ impl SweepRange {
         Self {
             cluster,
             prefix: prefix.clone(),
+            order,
             within,
         }
     }
@@ -68,7 +73,7 @@ impl SweepRange {
     pub(super) fn begin(&self) -> Option<Position> {
         match &self.within {
             Within::Epoch(..) | Within::Life(_) => None,
-            Within::Lives { from, .. } => Some(Position {
+            Within::Lives { from, .. } => (self.order == ListOrder::ByKey).then(|| Position {
                 key: self.bound(*from),
                 id: None,
             }),
@@ -79,7 +84,9 @@ impl SweepRange {
     pub(super) fn is_past(&self, position: &Position) -> bool {
         match &self.within {
             Within::Epoch(..) | Within::Life(_) => false,
-            Within::Lives { until, .. } => position.key >= self.bound(*until),
+            Within::Lives { until, .. } => {
+                self.order == ListOrder::ByKey && position.key >= self.bound(*until)
+            }
         }
     }
 
@@ -127,5 +134,25 @@ impl SweepRange {
             .into_iter()
             .map(|below| format!("{}{below}", self.prefix))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_listing_by_key_is_cut_to_the_lives_that_are_swept() {
+        let (counter, until) = (IncarnationCounter(1), IncarnationCounter(2));
+        let task = SweepTask {
+            reach: SweepReach::Lives { until },
+            ..SweepTask::ended_epochs(counter)
+        };
+        let life = Incarnation { counter, tag: 7 };
+        for (order, is_cut) in [(ListOrder::ByKey, true), (ListOrder::Unordered, false)] {
+            let range = SweepRange::new(ClusterId([1; 16]), life, &task, &KeyPrefix::root(), order);
+            assert_eq!(range.begin().is_some(), is_cut);
+            assert_eq!(range.is_past(&Position::after_key(range.bound(until))), is_cut);
+        }
     }
 }
