@@ -277,9 +277,10 @@ async fn a_file_that_does_not_name_a_backend_which_holds_objects_is_refused() {
     two.node.ready().await;
     two.until_metric("s3o_config_drift", 0.0).await;
     assert_eq!(two.client().get("/kept/one").await.expect(200).text(), "one");
-    two.node.stop().await;
 
-    // What holds nothing may go.
+    // What was removed may go.
+    two.node.admin(&["backends", "remove", "second"]).await.unwrap();
+    two.node.stop().await;
     two.node.configure(&second, "");
     two.node.run();
     two.node.ready().await;

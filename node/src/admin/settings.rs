@@ -49,6 +49,7 @@ impl Office {
         self.agreement.judge(&new).map_err(|error| match error {
             SettingsError::Unfit(unfit @ Unfit::Reserved(_)) => Error::Invalid(unfit.to_string()),
             SettingsError::Unfit(unfit) => Error::Refused(unfit.to_string()),
+            early @ SettingsError::NotRemoved(_) => Error::Refused(early.to_string()),
             SettingsError::Backends(unnamed) => Error::Refused(unnamed.to_string()),
             error => unreadable(error),
         })?;

@@ -13,11 +13,11 @@ use raft::{ExecuteError, View};
 use raft_machine::{Fault, queries};
 use raft_types::commands::{ProposeSettings, SettingsProposal};
 use raft_types::records::SettingsRecord;
-use raft_types::{Command, Digest, NodeId, Outcome, SettingsVerdict};
+use raft_types::{BackendName, Command, Digest, NodeId, Outcome, SettingsVerdict};
 
 use super::buckets::{self, BucketsError};
 use super::house_rules::{HouseRules, Unfit, judge_level};
-use super::used_backends::{UnnamedBackends, unnamed};
+use super::used_backends::{UnnamedBackends, dropped_early, unnamed};
 use crate::config::{ClusterSettings, Problems};
 use crate::identity_access::Grants;
 use crate::metadata::Metadata;
@@ -52,6 +52,11 @@ pub(crate) enum SettingsError {
     /// They leave out a backend that holds something.
     #[error(transparent)]
     Backends(#[from] UnnamedBackends),
+    /// They leave out a backend that is empty and not removed.
+    #[error(
+        "backend {0} is still attached: name it again, and take it out after `holdfast admin backends remove {0}`"
+    )]
+    NotRemoved(BackendName),
     /// The nodes that there are cannot go by them.
     #[error(transparent)]
     Unfit(#[from] Unfit),
@@ -151,13 +156,20 @@ impl Agreement {
     /// Whether the cluster, as it is now, can go by these settings.
     ///
     /// # Errors
-    /// They leave out a backend that holds something, or the nodes that there are cannot use them.
+    /// They leave out a backend that is in use, or the nodes that there are cannot use them.
     pub(crate) fn judge(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
         self.fits(new)?;
         if let Some(identity) = queries::identity(&self.metadata.local())? {
             judge_level(new, identity.feature_level)?;
         }
-        self.check_backends(new)
+        self.check_backends(new)?;
+        // Settings that are missing or unreadable must not stand in the way of those that replace them.
+        if let Ok((_, present)) = self.present()
+            && let Some(name) = dropped_early(&self.metadata.local(), &present, new)?
+        {
+            return Err(SettingsError::NotRemoved(name));
+        }
+        Ok(())
     }
 
     /// Makes the buckets that new settings name, before they are offered: whoever sees the settings sees the buckets,

@@ -6,8 +6,8 @@
 use std::fmt;
 
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::BackendName;
 use raft_types::records::BackendState;
+use raft_types::{BackendName, Feature};
 
 use crate::config::ClusterSettings;
 
@@ -53,6 +53,28 @@ pub(super) fn unnamed(
         }
     }
     Ok((!found.is_empty()).then_some(UnnamedBackends(found)))
+}
+
+/// A backend that `new` takes out of the settings before its removal. However empty, it has to be swept for every
+/// epoch that ends in a crash, and counts as a target of drains.
+///
+/// One that is attaching may go, since it may be mistyped; so may any while the feature level knows no removal.
+pub(super) fn dropped_early(
+    tables: &impl ReadTables,
+    present: &ClusterSettings,
+    new: &ClusterSettings,
+) -> Result<Option<BackendName>, Fault> {
+    if !queries::has_feature(tables, Feature::Drains)? {
+        return Ok(None);
+    }
+    let names = |settings: &ClusterSettings, name: &BackendName| {
+        settings.backends.iter().any(|backend| backend.name == *name)
+    };
+    Ok(queries::backends(tables)?
+        .into_iter()
+        .filter(|(_, row)| row.state.takes_replicas() && !row.is_abandoned())
+        .map(|(_, row)| row.name)
+        .find(|name| names(present, name) && !names(new, name)))
 }
 
 impl fmt::Display for UnnamedBackends {

@@ -5,7 +5,7 @@ use api::port::admin::{Admin, ApplyMode, ApplySettings, Error};
 use super::super::Office;
 use super::{file, office};
 use crate::config::ClusterSettings;
-use crate::testing::{World, bytes};
+use crate::testing::{Options, World, bytes};
 
 const USED: &str = "{name: memory-1, type: memory}";
 
@@ -117,4 +117,32 @@ async fn settings_that_would_do_harm_are_refused_and_change_nothing() {
     assert_eq!(office.settings().await.unwrap(), before);
     drop(office);
     world.finish().await;
+}
+
+#[tokio::test]
+async fn an_empty_backend_stays_in_the_settings_unless_it_never_became_active() {
+    let world = World::with(Options::two_copies()).await;
+    let office = office(&world);
+    let both = format!("{USED}, {{name: memory-2, type: memory}}");
+    let all = file(&format!("backends: [{both}, {{name: mistyped, type: memory}}]\n"));
+    // What the settings lack already holds up no change.
+    office.agreement.reach(&ann()).await.unwrap();
+    office.agreement.judge(&bob()).unwrap();
+
+    office.agreement.reach(&all).await.unwrap();
+    crate::assembly::enter_backend(&world.metadata, &all.backends[2])
+        .await
+        .unwrap();
+    office
+        .agreement
+        .judge(&file(&format!("backends: [{both}]\n")))
+        .unwrap();
+    let seen = office.agreement.revision().unwrap();
+    let refused = apply(&office, &ann(), seen, ApplyMode::Replace).await;
+    assert!(
+        matches!(&refused, Err(Error::Refused(why)) if why.contains("backends remove memory-2")),
+        "{refused:?}"
+    );
+    drop(office);
+    world.shutdown().await;
 }
