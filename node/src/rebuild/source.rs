@@ -50,6 +50,13 @@ impl Source {
         let Found::Identity(identity) = found else {
             return Err(RebuildError::NoIdentity(BackendName::clone(backend.name())));
         };
+        // An adapter passes version ids on only once it knows that the provider keeps versions, which this finds out
+        // without a write. A copy that is adopted without its id costs a listing when it is deleted.
+        let versions = ListRequest {
+            limit: 1,
+            ..ListRequest::first(Listing::Versions, prefix.home())
+        };
+        retried(|| backend.list(&versions)).await?;
         Ok(Self {
             backend,
             kind,

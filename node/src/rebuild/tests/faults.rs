@@ -165,3 +165,20 @@ async fn a_blob_in_clear_enters_an_encrypting_cluster_only_on_the_word_of_the_op
         finish(world).await;
     }
 }
+
+#[tokio::test]
+async fn a_source_is_asked_for_versions_before_any_copy_is_read() {
+    let world = World::new().await;
+    let script = world.backends[0].script.clone();
+    let listings = script.on(
+        Operation::List,
+        When::Always,
+        Fault::FailBefore(|| ErrorKind::Denied),
+    );
+    let faulty = Arc::new(Faulty::new(world.backends[0].memory.clone(), script.clone()));
+    Source::identify(faulty, "memory", KeyPrefix::root())
+        .await
+        .unwrap_err();
+    assert!(script.fired(listings) > 0);
+    world.shutdown().await;
+}
