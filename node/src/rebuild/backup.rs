@@ -9,7 +9,7 @@ use raft_machine::{Fault, ReadTables};
 use raft_types::commands::{AddReplica, Adopt, MarkSuspect};
 use raft_types::keys::Table;
 use raft_types::records::{BlobRecord, Content, FindingKind, FindingRecord, ObjectRecord, ReplicaState};
-use raft_types::{BlobId, BucketId, BucketName, IncarnationCounter, Rejection};
+use raft_types::{BackendId, BlobId, BucketId, BucketName, IncarnationCounter, Rejection};
 
 use super::catalog::{Catalog, Listed};
 use super::draft::{Draft, PAGE};
@@ -89,17 +89,19 @@ impl Backup {
         if began >= (u64::from(self.life.0), self.view.applied_index()) {
             return Ok(false);
         }
+        // A backend that is left out may come back, and what is replaced would be deleted there.
+        let anywhere = |_: BackendId| true;
         if let Some((upload, number)) = slot.part {
             // A part has no version.
             return match queries::part(&self.view, upload, number)? {
                 Some(part) if order.unix_ms < part.modified.0 => {
-                    have_copies(now, part.pieces.iter().map(|piece| piece.blob))
+                    have_copies(now, part.pieces.iter().map(|piece| piece.blob), anywhere)
                 }
                 _ => Ok(false),
             };
         }
         let version = match queries::lookup(&self.view, slot.bucket, &slot.key, None)? {
-            Lookup::Object(object) if is_readable(now, &object)? => object.version,
+            Lookup::Object(object) if is_readable(now, &object, anywhere)? => object.version,
             Lookup::DeleteMarker(marker) => marker.version,
             Lookup::Object(_) | Lookup::Nothing => return Ok(false),
         };
@@ -126,11 +128,11 @@ impl Backup {
         }
     }
 
-    /// Lists its objects that still stand and cannot be read: deleted since, or lost.
-    pub(super) fn note_missing(&self, draft: &mut Draft) -> Result<(), RebuildError> {
+    /// Lists its objects that still stand and cannot be read: deleted since, lost, or only on backends left out.
+    pub(super) fn note_missing(&self, draft: &mut Draft, remains: &Remains) -> Result<(), RebuildError> {
         for (bucket, record) in queries::buckets_after(&draft.view(), None, usize::MAX)? {
             if queries::bucket(&self.view, bucket)?.is_some() {
-                note_missing_of(draft, bucket, &record.name)?;
+                note_missing_of(draft, remains, bucket, &record.name)?;
             }
         }
         Ok(())
@@ -183,7 +185,12 @@ fn update_blob(
     Ok(())
 }
 
-fn note_missing_of(draft: &mut Draft, bucket: BucketId, name: &BucketName) -> Result<(), RebuildError> {
+fn note_missing_of(
+    draft: &mut Draft,
+    remains: &Remains,
+    bucket: BucketId,
+    name: &BucketName,
+) -> Result<(), RebuildError> {
     let view = draft.view();
     let mut query = ListQuery {
         bucket,
@@ -200,7 +207,7 @@ fn note_missing_of(draft: &mut Draft, bucket: BucketId, name: &BucketName) -> Re
         query.start = ListStart::AfterKey(Bytes::copy_from_slice(last.name()));
         for entry in entries {
             if let ListEntry::Object(key, object) = entry
-                && !is_readable(&view, &object)?
+                && !is_readable(&view, &object, |backend| remains.reads(backend))?
             {
                 let finding = FindingRecord {
                     bucket: Some(name.to_string()),
@@ -215,18 +222,29 @@ fn note_missing_of(draft: &mut Draft, bucket: BucketId, name: &BucketName) -> Re
     }
 }
 
-fn is_readable(tables: &impl ReadTables, object: &ObjectRecord) -> Result<bool, Fault> {
+fn is_readable(
+    tables: &impl ReadTables,
+    object: &ObjectRecord,
+    counts: impl Fn(BackendId) -> bool,
+) -> Result<bool, Fault> {
     if let Content::Blob(blob) = object.content {
         // Also that of an empty object, which no range leads to.
-        return have_copies(tables, [blob]);
+        return have_copies(tables, [blob], counts);
     }
     let spans = queries::resolve(tables, &object.content, object.size, 0..object.size, usize::MAX)?;
-    have_copies(tables, spans.iter().map(|span| span.blob))
+    have_copies(tables, spans.iter().map(|span| span.blob), counts)
 }
 
-fn have_copies(tables: &impl ReadTables, blobs: impl IntoIterator<Item = BlobId>) -> Result<bool, Fault> {
+fn have_copies(
+    tables: &impl ReadTables,
+    blobs: impl IntoIterator<Item = BlobId>,
+    counts: impl Fn(BackendId) -> bool,
+) -> Result<bool, Fault> {
     for blob in blobs {
-        if queries::blob(tables, blob)?.is_none_or(|record| record.present() == 0) {
+        let mut replicas = queries::blob(tables, blob)?
+            .into_iter()
+            .flat_map(|record| record.replicas);
+        if !replicas.any(|replica| replica.state == ReplicaState::Present && counts(replica.backend)) {
             return Ok(false);
         }
     }

@@ -182,3 +182,17 @@ async fn a_backup_that_does_not_fit_the_backends_is_refused() {
     site.old.shutdown().await;
     other.old.shutdown().await;
 }
+
+#[tokio::test]
+async fn what_lies_only_on_a_backend_that_is_left_out_is_missing() {
+    let mut site = Site::new(Options::two_copies()).await;
+    site.put("on both", 1).await;
+    site.put("only there", 1).await;
+    site.back_up().await;
+    assert!(site.old.backends[0].memory.lose(&site.attempt("only there", 0)));
+    site.old.backends.pop();
+    site.choices.without.insert("memory-2".parse().unwrap());
+    let world = site.rebuild().await;
+    assert_eq!(found(&world, FindingKind::Missing), ["only there"]);
+    world.shutdown().await;
+}
