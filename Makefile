@@ -20,6 +20,8 @@ KILLS ?= 1000
 CUTS ?= 200
 REQUESTS ?= 1000000
 BUDGET ?= 3600
+# Clusters whose leaders are killed side by side: enough to keep two cores busy while some wait for an election.
+LANES ?= 4
 # Its nodes lie in memory where there is room: a kill takes nothing that was written, and what a power cut takes is
 # decided above the disk.
 IN_MEMORY = $(shell df --output=avail /dev/shm 2>/dev/null | awk 'NR == 2 && $$1 > 8000000 { print "/dev/shm" }')
@@ -91,7 +93,7 @@ campaign: test-deps release
 	$(CARGO) build --locked --workspace --bins --examples --test house
 	TMPDIR="$(or $(IN_MEMORY),$(TMPDIR),/tmp)" HOLDFAST_BINARY="$(CARGO_TARGET_DIR)/release/holdfast" \
 		HOLDFAST_KILLS=$(KILLS) HOLDFAST_POWER_CUTS=$(CUTS) HOLDFAST_REQUESTS=$(REQUESTS) HOLDFAST_BUDGET=$(BUDGET) \
-		HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/campaign" HOLDFAST_REQUIRE_FUSE=1 \
+		HOLDFAST_LANES=$(LANES) HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/campaign" HOLDFAST_REQUIRE_FUSE=1 \
 		$(CARGO) test --locked --workspace --test campaign -- --nocapture
 
 # Side by side with nginx, in one run; the report goes to target/bench.

@@ -23,7 +23,7 @@
 //! | `HOLDFAST_FAULTS` | faults of each other kind on three nodes: links, pauses, clocks, disks, kills of all |
 //! | `HOLDFAST_CHECKER_HISTORIES` | histories of chance for the checker of histories, right and wrong ones |
 //! | `HOLDFAST_CRASH_POINTS` | cells of the crash points: `all`, or a list such as `p5,r1:partition` |
-//! | `HOLDFAST_LANES` | clusters on which those run at once |
+//! | `HOLDFAST_LANES` | clusters on which those run at once, or the kills of a campaign |
 //! | `HOLDFAST_TREE_FILES` | files of the tree that clients carry in and out |
 
 #![allow(

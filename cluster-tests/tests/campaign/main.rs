@@ -26,6 +26,8 @@ const KILLS: u64 = 4;
 const CUTS: u64 = 2;
 const REQUESTS: u64 = 2_000;
 const SECONDS: u64 = 240;
+/// Clusters whose leaders are killed.
+const LANES: u64 = 1;
 /// How often the report is written.
 const NEWS: Duration = Duration::from_secs(60);
 
@@ -39,7 +41,7 @@ async fn a_campaign_of_all_faults_finds_nothing() {
         requests: budget("HOLDFAST_REQUESTS", REQUESTS),
     };
     // Most of the time of a killed leader is waiting for the next one: two clusters make twice as many.
-    let mut nemeses = vec![Nemesis::Kills, Nemesis::Kills];
+    let mut nemeses = vec![Nemesis::Kills; budget("HOLDFAST_LANES", LANES) as usize];
     if Disk::mount(test).is_some() {
         nemeses.push(Nemesis::PowerCuts);
     } else {
