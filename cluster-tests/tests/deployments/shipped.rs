@@ -304,7 +304,13 @@ fn an_upgrade_is_tested_from_what_has_landed_last() {
     let (checkout, target) = (folder.path().join("checkout"), folder.path().join("target"));
     fs::create_dir_all(checkout.join("deploy")).unwrap();
     fs::create_dir_all(target.join("debug")).unwrap();
-    fs::write(target.join("debug/holdfast"), "what a build has made").unwrap();
+    // With `sh` in the place of cargo these are its commands.
+    fs::write(
+        checkout.join("build"),
+        "pwd > \"$CARGO_TARGET_DIR/debug/holdfast\"",
+    )
+    .unwrap();
+    fs::write(checkout.join("test"), "").unwrap();
     fs::copy(deploy("test-upgrade"), checkout.join("deploy/test-upgrade")).unwrap();
     let git = |arguments: &[&str]| {
         let mut git = Command::new(&git);
@@ -312,11 +318,13 @@ fn an_upgrade_is_tested_from_what_has_landed_last() {
         tools::succeed(git.args(arguments).current_dir(&checkout));
     };
     let from = |commit: &[&str]| {
-        let mut script = Command::new(checkout.join("deploy/test-upgrade"));
+        // Not executed itself: a test that forks beside this one may still hold the copy open for writing.
+        let mut script = Command::new("bash");
         // Builds nothing, and tests nothing.
         script
+            .arg(checkout.join("deploy/test-upgrade"))
             .args(commit)
-            .env("CARGO", "true")
+            .env("CARGO", "sh")
             .env("CARGO_TARGET_DIR", &target);
         let said = String::from_utf8(tools::succeed(&mut script).stderr).unwrap();
         said.trim().rsplit(' ').next().unwrap_or_default().to_owned()
