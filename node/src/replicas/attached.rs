@@ -162,16 +162,19 @@ impl Backends {
         self.by_id.load().values().cloned().collect()
     }
 
-    /// The time that each failure domain has told last, and when. Several buckets on one server are one clock, and
+    /// The time that each server has told last, and when. Several buckets on one server are one clock, and
     /// must not outvote the nodes.
     pub(crate) fn clocks(&self) -> Vec<(MillisUtc, Instant)> {
         let policy = self.policy();
         let mut latest = BTreeMap::new();
         for attached in self.all() {
             if let Some(reading) = attached.backend.capabilities().clock
-                && let Some((_, domain)) = policy.locate(attached.backend.name())
+                && let Some(listed) = policy
+                    .backends
+                    .iter()
+                    .find(|listed| listed.name == **attached.backend.name())
             {
-                let known = latest.entry(domain).or_insert(reading);
+                let known = latest.entry(&listed.host).or_insert(reading);
                 if known.at < reading.at {
                     *known = reading;
                 }

@@ -3,7 +3,7 @@
 use node_planner::Domain;
 use raft_types::BackendName;
 
-use crate::config::{BreakerSettings, ClusterSettings, ReplicationSettings, RoutingStrategy};
+use crate::config::{BackendKind, BreakerSettings, ClusterSettings, ReplicationSettings, RoutingStrategy};
 
 /// How the backends are used. Replaced as a whole while the node runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +21,8 @@ pub(crate) struct ListedBackend {
     pub(crate) name: BackendName,
     /// Its failure domain, unless it is one of its own.
     pub(crate) domain: Option<String>,
+    /// The server of its endpoint, where it has one.
+    pub(crate) host: Option<String>,
 }
 
 impl StoragePolicy {
@@ -28,6 +30,10 @@ impl StoragePolicy {
         let backends = settings.backends.iter().map(|backend| ListedBackend {
             name: backend.name.clone(),
             domain: backend.domain.clone(),
+            host: match &backend.kind {
+                BackendKind::S3(options) => Some(options.endpoint.host().to_owned()),
+                BackendKind::Fs { .. } | BackendKind::Memory => None,
+            },
         });
         Self {
             routing: settings.routing,

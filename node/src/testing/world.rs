@@ -259,6 +259,7 @@ impl World {
         let listed = backends.iter().map(|memory| ListedBackend {
             name: BackendName::clone(memory.name()),
             domain: None,
+            host: Some(memory.name().to_string()),
         });
         attached.set_policy(options.policy(listed.collect()));
         let backends = attach(backends, &metadata, &identity, &attached).await;

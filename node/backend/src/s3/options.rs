@@ -84,6 +84,11 @@ impl Endpoint {
         self.scheme == Scheme::HTTP
     }
 
+    /// The name or address of its server.
+    pub fn host(&self) -> &str {
+        self.authority.host()
+    }
+
     /// Whether it is on this machine.
     pub fn is_loopback(&self) -> bool {
         let host = self.authority.host().trim_matches(['[', ']']);

@@ -186,7 +186,7 @@ async fn probes_go_to_the_failing_backend_alone_until_it_is_back() {
 }
 
 #[tokio::test]
-async fn c6_the_clocks_of_two_failure_domains_outvote_a_node() {
+async fn c6_the_clocks_of_two_servers_outvote_a_node_and_two_buckets_of_one_do_not() {
     async fn until_verdict(world: &World, wanted: ClockVerdict) {
         until("the verdict", || async {
             let verdict = world.metadata.handle().clock_verdict();
@@ -205,7 +205,7 @@ async fn c6_the_clocks_of_two_failure_domains_outvote_a_node() {
     }
     let jobs = Jobs::start(world.take_jobs());
     until_verdict(&world, ClockVerdict::Off).await;
-    share_a_domain(&world, [0, 1]);
+    world.change_policy(|policy| policy.backends[1].host = policy.backends[0].host.clone());
     until_verdict(&world, ClockVerdict::TooFew).await;
     jobs.stop().await;
     world.finish().await;
