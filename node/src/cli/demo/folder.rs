@@ -108,12 +108,6 @@ impl DemoFolder {
         // Demos of earlier releases have one, and do not say so.
         let found = kept.or(folder(1).exists().then_some(1));
         let count = asked.or(found).unwrap_or(COPIES);
-        if let Some(found) = found.filter(|found| *found > count) {
-            return Err(DemoError::MoreBackends {
-                path: self.0.clone(),
-                found,
-            });
-        }
         if kept != Some(count) {
             keep(&path, &format!("{count}\n")).map_err(io_error("write", &path))?;
         }

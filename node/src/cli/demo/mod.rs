@@ -100,17 +100,6 @@ pub(crate) struct Demo {
 /// Why a demo cannot start.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DemoError {
-    /// The folder has more backends than were asked for.
-    #[error(
-        "the demo in {} has {found} backends and keeps them; --data with another folder begins one with fewer",
-        path.display()
-    )]
-    MoreBackends {
-        /// The folder.
-        path: PathBuf,
-        /// Its number of backends.
-        found: u32,
-    },
     /// The folder holds a demo of another size.
     #[error(
         "the demo in {} has {found} {} and keeps them; --data with another folder begins one of {asked}",
@@ -506,22 +495,19 @@ mod tests {
             let demo = Demo::prepare(&DemoArgs {
                 backends,
                 ..args(&folder.path().join(data))
-            })?;
+            })
+            .unwrap();
             let settings = demo.loader(1).load().unwrap().config.cluster;
-            Ok((settings.backends.len(), settings.replication.factor))
+            (settings.backends.len(), settings.replication.factor)
         };
-        assert_eq!(start("usual", None).unwrap(), (2, 2));
+        assert_eq!(start("usual", None), (2, 2));
         for (asked, expected) in [
             (Some(1), (1, 1)),
             (None, (1, 1)),
             (Some(3), (3, 2)),
             (None, (3, 2)),
         ] {
-            assert_eq!(start("grown", asked).unwrap(), expected);
+            assert_eq!(start("grown", asked), expected);
         }
-        assert!(matches!(
-            start("grown", Some(2)),
-            Err(DemoError::MoreBackends { found: 3, .. })
-        ));
     }
 }
