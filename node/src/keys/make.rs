@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use node_crypto::keys::{ContentsError as InvalidContents, Keyring, KeyringContents, MasterEntry, MasterKey};
 use node_crypto::{DomainId, Encryption, EncryptionDisabled, KeyId, KeyRef, MasterVersion, NoEntropy};
 use raft::ExecuteError;
@@ -13,6 +14,7 @@ use raft_types::commands::{ActivateKey, ProveKey, RecordKeyring};
 use raft_types::keys::Table;
 use raft_types::records::{BlobContent, BucketRecord, Identity, KeyState};
 use raft_types::{BackendId, BucketId, Command, KeyVersion, Outcome, Rejection, SessionId};
+use tokio::time::timeout;
 
 use super::contents::{self, ContentsError};
 use super::holders::{self, Holders};
@@ -27,6 +29,9 @@ use crate::replicas::{AttachedBackend, Backends};
 const PROOF_LIMIT: Duration = Duration::from_secs(10);
 /// Pause before it is asked again whether all have proved it.
 const PROOF_PAUSE: Duration = Duration::from_millis(20);
+/// How long the next copy of a keyring is waited for once one is verified. The first writes of all buckets wait
+/// meanwhile, and the leader makes up for a copy that was left out.
+const STRAGGLER_WAIT: Duration = Duration::from_secs(3);
 
 /// What was proved: all keys of a revision, by a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -238,9 +243,11 @@ impl BucketKeys {
 
     /// A keyring with the key that the state has for new blobs of a bucket. Makes that if need be.
     async fn keyring_with_active(&self, bucket: BucketId) -> Result<Arc<Keyring>, KeysError> {
-        let _only_one = self.making.lock().await;
         if self.active_version(bucket)?.is_none() {
-            self.make(bucket).await?;
+            let _only_one = self.making.lock().await;
+            if self.active_version(bucket)?.is_none() {
+                self.make(bucket).await?;
+            }
         }
         let table = self.current();
         let active = table.keyring().active(node_crypto::BucketId(bucket.0));
@@ -551,14 +558,18 @@ async fn write_copies(
     contents: &KeyringContents,
     master: &MasterKey,
 ) -> Result<Vec<Arc<AttachedBackend>>, KeysError> {
-    let results = join_all(
-        targets
-            .iter()
-            .map(|attached| keyring_object::write(attached, contents, master)),
-    )
-    .await;
+    let mut writing = FuturesUnordered::new();
+    for attached in targets {
+        writing.push(async move { (keyring_object::write(&attached, contents, master).await, attached) });
+    }
     let (mut verified, mut last) = (Vec::new(), None);
-    for (attached, result) in targets.into_iter().zip(results) {
+    loop {
+        let next = if verified.is_empty() {
+            writing.next().await
+        } else {
+            timeout(STRAGGLER_WAIT, writing.next()).await.unwrap_or(None)
+        };
+        let Some((result, attached)) = next else { break };
         match result {
             Ok(()) => verified.push(attached),
             Err(error) => {
@@ -574,6 +585,7 @@ async fn write_copies(
     if verified.is_empty() {
         return Err(KeysError::Keyring(last));
     }
+    verified.sort_by_key(|attached| attached.id);
     Ok(verified)
 }
 

@@ -126,6 +126,23 @@ async fn a_backend_that_refuses_a_keyring_keeps_the_earlier_one_and_is_tried_eve
 }
 
 #[tokio::test]
+async fn a_backend_that_hangs_holds_up_no_first_write_and_gets_the_keyring_later() {
+    let world = World::with(Options::two_copies()).await;
+    on_keyrings(&world, 1, Operation::Put, When::First(1), Fault::Stall);
+    // Less than a backend may go without progress.
+    let patience = std::time::Duration::from_secs(25);
+    let body = bytes(1, 100);
+    tokio::time::timeout(patience, world.put("k", &body))
+        .await
+        .unwrap()
+        .unwrap();
+    assert!(keyrings(&world, 1).is_empty());
+    world.keys.keep_keyring().await.unwrap();
+    assert_eq!(keyrings(&world, 1), keyrings(&world, 0));
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn older_keyrings_that_cannot_be_removed_do_not_hold_up_a_new_key() {
     let world = World::new().await;
     world.put("k", &bytes(1, 100)).await.unwrap();
