@@ -327,6 +327,8 @@ impl Attacher<'_> {
             // Its guard lets reads pass and nothing else.
             Verdict::Missing => {
                 if self.backends.get(id).is_none() {
+                    // So that repair takes it for a source. If this fails, the first read finds out.
+                    let _ = attached.check_identity().await;
                     self.backends.insert(attached);
                 }
                 return not_ours(verdict);
