@@ -1,4 +1,4 @@
-//! `backends lost`.
+//! `backends lost`, and what `status` says of copies.
 
 use api::port::admin::{Error, ListLosses, Loss, LossPage, Problem};
 use raft_machine::ReadTables;
@@ -9,6 +9,8 @@ use super::office::{Office, backend_named, fault};
 
 /// Rows read for one answer. An object costs two, so with the longest keys the answer stays below 4 MiB.
 const ROWS_PER_ANSWER: usize = 5_000;
+/// Rows of work that are looked at: a millisecond of reading, and more than a busy cluster has uploads under way.
+const WORK_LOOKED_AT: usize = 1_000;
 
 impl Office {
     pub(super) async fn losses(&self, request: ListLosses) -> Result<LossPage, Error> {
@@ -16,19 +18,29 @@ impl Office {
     }
 }
 
-/// What `status` says while anything is lost.
-pub(super) fn problem(tables: &impl ReadTables) -> Result<Option<Problem>, Error> {
-    let what = "objects were lost with a backend: `holdfast admin backends lost` lists them";
-    Ok(is_any_lost(tables)?.then(|| Problem {
-        node: None,
-        what: what.to_owned(),
-    }))
+/// What `status` says while anything is lost, or has fewer sound copies than it should.
+pub(super) fn problems(tables: &impl ReadTables) -> Result<Vec<Problem>, Error> {
+    let mut found = Vec::new();
+    for &kind in WorkKind::ALL {
+        let what = match kind {
+            WorkKind::Missing => "objects lack copies: `holdfast admin jobs` says what repair waits for",
+            WorkKind::Suspect => {
+                "copies were found missing or damaged: `holdfast admin backends lost` lists what has no other"
+            }
+            WorkKind::Lost => "objects were lost with a backend: `holdfast admin backends lost` lists them",
+        };
+        found.extend(has_work(tables, kind)?.then(|| Problem {
+            node: None,
+            what: what.to_owned(),
+        }));
+    }
+    Ok(found)
 }
 
-fn is_any_lost(tables: &impl ReadTables) -> Result<bool, Error> {
-    Ok(!queries::work(tables, WorkKind::Lost, None, 1)
-        .map_err(fault)?
-        .is_empty())
+/// A copy that its upload still writes is no work yet.
+fn has_work(tables: &impl ReadTables, kind: WorkKind) -> Result<bool, Error> {
+    let rows = queries::work(tables, kind, None, WORK_LOOKED_AT).map_err(fault)?;
+    Ok(rows.iter().any(|(_, work)| work.pending.is_empty()))
 }
 
 fn page(tables: &impl ReadTables, request: &ListLosses) -> Result<LossPage, Error> {
@@ -45,7 +57,7 @@ fn page(tables: &impl ReadTables, request: &ListLosses) -> Result<LossPage, Erro
     if let Some(name) = &request.without {
         gone.push(backend_named(tables, name)?.0);
     }
-    if gone.is_empty() && !is_any_lost(tables)? {
+    if gone.is_empty() && !has_work(tables, WorkKind::Lost)? && !has_work(tables, WorkKind::Suspect)? {
         return Ok(LossPage::default());
     }
     let page = queries::losses(tables, &gone, &from, ROWS_PER_ANSWER).map_err(fault)?;

@@ -46,7 +46,7 @@ impl Office {
             now_ms: SystemClock.now().0,
         };
         let mut status = facts.status();
-        status.problems.extend(super::losses::problem(&view)?);
+        status.problems.extend(super::losses::problems(&view)?);
         status.problems.extend(super::jobs::problems(&view)?);
         status.problems.extend(super::rebuild::problem(&view)?);
         Ok(status)
@@ -278,7 +278,7 @@ impl Facts<'_> {
             .iter()
             .filter(|(_, row)| row.state != BackendState::Removed);
         in_use
-            .filter(|(id, _)| !heard.report.identified.contains(id))
+            .filter(|(id, _)| !heard.report.identified.contains(id) || heard.report.failing.contains(id))
             .map(|(_, row)| row.name.to_string())
             .collect()
     }

@@ -7,7 +7,7 @@ use node_backend::{Backend, ErrorKind, KeyPrefix, ListRequest, Listing, Operatio
 use node_planner::SealedEpochs;
 use raft_machine::invariants::violations;
 use raft_machine::queries;
-use raft_types::commands::RemoveReplica;
+use raft_types::commands::{MarkSuspect, RemoveReplica};
 use raft_types::records::BackendState;
 use raft_types::{Command, Outcome};
 
@@ -366,5 +366,38 @@ async fn c2_attach_writes_a_missing_identity_but_not_into_an_empty_or_foreign_pl
         memory.lose(&key);
     }
     assert_refused(&world, BackendAction::Attach, "is empty").await;
+    world.shutdown().await;
+}
+
+async fn is_told(world: &World, words: &str) -> bool {
+    let problems = office(world).status().await.unwrap().problems;
+    problems.iter().any(|problem| problem.what.contains(words))
+}
+
+#[tokio::test]
+async fn an_object_is_listed_as_lost_while_all_its_copies_are_suspect() {
+    let world = World::with(Options::two_copies()).await;
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    assert!(!is_told(&world, "copies").await);
+    let blob = world.blobs_of("k")[0];
+    for replica in world.blob(blob).replicas {
+        assert!(lost(&world, None).await.is_empty());
+        let suspect = Command::MarkSuspect(MarkSuspect {
+            blob,
+            address: replica.address(),
+        });
+        assert_eq!(world.metadata.execute(suspect).await.unwrap(), Outcome::Done);
+        assert!(is_told(&world, "missing or damaged").await);
+    }
+    assert_eq!(lost(&world, None).await, ["k"]);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn status_tells_of_a_write_that_got_too_few_copies() {
+    let world = World::with(Options::two_copies()).await;
+    world.take_down(1).await;
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    assert!(is_told(&world, "lack copies").await);
     world.shutdown().await;
 }

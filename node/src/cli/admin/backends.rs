@@ -54,7 +54,7 @@ pub(super) enum BackendsCommand {
         #[arg(long, requires = "accept_loss")]
         yes: bool,
     },
-    /// Lists the objects and uploads that were lost with a backend.
+    /// Lists the objects and uploads that have no sound copy: lost with a backend, or found missing or damaged.
     Lost {
         /// Also those that would be lost with this one.
         #[arg(long, value_name = "NAME")]

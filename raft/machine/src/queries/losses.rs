@@ -44,7 +44,7 @@ pub struct LossPage {
     pub next: Option<Bytes>,
 }
 
-/// What has a blob without any copy, or with a copy on one of `gone` and no present one elsewhere.
+/// What has a blob without a present copy, or with none but on the backends that are `gone`.
 ///
 /// `from` is empty, or the `next` of the page before. A page ends with the object at which `budget` rows were read.
 pub fn losses(
@@ -149,14 +149,10 @@ impl<T: ReadTables> Walk<'_, T> {
         let Some(record) = blob(self.tables, id)? else {
             return Ok(true);
         };
-        let mut is_hit = !record.has_copy();
-        for replica in &record.replicas {
-            match (replica.state, self.gone.contains(&replica.backend)) {
-                (ReplicaState::Present, false) => return Ok(false),
-                (ReplicaState::Present | ReplicaState::Suspect, true) => is_hit = true,
-                (ReplicaState::Suspect, false) | (ReplicaState::Removing, _) => {}
-            }
-        }
-        Ok(is_hit)
+        let mut staying = record
+            .replicas
+            .iter()
+            .filter(|replica| !self.gone.contains(&replica.backend));
+        Ok(!staying.any(|replica| replica.state == ReplicaState::Present))
     }
 }
