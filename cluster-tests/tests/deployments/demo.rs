@@ -270,6 +270,16 @@ async fn the_lines_that_a_demo_prints_work_as_they_are_and_no_process_shows_its_
     shell.args(["-e", "-c", lines]).env("PATH", path.unwrap());
     let listed = tools::succeed_within(&mut shell, PATIENCE);
     assert!(listed.contains("hello.txt"), "{listed}");
+    let line = demo
+        .welcome
+        .lines()
+        .find(|line| line.ends_with(" status"))
+        .unwrap();
+    let status = Command::new("sh").args(["-c", line]).output().await.unwrap();
+    assert!(
+        String::from_utf8_lossy(&status.stdout).contains("node-3"),
+        "{status:?}"
+    );
 
     let logs = (1..=3).map(|node| data.join(format!("node-{node}.log")));
     for log in logs {

@@ -48,6 +48,8 @@ fn describe(
         unusable_from: Vec::new(),
     };
     if row.state == records::BackendState::Removed {
+        // Rows of reservations stay until their epochs are forgotten.
+        backend.reserved_bytes = 0;
         return Ok(backend);
     }
     for (node, heard) in heard.iter().filter(|(_, heard)| is_recent(heard.age)) {

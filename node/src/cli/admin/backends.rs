@@ -221,7 +221,11 @@ fn show_drains(drains: &[Drain]) -> String {
             goal.to_owned(),
             format!("{} of {}", drain.replicas_left, drain.replicas),
             format!("{} of {}", bytes(drain.bytes_left), bytes(drain.bytes)),
-            drain.remaining_ms.map_or_else(|| UNKNOWN.to_owned(), span),
+            // It is the time of the copying; what follows has no pace.
+            drain
+                .remaining_ms
+                .filter(|_| drain.replicas_left > 0)
+                .map_or_else(|| UNKNOWN.to_owned(), span),
             drain.waits_for.join("\n"),
         ]);
     }

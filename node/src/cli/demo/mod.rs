@@ -64,7 +64,8 @@ pub(crate) struct DemoArgs {
     /// How many backends; with several, each object lies on two [default: 2, or as many as the folder has].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=16))]
     backends: Option<u32>,
-    /// Configuration that is merged over the embedded one of each node; its buckets and users are added.
+    /// Configuration that is merged over the embedded one of each node; its buckets and users are added, its backends
+    /// replace the demo's.
     #[arg(long, value_name = "OVERLAY.yaml")]
     config: Option<PathBuf>,
 }

@@ -88,6 +88,14 @@ impl fmt::Display for Words<'_> {
                 "Kill a node, and the others go on; it is started again:\n\n  kill -9 {pid}\n\n"
             )?;
         }
+        if let Ok(program) = std::env::current_exe() {
+            let [program, node] =
+                [program, data.join(name(1))].map(|path| shell_word(&path.to_string_lossy()));
+            write!(
+                f,
+                "See who leads and how all are:\n\n  {program} admin --data-dir {node} status\n\n"
+            )?;
+        }
         f.write_str("Ctrl-C stops it; started again it finds its data.\n")
     }
 }
