@@ -5,7 +5,7 @@ use raft_types::commands::{
     AbandonReplicas, Command, ControlJob, DrainBackend, JobChange, MoveCursor, RaiseFeatureLevel,
 };
 use raft_types::records::DrainGoal;
-use raft_types::{BootNonce, FeatureLevel, limits};
+use raft_types::{BootNonce, FeatureLevel, NodeId, Outcome, limits};
 
 use super::dice::Dice;
 use super::history::History;
@@ -15,11 +15,14 @@ pub(super) const JOBS: [&str; 2] = ["collect", "repair"];
 impl History {
     pub(super) fn at_the_newest_level() -> Self {
         let mut history = History::new();
+        // Every node must have said that it knows the level.
+        history.open_session(NodeId(3), 1, BootNonce([1; 16]));
         let known_to = history.model.open_sessions().collect();
-        history.send_first(Command::RaiseFeatureLevel(RaiseFeatureLevel {
+        let raised = history.send_first(Command::RaiseFeatureLevel(RaiseFeatureLevel {
             level: FeatureLevel::NEWEST,
             known_to,
         }));
+        assert_eq!(raised, Outcome::Done);
         history
     }
 
