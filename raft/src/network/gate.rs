@@ -23,6 +23,7 @@ use tonic::{Code, Status};
 
 use super::failure::CallFailed;
 use super::wire::Header;
+use crate::View;
 use crate::consensus::RaftId;
 use crate::directory::Membership;
 use crate::state::StateStore;
@@ -177,8 +178,13 @@ impl Gate {
                 ours: self.own,
             });
         }
-        let number = header.from;
-        match (self.standing(name, number)?, demanded) {
+        let (number, view) = (header.from, self.state.view());
+        let standing = match self.standing(&view, name, number) {
+            // The first node may have changed its name while it was alone, which the rest of its log will tell.
+            Err(Refused::OtherName { .. }) if self.is_before_own_joining(&view)? => Standing::Possible,
+            standing => standing?,
+        };
+        match (standing, demanded) {
             (Standing::Possible, Standing::Member) => Err(Refused::Unknown {
                 name: name.clone(),
                 number,
@@ -187,11 +193,20 @@ impl Gate {
         }
     }
 
-    /// What a caller is to this node. Name and number must not contradict what is applied here. A number has
-    /// one name for ever, but a name gets a new number when its node is removed and joins again.
-    fn standing(&self, name: &NodeName, number: RaftId) -> Result<Standing, Refused> {
-        let view = self.state.view();
-        if let Some(record) = queries::node(&view, NodeId(number))? {
+    /// Whether this node has joined later than all that it has applied.
+    fn is_before_own_joining(&self, view: &View) -> Result<bool, Refused> {
+        let is_founder = self
+            .membership
+            .founders
+            .iter()
+            .any(|founder| founder.id == self.own);
+        Ok(!is_founder && queries::counters(view)?.node.0 < self.own)
+    }
+
+    /// What a caller is to this node. Name and number must not contradict what is applied here. A name
+    /// gets a new number when its node is removed and joins again.
+    fn standing(&self, view: &View, name: &NodeName, number: RaftId) -> Result<Standing, Refused> {
+        if let Some(record) = queries::node(view, NodeId(number))? {
             return if record.name == *name {
                 Ok(Standing::Member)
             } else {
@@ -202,7 +217,7 @@ impl Gate {
                 })
             };
         }
-        if number <= queries::counters(&view)?.node.0 {
+        if number <= queries::counters(view)?.node.0 {
             return Err(Refused::Removed(number));
         }
         self.standing_of_founder(name, number)
@@ -351,6 +366,9 @@ mod tests {
         let refused = ask("node-9", 9, Standing::Member).unwrap_err();
         assert!(matches!(refused, Refused::Unknown { number: 9, .. }), "{refused}");
         assert_eq!(Status::from(refused).code(), Code::Unavailable);
+        // Renamed before this node has joined.
+        assert_eq!(ask("renamed", 1, Standing::Possible), Ok(1));
+        assert!(ask("renamed", 1, Standing::Member).is_err());
         // Removed and joined again while this node was away: it may lead, and is no member here until the log says so.
         assert_eq!(ask("node-1", 9, Standing::Possible), Ok(9));
         assert!(matches!(
