@@ -11,6 +11,7 @@ use raft_types::{BackendId, Command, Feature, Outcome, Rejection};
 use tokio::time::timeout;
 
 use super::office::{Office, backend_named, fault, no_outcome, require};
+use super::sample::Sample;
 use crate::assembly::enter_backend;
 use crate::lifecycle::chain;
 
@@ -95,7 +96,26 @@ impl Office {
                  `backends remove --accept-loss` and attach it anew",
             ));
         }
+        // Writes go on until the loss of the identity is noticed, so a place that was emptied need not be empty.
+        let sample = if is_missing {
+            self.sample(&attached).await?
+        } else {
+            Sample::default()
+        };
+        if sample.lacks_many() {
+            return Err(backend.refuse(&format!(
+                "lacks {} of {} copies that were looked for: put them back, or save the rest with `backends drain`, \
+                 then `backends remove --accept-loss` and attach it anew",
+                sample.missing.len(),
+                sample.size
+            )));
+        }
         attached.restore_identity().await.map_err(failed)?;
+        for missing in sample.missing {
+            // Rejected where the copy has died meanwhile, which is as good.
+            let marked = self.metadata.execute(Command::MarkSuspect(missing)).await;
+            marked.map_err(|error| no_outcome(&error))?;
+        }
         self.keys
             .restore_keyring()
             .await

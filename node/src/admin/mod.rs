@@ -27,6 +27,7 @@ mod office;
 mod probe;
 mod quarantine;
 mod rebuild;
+mod sample;
 mod servers;
 mod settings;
 mod status;

@@ -108,19 +108,7 @@ fn replica(
     let backend = queries::backend(tables, replica.backend).map_err(fault)?;
     let backend =
         backend.ok_or_else(|| Error::Internal(format!("backend {} has no row", replica.backend)))?;
-    let life = queries::incarnation(tables, replica.incarnation).map_err(fault)?;
-    let life =
-        life.ok_or_else(|| Error::Internal(format!("incarnation {} has no row", replica.incarnation)))?;
-    let key = PhysicalKey {
-        cluster,
-        incarnation: Incarnation {
-            counter: replica.incarnation,
-            tag: life.tag,
-        },
-        epoch: replica.epoch,
-        blob,
-        attempt: replica.attempt,
-    };
+    let key = physical_key(tables, cluster, blob, replica)?;
     Ok(StoredReplica {
         backend: backend.name.to_string(),
         state: match replica.state {
@@ -129,5 +117,26 @@ fn replica(
             records::ReplicaState::Removing => ReplicaState::Removing,
         },
         physical_key: key.under(&backend.prefix),
+    })
+}
+
+pub(super) fn physical_key(
+    tables: &impl ReadTables,
+    cluster: ClusterId,
+    blob: BlobId,
+    replica: &Replica,
+) -> Result<PhysicalKey, Error> {
+    let life = queries::incarnation(tables, replica.incarnation).map_err(fault)?;
+    let life =
+        life.ok_or_else(|| Error::Internal(format!("incarnation {} has no row", replica.incarnation)))?;
+    Ok(PhysicalKey {
+        cluster,
+        incarnation: Incarnation {
+            counter: replica.incarnation,
+            tag: life.tag,
+        },
+        epoch: replica.epoch,
+        blob,
+        attempt: replica.attempt,
     })
 }

@@ -369,6 +369,30 @@ async fn c2_attach_writes_a_missing_identity_but_not_into_an_empty_or_foreign_pl
     world.shutdown().await;
 }
 
+#[tokio::test]
+async fn c2_attach_refuses_a_place_that_was_emptied_and_written_to_since() {
+    let world = world().await;
+    let memory = &world.backends[0].memory;
+    for key in memory.keys() {
+        memory.lose(&key);
+    }
+    world.put("c", &bytes(1, 100)).await.unwrap();
+    assert_refused(&world, BackendAction::Attach, "lacks 2 of 3").await;
+    assert!(memory.bytes(IDENTITY).is_none());
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn attach_bears_a_single_missing_copy_and_suspects_it() {
+    let world = world().await;
+    let (memory, blob) = (&world.backends[0].memory, world.blobs_of("a")[0]);
+    let key = world.key_of_replica(blob, &world.blob(blob).replicas[0]);
+    assert!(memory.lose(IDENTITY) && memory.lose(&key));
+    change(&world, BackendAction::Attach).await.unwrap();
+    assert_eq!(lost(&world, None).await, ["a"]);
+    world.shutdown().await;
+}
+
 async fn is_told(world: &World, words: &str) -> bool {
     let problems = office(world).status().await.unwrap().problems;
     problems.iter().any(|problem| problem.what.contains(words))

@@ -1,0 +1,113 @@
+//! Whether a backend still has the copies that the rows name, judged by a sample.
+
+use std::time::Duration;
+
+use api::port::admin::Error;
+use futures_util::future::try_join_all;
+use raft_machine::{ReadTables, queries};
+use raft_types::commands::MarkSuspect;
+use raft_types::records::{Replica, ReplicaState};
+use raft_types::{BackendId, ClusterId, PhysicalKey};
+use tokio::time::timeout;
+
+use super::objects::physical_key;
+use super::office::{Office, fault};
+use crate::lifecycle::chain;
+use crate::replicas::AttachedBackend;
+
+/// Copies that are looked for: the loss of a fifth of all passes less than once in a million times.
+const COPIES: usize = 256;
+/// One in so many may be missing. That is too few of [`COPIES`] to raise the alarm of mass suspicion.
+const TOLERATED_PART: usize = 20;
+/// Rows that are in memory at once.
+const PAGE: usize = 1_000;
+/// Pages that are searched for copies, since no index leads from a backend to them: a few seconds.
+const PAGES: usize = 1_000;
+/// Requests at once, so that a distant provider takes seconds and does not throttle.
+const AT_ONCE: usize = 16;
+/// How long all requests may take. An admin waits meanwhile.
+const LONGEST_LOOK: Duration = Duration::from_secs(30);
+
+/// What was found of some copies that count as present.
+#[derive(Debug, Default)]
+pub(super) struct Sample {
+    pub(super) size: usize,
+    pub(super) missing: Vec<MarkSuspect>,
+}
+
+impl Sample {
+    /// Whether more is gone than single mishaps explain.
+    pub(super) fn lacks_many(&self) -> bool {
+        self.missing.len() > self.size.div_ceil(TOLERATED_PART)
+    }
+}
+
+impl Office {
+    pub(super) async fn sample(&self, attached: &AttachedBackend) -> Result<Sample, Error> {
+        let (cluster, backend) = (self.identity.cluster, attached.id);
+        let copies = self.ask(move |tables| draw(tables, cluster, backend)).await?;
+        timeout(LONGEST_LOOK, look_for(attached, &copies))
+            .await
+            .map_err(|_| {
+                Error::Unavailable(format!(
+                    "backend {} has not shown its copies within {LONGEST_LOOK:?}",
+                    attached.backend.name()
+                ))
+            })?
+    }
+}
+
+/// The ids of blobs are random, so the first rows are of every age.
+fn draw(
+    tables: &impl ReadTables,
+    cluster: ClusterId,
+    backend: BackendId,
+) -> Result<Vec<(PhysicalKey, Replica)>, Error> {
+    let (mut copies, mut after) = (Vec::new(), None);
+    for _ in 0..PAGES {
+        let page = queries::blobs_after(tables, after, PAGE).map_err(fault)?;
+        after = page.last().map(|(blob, _)| *blob);
+        for (blob, row) in page {
+            for replica in row.replicas {
+                if replica.backend == backend && replica.state == ReplicaState::Present {
+                    copies.push((physical_key(tables, cluster, blob, &replica)?, replica));
+                }
+            }
+        }
+        if after.is_none() || copies.len() >= COPIES {
+            break;
+        }
+    }
+    copies.truncate(COPIES);
+    Ok(copies)
+}
+
+async fn look_for(attached: &AttachedBackend, copies: &[(PhysicalKey, Replica)]) -> Result<Sample, Error> {
+    let mut missing = Vec::new();
+    for batch in copies.chunks(AT_ONCE) {
+        let looks = try_join_all(batch.iter().map(|(key, _)| is_there(attached, key)));
+        for (is_found, (key, replica)) in looks.await?.into_iter().zip(batch) {
+            if !is_found {
+                missing.push(MarkSuspect {
+                    blob: key.blob,
+                    address: replica.address(),
+                });
+            }
+        }
+    }
+    Ok(Sample {
+        size: copies.len(),
+        missing,
+    })
+}
+
+async fn is_there(attached: &AttachedBackend, key: &PhysicalKey) -> Result<bool, Error> {
+    let key = attached
+        .key(key)
+        .map_err(|error| Error::Internal(chain(&error)))?;
+    match attached.backend.head(&key).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.is_not_found() => Ok(false),
+        Err(error) => Err(Error::Refused(chain(&error))),
+    }
+}
