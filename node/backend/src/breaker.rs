@@ -8,8 +8,11 @@ mod circuit;
 mod tests;
 
 use std::sync::Arc;
+use std::task::{Poll, ready};
+use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::stream::poll_fn;
 use raft_types::BackendName;
 use tokio::time::Instant;
 
@@ -23,6 +26,11 @@ use crate::findings::Findings;
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Listing, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
+
+/// A backend that breaks a get off whose reader has kept it waiting so long is not at fault: providers close idle
+/// connections. Summed over the body, since buffers hide from the provider that a slow reader moves, and from the
+/// reader that the connection is gone. A backend that is down fails the get that follows.
+const LONG_UNREAD: Duration = Duration::from_secs(5);
 
 /// Watches the requests to a backend. One that is dropped counts neither way.
 #[derive(Debug)]
@@ -49,13 +57,23 @@ impl<B: Backend> Breaker<B> {
     fn watch(&self, body: ReadBody) -> ReadBody {
         let mut left = body.length();
         let mut is_streamed = false;
-        let body = body.map_stream(|stream| {
+        let body = body.map_stream(|mut stream| {
             is_streamed = true;
             let circuit = Arc::clone(&self.circuit);
-            Box::pin(stream.inspect(move |piece| match piece {
-                Ok(piece) if piece.len() as u64 >= left => circuit.succeeded(),
-                Ok(piece) => left -= piece.len() as u64,
-                Err(error) => note_error(&circuit, error),
+            let (mut unread_for, mut unread_since) = (Duration::ZERO, Some(Instant::now()));
+            Box::pin(poll_fn(move |cx| {
+                if let Some(since) = unread_since.take() {
+                    unread_for += since.elapsed();
+                }
+                let next = ready!(stream.poll_next_unpin(cx));
+                unread_since = Some(Instant::now());
+                match &next {
+                    Some(Ok(piece)) if piece.len() as u64 >= left => circuit.succeeded(),
+                    Some(Ok(piece)) => left -= piece.len() as u64,
+                    Some(Err(error)) if unread_for < LONG_UNREAD => note_error(&circuit, error),
+                    Some(Err(_)) | None => {}
+                }
+                Poll::Ready(next)
             }))
         });
         if !is_streamed {

@@ -214,3 +214,24 @@ async fn switched_off_it_closes_and_stays_closed() {
     watched.fail(3, UNAVAILABLE).await;
     assert_eq!(watched.reads(), Outlook::Good);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_break_counts_after_a_pause_of_the_backend_and_not_after_one_of_the_reader() {
+    for (reader, backend, outlook) in [(60, 0, Outlook::Good), (1, 60, Outlook::Doubtful)] {
+        let watched = Watched::new();
+        let name = watched.backend.name();
+        let error = Error::new(ErrorKind::Unavailable, Operation::Get, name);
+        let buffered = futures_util::stream::iter(["01", "23"].map(|piece| Ok(Bytes::from(piece))));
+        let stream = buffered.chain(futures_util::stream::once(async move {
+            tokio::time::sleep(Duration::from_secs(backend)).await;
+            Err(error)
+        }));
+        let body = ReadBody::from_stream(10, Box::pin(stream), name, &watched.key);
+        let mut body = watched.backend.watch(body);
+        body.next().await.unwrap().unwrap();
+        advance(Duration::from_secs(reader)).await;
+        body.next().await.unwrap().unwrap();
+        body.next().await.unwrap().unwrap_err();
+        assert_eq!(watched.reads(), outlook);
+    }
+}
