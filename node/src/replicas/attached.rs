@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use node_backend::breaker::{Breaker, Circuit, CircuitState};
 use node_backend::identity::{Identity, Verdict};
-use node_backend::{Backend, BackendKey, ErrorKind, Guard, KeyError, KeyPrefix};
+use node_backend::{Backend, BackendKey, ErrorKind, Guard, KeyError, KeyPrefix, Operation};
 use parking_lot::Mutex;
 use raft_types::address::PhysicalKey;
 use raft_types::ids::BackendId;
@@ -96,6 +96,13 @@ impl AttachedBackend {
                 "a backend has failed its probe"
             );
         }
+    }
+
+    /// Whether the length of a put of `stored` bytes explains its `error`, which then says nothing about shorter ones.
+    pub(crate) fn is_refusal_of_length(&self, error: &node_backend::Error, stored: u64) -> bool {
+        error.operation() == Operation::Put
+            && matches!(error.kind(), ErrorKind::Denied | ErrorKind::Invalid { .. })
+            && stored > self.backend.capabilities().max_put
     }
 
     /// Where an attempt lies on this backend.

@@ -191,8 +191,10 @@ impl Destination {
     }
 
     fn failed(self, cause: Error) -> FailedCopy {
-        // The backend is not to blame for a body that broke off.
-        if !matches!(cause.kind(), ErrorKind::Body(_)) {
+        // The backend is not to blame for a body that broke off, or that is longer than it was known to take.
+        if !matches!(cause.kind(), ErrorKind::Body(_))
+            && !self.backend.is_refusal_of_length(&cause, self.attempt.stored)
+        {
             self.backend.circuit.write_failed();
         }
         FailedCopy {

@@ -147,10 +147,12 @@ impl Visit {
             Err(CopyError::Target(error)) => {
                 self.fail(&error);
                 self.findings.note_refusal(target);
-                self.context
-                    .targets
-                    .lock()
-                    .fail(target, Obstacle::NoTarget, Instant::now());
+                if !self.is_too_long(target, &error, transfer.content.stored) {
+                    self.context
+                        .targets
+                        .lock()
+                        .fail(target, Obstacle::NoTarget, Instant::now());
+                }
                 return Ok(Flow::Continue(()));
             }
         };
@@ -165,6 +167,15 @@ impl Visit {
             metrics::counter!(names::COPIED_BYTES).increment(transfer.content.stored);
         }
         Ok(flow)
+    }
+
+    /// Whether `target` has refused the blob for its length. Then the blob rests, and not the backend.
+    fn is_too_long(&self, target: BackendId, error: &JobError, stored: u64) -> bool {
+        let JobError::Backend(error) = error else {
+            return false;
+        };
+        let attached = self.context.shared.backends.get(target);
+        attached.is_some_and(|attached| attached.is_refusal_of_length(error, stored))
     }
 
     async fn remove(&mut self, remove: RemoveReplica, stored: u64) -> Result<Flow, JobError> {

@@ -177,3 +177,27 @@ async fn a_backend_comes_last_for_what_exceeds_its_largest_put() {
     assert_eq!(present(&world, long), [0, 1, 2]);
     world.finish().await;
 }
+
+#[tokio::test]
+async fn a_target_does_not_rest_for_blobs_that_exceed_its_largest_put() {
+    let mut options = Options {
+        backends: 2,
+        ..Options::default()
+    };
+    // A rest, once begun, outlasts the pass.
+    options.times.repair_tick = Duration::from_secs(60);
+    let world = World::with(options).await;
+    world.change_policy(|policy| policy.replication.concurrency = 1);
+    put_many(&world, 8).await;
+    let target = &world.backends[1];
+    target.memory.announce_max_put(10);
+    let puts = target.script.on(
+        Operation::Put,
+        When::Always,
+        Fault::FailBefore(|| ErrorKind::Denied),
+    );
+    set_factor(&world, 2);
+    world.jobs.replicate().await;
+    assert_eq!(target.script.fired(puts), 8);
+    world.finish().await;
+}

@@ -210,3 +210,19 @@ async fn c6_the_clocks_of_two_servers_outvote_a_node_and_two_buckets_of_one_do_n
     jobs.stop().await;
     world.finish().await;
 }
+
+#[tokio::test]
+async fn refusals_shut_a_backend_unless_the_blobs_exceed_its_largest_put() {
+    let world = world(2, 2, 2).await;
+    world.change_policy(|policy| policy.breaker.enabled = true);
+    world.backends[1].memory.announce_max_put(SMALL as u64);
+    for (size, afterwards) in [(2 * SMALL, vec![0, 1]), (100, vec![0])] {
+        let rule = on_puts(&world, 1, Fault::FailBefore(|| ErrorKind::Denied));
+        for _ in 0..world.attached.policy().breaker.failure_threshold {
+            assert_eq!(store(&world, "refused", size).await, [0]);
+        }
+        world.backends[1].script.end(rule);
+        assert_eq!(store(&world, "short", 100).await, afterwards);
+    }
+    world.finish().await;
+}
