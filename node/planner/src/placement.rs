@@ -15,6 +15,16 @@ pub enum RoutingStrategy {
     Spread,
 }
 
+/// What decides between a doubted backend in a domain of its own and a healthy one beside another replica.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Precedence {
+    /// The domain: should the put fail, another backend can still be tried.
+    #[default]
+    Domain,
+    /// Health: a put that fails takes the whole write with it.
+    Health,
+}
+
 /// A failure domain: backends that bear the same one may be lost together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Domain(pub u32);
@@ -45,6 +55,8 @@ pub struct Candidate {
 pub struct Placement<'a> {
     /// How to choose among backends that are equally fit.
     pub strategy: RoutingStrategy,
+    /// Whether domain or health comes first.
+    pub precedence: Precedence,
     /// How many, beside those of `holders`.
     pub copies: usize,
     /// The size of each.
@@ -95,6 +107,7 @@ impl Candidate {
 ///
 /// Those that may refuse a put of this length come last. Then the domain with the fewest replicas decides, then health,
 /// then the strategy. So replicas share a domain only where the alternative is to have one replica less, or to risk it.
+/// [`Precedence::Health`] puts health before the domain.
 pub fn place(candidates: &[Candidate], placement: &Placement<'_>) -> Vec<BackendId> {
     let mut chosen = Vec::new();
     while chosen.len() < placement.copies
@@ -122,6 +135,7 @@ fn best(candidates: &[Candidate], placement: &Placement<'_>, chosen: &[BackendId
             };
             (
                 placement.longest_put > candidate.max_put,
+                placement.precedence == Precedence::Health && candidate.availability != Availability::Up,
                 neighbours.count(),
                 candidate.availability,
                 load,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use node_planner::{Availability, Candidate, Placement, RoutingStrategy};
+use node_planner::{Availability, Candidate, Placement, Precedence, RoutingStrategy};
 use raft_machine::{Fault, ReadTables};
 use raft_types::records::BackendState;
 use raft_types::{BackendId, BlobId};
@@ -11,6 +11,7 @@ use super::attached::{AttachedBackend, Backends};
 use super::claim::Claim;
 use super::destination::{BeginError, Destination};
 use super::epoch::Epochs;
+use super::writer::REPLAY;
 use crate::config::{ReplicationSettings, Shortage};
 
 /// Why a body is refused before its first byte.
@@ -204,7 +205,14 @@ impl Route {
     }
 
     fn place(&self, copies: usize, holders: &[BackendId]) -> Vec<BackendId> {
+        // A late failure of a long body is the client's to retry, which must not lead to the same backend again.
+        let precedence = if self.longest_put > REPLAY {
+            Precedence::Health
+        } else {
+            Precedence::Domain
+        };
         let placement = Placement {
+            precedence,
             strategy: self.strategy,
             copies,
             bytes: self.bytes,

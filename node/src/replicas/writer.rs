@@ -34,7 +34,7 @@ const UNSEALED: u64 = (128 + 512) * 1024;
 
 /// So much of a blob that streams is kept for a backend that has to take the place of another, beside what a put takes
 /// before it sends anything. Enough to outlast a refused connection or request.
-const REPLAY: u64 = 1024 * 1024;
+pub(super) const REPLAY: u64 = 1024 * 1024;
 
 /// Plaintext bytes of one blob at most (DESIGN 3.3).
 const BLOB_BYTES: u64 = raft_types::limits::BLOB_SIZE;

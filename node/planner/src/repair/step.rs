@@ -6,7 +6,7 @@ use raft_types::records::{BlobRecord, Replica, ReplicaState};
 use raft_types::{AttemptAddress, BackendId, limits};
 
 use super::{Finding, Findings, Policy};
-use crate::{Placement, place};
+use crate::{Placement, Precedence, place};
 
 /// Dead attempts of one blob on one backend after which it gets no other until they are deleted. They stand in the
 /// blob's row, which holds [`limits::REPLICAS`]: one backend that fails must not fill it for all.
@@ -236,6 +236,7 @@ impl Copies<'_> {
         let all = self.policy.backends.iter().map(|candidate| candidate.backend);
         let excluded: Vec<_> = all.filter(|backend| self.is_excluded(*backend)).collect();
         let placement = Placement {
+            precedence: Precedence::Domain,
             strategy: self.policy.strategy,
             copies: 1,
             bytes: self.stored,

@@ -226,3 +226,19 @@ async fn refusals_shut_a_backend_unless_the_blobs_exceed_its_largest_put() {
     }
     world.finish().await;
 }
+
+#[tokio::test]
+async fn the_retry_of_a_long_body_shares_a_domain_until_its_copy_can_be_moved() {
+    let mut world = world(3, 2, 2).await;
+    world.change_policy(|policy| policy.breaker.enabled = true);
+    share_a_domain(&world, [0, 1]);
+    let rule = on_puts(&world, 2, ANSWER_LOST);
+    assert_unavailable(&world.put("k", &bytes(1, LARGE)).await);
+    world.assert_handed_over().await;
+    assert_eq!(store(&world, "k", LARGE).await, [0, 1]);
+    world.backends[2].script.end(rule);
+    assert_eq!(store(&world, "short", SMALL).await, [0, 2]);
+    world.jobs.replicate().await;
+    assert!(holders(&world, "k").contains(&2));
+    world.finish().await;
+}
