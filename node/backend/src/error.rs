@@ -33,6 +33,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// **After a failed put** the bytes may or may not be there, whatever the kind, [`Body`](ErrorKind::Body)
 /// alone excepted: that put left nothing visible. A caller gives the attempt up and never uses its key
 /// again. **After a failed delete** the same keys are deleted again later; deleting is idempotent.
+/// A put whose error [`is_unsent`](Self::is_unsent) has left nothing to delete.
 pub struct Error(Box<Inner>);
 
 struct Inner {
@@ -41,6 +42,7 @@ struct Inner {
     backend: Arc<BackendName>,
     key: Option<BackendKey>,
     source: Option<Box<dyn StdError + Send + Sync>>,
+    is_unsent: bool,
 }
 
 /// What went wrong. Closed: a new kind is a decision about every caller.
@@ -133,6 +135,7 @@ impl Error {
             backend: Arc::clone(backend),
             key: None,
             source: None,
+            is_unsent: false,
         }))
     }
 
@@ -148,6 +151,18 @@ impl Error {
     pub fn with_source(mut self, source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
         self.0.source = Some(source.into());
         self
+    }
+
+    /// Says that the request is known never to have left.
+    #[must_use]
+    pub fn unsent(mut self) -> Self {
+        self.0.is_unsent = true;
+        self
+    }
+
+    /// Whether the request is known never to have left, so that it has no effect, now or later.
+    pub fn is_unsent(&self) -> bool {
+        self.0.is_unsent
     }
 
     /// What went wrong.
@@ -267,6 +282,7 @@ impl fmt::Display for Error {
             backend,
             key,
             source: _,
+            is_unsent: _,
         } = &*self.0;
         match key {
             Some(key) => write!(f, "{operation} of {key} on backend {backend}: {kind}"),
@@ -283,6 +299,7 @@ impl fmt::Debug for Error {
             backend,
             key,
             source,
+            is_unsent,
         } = &*self.0;
         f.debug_struct("Error")
             .field("kind", kind)
@@ -290,6 +307,7 @@ impl fmt::Debug for Error {
             .field("backend", &backend.as_str())
             .field("key", &key.as_ref().map(BackendKey::as_str))
             .field("source", source)
+            .field("is_unsent", is_unsent)
             .finish()
     }
 }

@@ -72,6 +72,9 @@ impl<B: Backend> Faulty<B> {
         };
         match fault {
             Fault::FailBefore(make) => Err(self.error(make, Operation::Put, key)),
+            Fault::Unsent => Err(self
+                .error(|| ErrorKind::Unavailable, Operation::Put, key)
+                .unsent()),
             Fault::FailAfter(make) => {
                 self.inner.put(key, body, options).await?;
                 Err(self.error(make, Operation::Put, key))

@@ -96,7 +96,7 @@ impl<B: Backend> Timeout<B> {
 
 /// Or a few clients that stall could put a healthy backend out of use for all others.
 fn blame_source(error: Error) -> Error {
-    if !matches!(error.kind(), ErrorKind::Unavailable) {
+    if error.is_unsent() || !matches!(error.kind(), ErrorKind::Unavailable) {
         return error;
     }
     let backend = Arc::clone(error.backend());

@@ -43,9 +43,9 @@ impl Attempts {
             blob.replicas.push(copy.replica);
             self.tickets.push(copy.ticket);
         }
-        for copy in failed {
-            written.given_up.extend(copy.ticket.attempt().cloned());
-            self.tickets.push(copy.ticket);
+        for ticket in failed.into_iter().filter_map(|copy| copy.ticket) {
+            written.given_up.extend(ticket.attempt().cloned());
+            self.tickets.push(ticket);
         }
         written
             .running

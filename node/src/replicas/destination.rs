@@ -57,8 +57,11 @@ pub(crate) struct VerifiedCopy {
 /// An attempt that failed and may have left bytes all the same. Dropped, it is given up.
 #[derive(Debug)]
 pub(crate) struct FailedCopy {
-    pub(crate) ticket: Ticket,
+    /// `None` once it is withdrawn.
+    pub(crate) ticket: Option<Ticket>,
     pub(crate) cause: Error,
+    /// Of the put itself: `cause` may be that of a HEAD after it.
+    is_unsent: bool,
 }
 
 impl Destination {
@@ -109,21 +112,39 @@ impl Destination {
         self.ticket.withdraw();
     }
 
-    /// Stores `body`, whose CRC64-NVME is `checksum`.
+    /// Stores `body`, whose CRC64-NVME is `checksum`, as an attempt that no command names before its end.
     ///
     /// # Errors
     /// The put failed, or the backend has stored something else.
     pub(crate) async fn put(self, body: Body, checksum: Crc64) -> Result<VerifiedCopy, FailedCopy> {
-        self.put_checked_by(body, &OnceLock::from(checksum)).await
+        self.put_checked_by(body, &OnceLock::from(checksum))
+            .await
+            .map_err(FailedCopy::withdraw_if_unsent)
     }
 
     /// As [`put`](Self::put), with a checksum that need not be set until the last byte of `body` is written.
+    /// It withdraws nothing, since a commit may name the attempt meanwhile.
     pub(super) async fn put_checked_by(
         mut self,
         body: Body,
         checksum: &OnceLock<Crc64>,
     ) -> Result<VerifiedCopy, FailedCopy> {
-        if let Err(cause) = self.store(body, checksum).await {
+        let options = PutOptions {
+            checksum: checksum.get().copied(),
+            ..PutOptions::default()
+        };
+        let answer = self.backend.backend.put(&self.key, body, options).await;
+        let stored = match answer {
+            Ok(stored) => stored,
+            Err(cause) => {
+                let is_unsent = cause.is_unsent();
+                return Err(FailedCopy {
+                    is_unsent,
+                    ..self.failed(cause)
+                });
+            }
+        };
+        if let Err(cause) = self.verify(stored, checksum).await {
             return Err(self.failed(cause));
         }
         self.backend.circuit.write_succeeded();
@@ -148,12 +169,7 @@ impl Destination {
         })
     }
 
-    async fn store(&mut self, body: Body, checksum: &OnceLock<Crc64>) -> Result<(), Error> {
-        let options = PutOptions {
-            checksum: checksum.get().copied(),
-            ..PutOptions::default()
-        };
-        let stored = self.backend.backend.put(&self.key, body, options).await?;
+    async fn verify(&mut self, stored: Stored, checksum: &OnceLock<Crc64>) -> Result<(), Error> {
         // Before the verdict: wrong bytes are deleted by their version, too.
         let version = stored.version.as_ref().map(|version| version.as_str().to_owned());
         self.ticket.set_provider_version(version.clone());
@@ -198,9 +214,23 @@ impl Destination {
             self.backend.circuit.write_failed();
         }
         FailedCopy {
-            ticket: self.ticket,
+            ticket: Some(self.ticket),
             cause,
+            is_unsent: false,
         }
+    }
+}
+
+impl FailedCopy {
+    /// Frees the room of a put that never left. Not for an attempt that a commit has named as running: repair waits
+    /// until that is given up.
+    pub(super) fn withdraw_if_unsent(mut self) -> Self {
+        if self.is_unsent
+            && let Some(ticket) = self.ticket.take()
+        {
+            ticket.withdraw();
+        }
+        self
     }
 }
 

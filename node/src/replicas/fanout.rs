@@ -201,7 +201,7 @@ impl<'a> FanOut<'a> {
                 self.finished.verified.push(copy);
                 return Ok(());
             }
-            Some(Err(failed)) => self.finished.failed.push(failed),
+            Some(Err(failed)) => self.finished.failed.push(failed.withdraw_if_unsent()),
             None => {}
         }
         self.replace(backend).await

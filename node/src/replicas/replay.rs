@@ -67,7 +67,9 @@ impl Replay {
         match self {
             Self::Whole(bytes, crc) => {
                 let body = Body::from_bytes(bytes.clone());
-                (PutTask::start(destination, memory, |to| to.put(body, *crc)), None)
+                let checksum = OnceLock::from(*crc);
+                let put = |to: Destination| async move { to.put_checked_by(body, &checksum).await };
+                (PutTask::start(destination, memory, put), None)
             }
             Self::Streamed { pieces, checksum, .. } => {
                 let (writer, body) = resumed(pieces.clone(), destination.attempt.stored);

@@ -60,6 +60,8 @@ pub enum When {
 pub enum Fault {
     /// It fails without effect.
     FailBefore(MakeError),
+    /// Put: the connection is refused, and the error says that nothing was sent.
+    Unsent,
     /// It has its effect and fails.
     FailAfter(MakeError),
     /// Put: only so many bytes are stored, with success. Get: the body ends after so many bytes.

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use api::port::{Error, WriteConditions};
 use futures_util::future::join_all;
-use node_backend::Backend;
+use node_backend::fault::{Fault, When};
+use node_backend::{Backend, Operation};
 use raft_machine::queries;
 use raft_types::commands::{DrainBackend, ProposeSettings, SettingsProposal};
 use raft_types::records::DrainGoal;
@@ -400,5 +401,22 @@ async fn a_node_that_is_behind_the_settings_waits_for_them_and_goes_by_their_quo
         let name = (**world.backends[0].memory.name()).clone();
         world.attached.quotas().adopt(revision, [(name, 500)].into());
     });
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn puts_that_never_left_take_no_room() {
+    let mut world = limited(Options::default(), &[QUOTA]).await;
+    world.put("before", &bytes(0, 1)).await.unwrap();
+    let body = bytes(1, 60_000);
+    world.backends[0]
+        .script
+        .on(Operation::Put, When::First(3), Fault::Unsent);
+    for _ in 0..3 {
+        let put = world.put("k", &body).await;
+        assert!(matches!(put, Err(Error::Unavailable { .. })), "{put:?}");
+    }
+    assert_eq!(world.jobs.discard().await, 0);
+    world.put("k", &body).await.unwrap();
     world.finish().await;
 }

@@ -157,3 +157,13 @@ async fn a_stream_goes_on_without_a_backend_that_stalls_and_is_not_needed() {
     assert_eq!(world.attempts_on(0).len(), 1);
     world.finish().await;
 }
+
+#[tokio::test]
+async fn repair_does_not_wait_for_a_put_that_never_left() {
+    let mut world = world(2, 2, 1).await;
+    on_puts(&world, 1, Fault::Unsent);
+    assert_eq!(store(&world, "k", SMALL).await, [0]);
+    world.assert_handed_over().await;
+    assert_eq!(work(&world), [(2, 0)]);
+    world.finish().await;
+}
