@@ -6,6 +6,7 @@
 
 mod contents;
 mod holders;
+mod keep;
 mod keyring_object;
 mod make;
 mod stored;
