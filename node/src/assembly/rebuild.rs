@@ -38,7 +38,7 @@ pub(crate) async fn rebuild(
         let loaded = provider.map(|provider| provider.load(LoadRequest { domain, sealed: None }));
         loaded.transpose().map(|loaded| loaded.map(|loaded| loaded.key))
     };
-    let remains = Remains::read(sources(config, choices).await?, &master).await?;
+    let remains = Remains::read(sources(config, choices).await?, choices.keyring_of, &master).await?;
     let about = backup.as_ref().map(|backup| &backup.about);
     let members = about.map(|about| about.members.clone()).unwrap_or_default();
     Others::find(&store, local, members, dead)

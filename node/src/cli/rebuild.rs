@@ -20,6 +20,10 @@ pub(super) struct RebuildArgs {
     /// The newest backup, as `holdfast admin backup` has written it. Only what it does not know is read.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
+    /// Takes buckets and keys from the keyring of this life in quarantine instead of the newest, to read buckets that
+    /// a restore has given up. What only later keys open is left out.
+    #[arg(long, value_name = "LIFE")]
+    keyring_of: Option<u32>,
     /// The owner of a bucket that no backup knows. Without one only keys that the configuration grants it to can use
     /// it. May be given several times.
     #[arg(long, value_name = "BUCKET=USER", value_parser = parse_owner)]
@@ -56,6 +60,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     let config = load(&arguments.config)?;
     let choices = Choices {
         without: arguments.without.into_iter().collect(),
+        keyring_of: arguments.keyring_of,
         owners: arguments.owner.into_iter().collect(),
         skip: arguments.skip.into_iter().collect(),
         unencrypted: arguments.unencrypted,

@@ -1,6 +1,7 @@
 //! Keeps the keyring on the backends in step with the keys of the state (ADR 5).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -13,6 +14,7 @@ use raft_types::{BackendId, Command, Outcome, Rejection};
 use tokio::time::timeout;
 
 use super::contents::ContentsError;
+use super::lives::Spared;
 use super::make::{BucketKeys, KeysError, Master};
 use super::{holders, keyring_object};
 use crate::replicas::AttachedBackend;
@@ -23,7 +25,8 @@ const STRAGGLER_WAIT: Duration = Duration::from_secs(3);
 
 impl BucketKeys {
     /// Writes the keyring where the one on the backends is not that of the present keys: after a bucket was
-    /// deleted its wrapped key goes from there too. Also where backends have come or are going.
+    /// deleted its wrapped key goes from there too. Also where backends have come or are going, and where a
+    /// quarantine has ended, whose keyring goes with that write.
     ///
     /// # Errors
     /// It could not be written; the one that is there stays.
@@ -32,16 +35,25 @@ impl BucketKeys {
         if queries::rebuild_pending(&self.metadata.local()).map_err(ContentsError::from)? {
             return Ok(());
         }
+        let spared = self.spared()?;
+        let ended = spared.ended_quarantines();
+        let has_ended = self.cleared_quarantines.load(Ordering::Relaxed) < ended;
+        if has_ended && self.keys_revision()? == 0 {
+            // This state never had a key, so no keyring has to take the place of those that go.
+            remove_earlier(&self.backends.all(), &self.read_contents()?, &spared).await;
+            self.cleared_quarantines.store(ended, Ordering::Relaxed);
+            return Ok(());
+        }
         let Some(own) = self.sealing.master() else {
             return Ok(());
         };
-        let moves =
-            holders::should_move(&self.metadata.local(), &self.backends).map_err(ContentsError::from)?;
-        if !moves && self.is_keyring_current()? {
-            return self.add_missing_copies(own).await;
+        let is_due = has_ended
+            || holders::should_move(&self.metadata.local(), &self.backends).map_err(ContentsError::from)?;
+        if !is_due && self.is_keyring_current()? {
+            return self.add_missing_copies(own, &spared).await;
         }
         let _only_one = self.making.lock().await;
-        if !moves && self.is_keyring_current()? {
+        if !is_due && self.is_keyring_current()? {
             return Ok(());
         }
         let Some(contents) = self.write_keyring().await? else {
@@ -52,10 +64,8 @@ impl BucketKeys {
             holders::eligible(&self.metadata.local(), &self.backends).map_err(ContentsError::from)?;
         let mut leaving = self.backends.all();
         leaving.retain(|attached| staying.iter().all(|other| other.id != attached.id));
-        let removing = leaving
-            .iter()
-            .map(|attached| keyring_object::remove_earlier(attached, &contents));
-        join_all(removing).await;
+        remove_earlier(&leaving, &contents, &spared).await;
+        self.cleared_quarantines.store(ended, Ordering::Relaxed);
         Ok(())
     }
 
@@ -73,7 +83,7 @@ impl BucketKeys {
     }
 
     /// Offers the recorded keyring to backends that lack it. Costs its holders no request, and holds up no new key.
-    async fn add_missing_copies(&self, own: &Master) -> Result<(), KeysError> {
+    async fn add_missing_copies(&self, own: &Master, spared: &Spared) -> Result<(), KeysError> {
         let Some(keyring) = queries::keyring(&self.metadata.local()).map_err(ContentsError::from)? else {
             return Ok(());
         };
@@ -90,7 +100,7 @@ impl BucketKeys {
             return Ok(());
         }
         // Refusals are logged, and tried again.
-        let Ok(verified) = write_copies(due, &contents, &own.key).await else {
+        let Ok(verified) = write_copies(due, &contents, &own.key, spared).await else {
             return Ok(());
         };
         self.record_keyring(&contents, &verified, keyring.backends).await
@@ -117,16 +127,25 @@ impl BucketKeys {
         let (usable, down): (Vec<_>, Vec<_>) = eligible
             .into_iter()
             .partition(|attached| self.backends.is_usable(attached.id));
-        let mut written = write_copies(usable, &contents, &own.key).await;
+        let spared = self.spared()?;
+        let mut written = write_copies(usable, &contents, &own.key, &spared).await;
         // A write waits for this, so a backend that is down is tried only where no other has taken it.
         for attached in down {
             if written.is_err() {
-                written = write_copies(vec![attached], &contents, &own.key).await;
+                written = write_copies(vec![attached], &contents, &own.key, &spared).await;
             }
         }
         let verified = written?;
         self.record_keyring(&contents, &verified, Vec::new()).await?;
         Ok(Some(contents))
+    }
+
+    fn spared(&self) -> Result<Spared, ContentsError> {
+        Ok(Spared::read(&self.metadata.local())?)
+    }
+
+    fn keys_revision(&self) -> Result<u64, ContentsError> {
+        Ok(queries::revision(&self.metadata.local(), Table::Keys)?)
     }
 
     fn keyring_contents(&self, own: &Master) -> Result<KeyringContents, KeysError> {
@@ -170,15 +189,28 @@ impl BucketKeys {
     }
 }
 
+async fn remove_earlier(backends: &[Arc<AttachedBackend>], contents: &KeyringContents, spared: &Spared) {
+    let removing = backends
+        .iter()
+        .map(|attached| keyring_object::remove_earlier(attached, contents, spared));
+    join_all(removing).await;
+}
+
 /// Writes a keyring to all `targets` at once. Returns those on which it was verified: at least one.
 async fn write_copies(
     targets: Vec<Arc<AttachedBackend>>,
     contents: &KeyringContents,
     master: &MasterKey,
+    spared: &Spared,
 ) -> Result<Vec<Arc<AttachedBackend>>, KeysError> {
     let mut writing = FuturesUnordered::new();
     for attached in targets {
-        writing.push(async move { (keyring_object::write(&attached, contents, master).await, attached) });
+        writing.push(async move {
+            (
+                keyring_object::write(&attached, contents, master, spared).await,
+                attached,
+            )
+        });
     }
     let (mut verified, mut last) = (Vec::new(), None);
     loop {

@@ -2,6 +2,7 @@
 //! enough to read every blob (DESIGN 5, promise 7).
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use node_backend::{
@@ -9,6 +10,7 @@ use node_backend::{
 };
 use node_crypto::keys::{Authority, KeyringContents, KeyringError, MasterKey, StoredKeyring};
 
+use super::lives::Spared;
 use crate::replicas::AttachedBackend;
 
 /// Where keyring objects lie under a backend's home.
@@ -33,10 +35,11 @@ pub(crate) enum KeyringObjectError {
 
 /// Writes the contents to a backend under their revision, reads them back, and removes earlier ones. What
 /// cannot be removed now is removed after a later write.
-pub(crate) async fn write(
+pub(super) async fn write(
     attached: &AttachedBackend,
     contents: &KeyringContents,
     master: &MasterKey,
+    spared: &Spared,
 ) -> Result<(), KeyringObjectError> {
     let encoded = Bytes::from(contents.encode(Authority::Master(master))?);
     let key = key_of(&attached.prefix, contents)?;
@@ -50,7 +53,7 @@ pub(crate) async fn write(
     if StoredKeyring::parse(&read)?.claims() != contents {
         return Err(KeyringObjectError::Differs(attached.backend.name().to_string()));
     }
-    remove_earlier(attached, contents).await;
+    remove_earlier(attached, contents, spared).await;
     Ok(())
 }
 
@@ -73,19 +76,26 @@ async fn put_and_read(
 
 /// Removes what lies on a backend of keyrings before this one. A keyring holds the wrapped keys of buckets
 /// that may be gone by now, and so does what a node that died while it wrote one has left of it.
-pub(crate) async fn remove_earlier(attached: &AttachedBackend, contents: &KeyringContents) {
-    remove(attached, contents, Ordering::is_lt).await;
+pub(super) async fn remove_earlier(attached: &AttachedBackend, contents: &KeyringContents, spared: &Spared) {
+    let is_spared = |life: u64| life < contents.incarnation && spared.includes(life);
+    remove(attached, contents, Ordering::is_lt, is_spared).await;
 }
 
 /// Removes a keyring that was overtaken while it was written.
 pub(crate) async fn take_back(attached: &AttachedBackend, contents: &KeyringContents) {
-    remove(attached, contents, Ordering::is_eq).await;
+    remove(attached, contents, Ordering::is_eq, |_| false).await;
 }
 
-async fn remove(attached: &AttachedBackend, contents: &KeyringContents, which: fn(Ordering) -> bool) {
+async fn remove(
+    attached: &AttachedBackend,
+    contents: &KeyringContents,
+    which: fn(Ordering) -> bool,
+    is_spared: impl Fn(u64) -> bool,
+) {
     let removed = async {
         let key = key_of(&attached.prefix, contents)?;
         let mut targets = beside(attached, &key, Listing::Versions, which).await?;
+        spare_newest(&mut targets, &folder(&attached.prefix)?, is_spared);
         // What is under way to the present one is left alone: nodes that make their first keys at once write
         // it together. It holds no more than the present one does, and goes with it.
         targets.extend(beside(attached, &key, Listing::Incomplete, Ordering::is_lt).await?);
@@ -105,6 +115,20 @@ async fn remove(attached: &AttachedBackend, contents: &KeyringContents, which: f
     }
 }
 
+/// Takes the newest keyring of each life that is spared out of `targets`.
+fn spare_newest(targets: &mut Vec<Target>, folder: &KeyPrefix, is_spared: impl Fn(u64) -> bool) {
+    targets.sort_by(|a, b| a.key.as_str().cmp(b.key.as_str()));
+    let mut newest = BTreeMap::new();
+    for target in targets.iter() {
+        if let Some(life) = life_of(folder, target.key.as_str())
+            && is_spared(life)
+        {
+            newest.insert(life, target.key.clone());
+        }
+    }
+    targets.retain(|target| newest.values().all(|key| *key != target.key));
+}
+
 /// Where the keyrings of a backend with this prefix lie.
 pub(crate) fn folder(prefix: &KeyPrefix) -> Result<KeyPrefix, KeyError> {
     KeyPrefix::parse(&format!("{}{FOLDER}/", prefix.home()))
@@ -117,15 +141,16 @@ fn key_of(prefix: &KeyPrefix, contents: &KeyringContents) -> Result<BackendKey, 
     BackendKey::system(prefix, &name)
 }
 
-/// Whether a key in that folder has the form that [`key_of`] gives it.
-pub(crate) fn is_keyring(folder: &KeyPrefix, key: &str) -> bool {
+/// The life that wrote a keyring; `None` unless its key has the form that [`key_of`] gives it.
+pub(crate) fn life_of(folder: &KeyPrefix, key: &str) -> Option<u64> {
     let is_number = |text: &str, digits: usize| {
         text.len() == digits && text.bytes().all(|digit| digit.is_ascii_hexdigit())
     };
-    let name = key
-        .strip_prefix(folder.as_str())
-        .and_then(|name| name.split_once('-'));
-    name.is_some_and(|(life, revision)| is_number(life, 8) && is_number(revision, 16))
+    let (life, revision) = key.strip_prefix(folder.as_str())?.split_once('-')?;
+    if !is_number(life, 8) || !is_number(revision, 16) {
+        return None;
+    }
+    u64::from_str_radix(life, 16).ok()
 }
 
 async fn has_later(attached: &AttachedBackend, key: &BackendKey) -> bool {

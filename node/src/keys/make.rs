@@ -1,6 +1,7 @@
 //! Which key a body is sealed with, and the making of a bucket's first key.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -128,6 +129,8 @@ pub(crate) struct BucketKeys {
     table: ArcSwap<KeyTable>,
     pub(super) making: tokio::sync::Mutex<()>,
     pub(super) holders: Holders,
+    /// The ended quarantines whose keyrings this process has seen to. The state does not tell whether another has.
+    pub(super) cleared_quarantines: AtomicUsize,
 }
 
 impl BucketKeys {
@@ -150,6 +153,7 @@ impl BucketKeys {
             table: ArcSwap::from_pointee(table),
             making: tokio::sync::Mutex::new(()),
             holders: Holders::default(),
+            cleared_quarantines: AtomicUsize::new(0),
         })
     }
 

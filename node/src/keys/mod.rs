@@ -8,6 +8,7 @@ mod contents;
 mod holders;
 mod keep;
 mod keyring_object;
+mod lives;
 mod make;
 mod stored;
 mod table;
@@ -21,7 +22,7 @@ mod table;
 mod tests;
 
 pub(crate) use contents::read as read_contents;
-pub(crate) use keyring_object::{folder as keyring_folder, is_keyring};
+pub(crate) use keyring_object::{folder as keyring_folder, life_of as keyring_life};
 pub(crate) use make::{BucketKeys, KeysError, Master, Sealing};
 pub(crate) use stored::WrappedBucketKey;
 pub(crate) use table::KeyTable;

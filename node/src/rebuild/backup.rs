@@ -20,7 +20,7 @@ use super::{RebuildError, Remains};
 pub(super) struct Backup {
     view: View,
     /// Its life; 0 without a backup.
-    life: IncarnationCounter,
+    pub(super) life: IncarnationCounter,
 }
 
 /// What the backup says of an attempt.

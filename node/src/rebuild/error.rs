@@ -51,6 +51,14 @@ pub(crate) enum RebuildError {
     },
     #[error("{0} is encrypted, and none of the backends that are read holds a keyring")]
     NoKeyring(String),
+    #[error(
+        "--keyring-of {0}: no backend that is read holds a keyring of that life; it is deleted when its quarantine ends"
+    )]
+    NoKeyringOf(u32),
+    #[error(
+        "--keyring-of {0}: the backup is of a later life, which has given up what that keyring opens; take an earlier backup, or none"
+    )]
+    BackupAfterKeyring(u32),
     #[error("the master key cannot be loaded: {0}")]
     Master(#[from] ProviderError),
     #[error("the configured master key does not unwrap bucket key {0}")]

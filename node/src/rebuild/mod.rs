@@ -57,6 +57,8 @@ pub(crate) type LoadMaster<'a> = &'a dyn Fn(DomainId) -> Result<Option<MasterKey
 pub(crate) struct Choices {
     /// Backends that are not read.
     pub(crate) without: BTreeSet<BackendName>,
+    /// The life whose keyring is used in the place of the newest.
+    pub(crate) keyring_of: Option<u32>,
     /// Owners of buckets that no backup knows.
     pub(crate) owners: BTreeMap<BucketName, PrincipalName>,
     /// Writes that are left out, by their first blob.
@@ -151,6 +153,11 @@ impl Rebuild<'_> {
         catalog: Catalog,
         backup: Backup,
     ) -> Result<Summary, RebuildError> {
+        if let Some(life) = self.choices.keyring_of
+            && life < backup.life.0
+        {
+            return Err(RebuildError::BackupAfterKeyring(life));
+        }
         self.remains.adopt_backends(draft, &self.choices.without)?;
         if let Some(keyring) = &self.remains.keyring {
             buckets::adopt_keyring(draft, keyring, &backup, self.choices)?;

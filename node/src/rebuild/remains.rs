@@ -13,7 +13,7 @@ use raft_types::{BackendId, BackendName, ClusterId, EncryptionDomain, Feature, F
 
 use super::draft::Draft;
 use super::{LoadMaster, RebuildError, Source};
-use crate::keys::{is_keyring, keyring_folder};
+use crate::keys::{keyring_folder, keyring_life};
 
 /// Backends of one cluster.
 #[derive(Debug)]
@@ -27,11 +27,15 @@ pub(crate) struct Remains {
 }
 
 impl Remains {
-    /// Compares the identities and reads the keyring.
+    /// Compares the identities and reads the newest keyring: of the life `keyring_of`, or of all.
     ///
     /// # Errors
     /// The backends are not of one cluster, or the master key is not that one's.
-    pub(crate) async fn read(sources: Vec<Source>, master: LoadMaster<'_>) -> Result<Self, RebuildError> {
+    pub(crate) async fn read(
+        sources: Vec<Source>,
+        keyring_of: Option<u32>,
+        master: LoadMaster<'_>,
+    ) -> Result<Self, RebuildError> {
         let first = sources.first().ok_or(RebuildError::NoBackend)?.identity;
         let mut life = first.incarnation;
         for source in &sources {
@@ -42,7 +46,10 @@ impl Remains {
             )?;
             life = std::cmp::max_by_key(life, source.identity.incarnation, |life| life.counter);
         }
-        let keyring = newest_keyring(&sources, master).await?;
+        let keyring = newest_keyring(&sources, keyring_of, master).await?;
+        if let (Some(wanted), None) = (keyring_of, &keyring) {
+            return Err(RebuildError::NoKeyringOf(wanted));
+        }
         if let Some(keyring) = &keyring {
             same_cluster("the keyring", ClusterId(keyring.cluster.0), first.cluster)?;
         }
@@ -125,15 +132,19 @@ fn same_cluster(what: &str, found: ClusterId, expected: ClusterId) -> Result<(),
 /// that were destroyed.
 async fn newest_keyring(
     sources: &[Source],
+    of_life: Option<u32>,
     master: LoadMaster<'_>,
 ) -> Result<Option<KeyringContents>, RebuildError> {
+    let is_wanted = move |life: u64| of_life.is_none_or(|wanted| u64::from(wanted) == life);
     let mut copies = Vec::new();
     for source in sources {
         let mut newest: Option<Entry> = None;
         let folder = keyring_folder(&source.prefix)?;
         let mut pages = source.list(folder.clone());
         while let Some(page) = pages.next().await? {
-            let keyrings = page.into_iter().filter(|entry| is_keyring(&folder, &entry.key));
+            let keyrings = page
+                .into_iter()
+                .filter(|entry| keyring_life(&folder, &entry.key).is_some_and(is_wanted));
             newest = keyrings.chain(newest).max_by(|a, b| a.key.cmp(&b.key));
         }
         if let Some(entry) = newest {

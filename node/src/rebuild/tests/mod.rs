@@ -1,6 +1,7 @@
 //! A world writes, and another one is rebuilt from its backends.
 
 mod faults;
+mod keyrings;
 mod removal;
 mod with_backup;
 mod without_backup;
@@ -96,7 +97,7 @@ impl Site {
         }
         let master = |_: DomainId| Ok(self.master.map(|key| MasterKey::new(&key).unwrap()));
         let rebuild = Rebuild {
-            remains: &Remains::read(sources, &master).await?,
+            remains: &Remains::read(sources, self.choices.keyring_of, &master).await?,
             master: &master,
             encryption: if self.options.encrypted {
                 EncryptionMode::On

@@ -1,0 +1,33 @@
+//! What earlier lives of the cluster mean for its keyrings (ADR 5).
+
+use raft_machine::{Fault, ReadTables, queries};
+
+/// The earlier lives whose newest keyring stays: it may hold the only key of what lies in quarantine.
+#[derive(Debug)]
+pub(super) struct Spared {
+    is_any_quarantined: bool,
+    ended: Vec<u64>,
+}
+
+impl Spared {
+    pub(super) fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
+        let ended = queries::incarnations(tables)?
+            .into_iter()
+            .filter(|(_, record)| record.quarantine_ended.is_some())
+            .map(|(life, _)| u64::from(life.0));
+        Ok(Self {
+            is_any_quarantined: !queries::quarantined_lives(tables)?.is_empty(),
+            ended: ended.collect(),
+        })
+    }
+
+    /// A life that the state has never heard of has no quarantine to end, so its keyring goes with the last one.
+    pub(super) fn includes(&self, earlier_life: u64) -> bool {
+        self.is_any_quarantined && !self.ended.contains(&earlier_life)
+    }
+
+    /// How many quarantines have ended. It only grows, and nothing else changes what is spared.
+    pub(super) fn ended_quarantines(&self) -> usize {
+        self.ended.len()
+    }
+}

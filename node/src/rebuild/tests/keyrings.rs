@@ -1,0 +1,64 @@
+//! The keyrings of several lives on one backend.
+
+use raft_types::IncarnationCounter;
+
+use super::*;
+use crate::keys::{keyring_folder, keyring_life};
+
+/// The life of each keyring on the first backend.
+fn keyring_lives(world: &World) -> Vec<u64> {
+    let folder = keyring_folder(&KeyPrefix::root()).unwrap();
+    let keys = world.backends[0].memory.keys();
+    let mut lives: Vec<_> = keys.iter().filter_map(|key| keyring_life(&folder, key)).collect();
+    lives.sort_unstable();
+    lives
+}
+
+/// Destroys the key of the bucket, and leaves the bytes of its only object.
+async fn shred(world: &World) {
+    world.delete("key").await.unwrap();
+    world.delete_bucket().await.unwrap();
+    world.keys.keep_keyring().await.unwrap();
+}
+
+/// A second life whose keyring does not open what the first has written.
+async fn second_life_without_the_key() -> Site {
+    let site = Site::new(Options::default()).await;
+    site.put("key", 1).await;
+    let overtaken = ".holdfast/keyring/00000001-0000000000000000";
+    site.old.backends[0].memory.plant(overtaken, bytes(1, 10));
+    let world = site.rebuild().await;
+    accept(&world).await;
+    shred(&world).await;
+    assert_eq!(keyring_lives(&world), [1, 2]);
+    Site::of(world, Options::default())
+}
+
+#[tokio::test]
+async fn the_keyring_of_a_life_in_quarantine_opens_what_the_newest_does_not() {
+    let mut site = second_life_without_the_key().await;
+    site.choices.keyring_of = Some(1);
+    site.back_up().await;
+    assert!(matches!(
+        site.run().await,
+        Err(RebuildError::BackupAfterKeyring(1))
+    ));
+    site.backup = None;
+    let world = site.rebuild().await;
+    assert_holds(&world, "key", 1).await;
+    finish(world).await;
+}
+
+#[tokio::test]
+async fn the_keyring_of_a_life_goes_with_its_quarantine() {
+    let mut site = second_life_without_the_key().await;
+    let end = Command::EndQuarantine(EndQuarantine {
+        incarnation: IncarnationCounter::FIRST,
+    });
+    assert_eq!(site.old.metadata.execute(end).await, Ok(Outcome::Done));
+    site.old.keys.keep_keyring().await.unwrap();
+    assert_eq!(keyring_lives(&site.old), [2]);
+    site.choices.keyring_of = Some(1);
+    assert!(matches!(site.run().await, Err(RebuildError::NoKeyringOf(1))));
+    site.old.shutdown().await;
+}
