@@ -14,7 +14,7 @@ use raft_types::{BackendId, Command, Outcome, Rejection};
 use tokio::time::timeout;
 
 use super::contents::ContentsError;
-use super::lives::Spared;
+use super::lives::{self, Spared};
 use super::make::{BucketKeys, KeysError, Master};
 use super::{holders, keyring_object};
 use crate::replicas::AttachedBackend;
@@ -109,10 +109,35 @@ impl BucketKeys {
     /// Whether the keyring that was written last says what the state does. None is needed before the first
     /// key.
     fn is_keyring_current(&self) -> Result<bool, KeysError> {
-        let view = self.metadata.local();
-        let keys = queries::revision(&view, Table::Keys).map_err(ContentsError::from)?;
-        let keyring = queries::keyring(&view).map_err(ContentsError::from)?;
-        Ok(keyring.map_or(0, |keyring| keyring.revision) >= keys)
+        let keys = self.keys_revision()?;
+        let keyring = queries::keyring(&self.metadata.local()).map_err(ContentsError::from)?;
+        Ok(match keyring {
+            Some(keyring) => keyring.revision >= keys && self.has_own_keyring()?,
+            None => keys == 0,
+        })
+    }
+
+    /// See [`lives::has_own_keyring`]. Every encrypted write asks, so a yes is remembered.
+    pub(super) fn has_own_keyring(&self) -> Result<bool, ContentsError> {
+        if self.owns_keyring.load(Ordering::Relaxed) {
+            return Ok(true);
+        }
+        let is_own = lives::has_own_keyring(&self.metadata.local())?;
+        self.owns_keyring.fetch_or(is_own, Ordering::Relaxed);
+        Ok(is_own)
+    }
+
+    /// Writes the first keyring of a new life, for a write that comes before the leader has: no key wraps anything
+    /// unless the backends hold it.
+    pub(super) async fn replace_inherited_keyring(&self) -> Result<(), KeysError> {
+        if self.has_own_keyring()? {
+            return Ok(());
+        }
+        let _only_one = self.making.lock().await;
+        if !self.has_own_keyring()? {
+            self.write_keyring().await?;
+        }
+        Ok(())
     }
 
     /// Writes the keyring of the present revision to backends and records where it was verified. Says what
@@ -137,6 +162,7 @@ impl BucketKeys {
         }
         let verified = written?;
         self.record_keyring(&contents, &verified, Vec::new()).await?;
+        self.owns_keyring.store(true, Ordering::Relaxed);
         Ok(Some(contents))
     }
 

@@ -31,3 +31,16 @@ impl Spared {
         self.ended.len()
     }
 }
+
+/// Whether the recorded keyring is known to be of the present life. One from before may have been replaced on the
+/// backends, by one that lacks keys of this state.
+///
+/// The record names no life, but the replicated time never falls. It may stand still, and then the answer is no.
+pub(super) fn has_own_keyring(tables: &impl ReadTables) -> Result<bool, Fault> {
+    let lives = queries::incarnations(tables)?;
+    let [_, .., (_, present)] = lives.as_slice() else {
+        // There was no other life.
+        return Ok(true);
+    };
+    Ok(queries::keyring(tables)?.is_some_and(|keyring| keyring.written > present.began))
+}

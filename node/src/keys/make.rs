@@ -1,7 +1,7 @@
 //! Which key a body is sealed with, and the making of a bucket's first key.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -131,6 +131,8 @@ pub(crate) struct BucketKeys {
     pub(super) holders: Holders,
     /// The ended quarantines whose keyrings this process has seen to. The state does not tell whether another has.
     pub(super) cleared_quarantines: AtomicUsize,
+    /// Set once the recorded keyring is known to be of this life.
+    pub(super) owns_keyring: AtomicBool,
 }
 
 impl BucketKeys {
@@ -154,6 +156,7 @@ impl BucketKeys {
             making: tokio::sync::Mutex::new(()),
             holders: Holders::default(),
             cleared_quarantines: AtomicUsize::new(0),
+            owns_keyring: AtomicBool::new(false),
         })
     }
 
@@ -226,7 +229,7 @@ impl BucketKeys {
             (_, Some(version)) => {
                 let table = self.current();
                 let active = table.keyring().active(crypto_bucket);
-                if active.is_some_and(|key| key.version.0 == version.0) {
+                if active.is_some_and(|key| key.version.0 == version.0) && self.has_own_keyring()? {
                     return Ok(Encryption::Enabled(Arc::clone(table.keyring())));
                 }
             }
@@ -247,6 +250,7 @@ impl BucketKeys {
                 self.make(bucket).await?;
             }
         }
+        self.replace_inherited_keyring().await?;
         let table = self.current();
         let active = table.keyring().active(node_crypto::BucketId(bucket.0));
         let active = active.map(|key| KeyVersion(key.version.0));

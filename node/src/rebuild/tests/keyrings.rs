@@ -62,3 +62,33 @@ async fn the_keyring_of_a_life_goes_with_its_quarantine() {
     assert!(matches!(site.run().await, Err(RebuildError::NoKeyringOf(1))));
     site.old.shutdown().await;
 }
+
+/// A second life with a key from its backup that the keyring on the backends has lost.
+async fn second_life_with_a_destroyed_key() -> Site {
+    let mut site = Site::new(Options::default()).await;
+    site.put("key", 1).await;
+    site.old.keys.keep_keyring().await.unwrap();
+    site.back_up().await;
+    shred(&site.old).await;
+    let world = site.rebuild().await;
+    accept(&world).await;
+    Site::of(world, Options::default())
+}
+
+#[tokio::test]
+async fn a_keyring_that_an_earlier_life_recorded_is_written_anew() {
+    let site = second_life_with_a_destroyed_key().await;
+    site.old.keys.keep_keyring().await.unwrap();
+    let world = site.rebuild().await;
+    assert_holds(&world, "key", 1).await;
+    finish(world).await;
+}
+
+#[tokio::test]
+async fn the_first_write_of_a_life_waits_for_its_keyring() {
+    let site = second_life_with_a_destroyed_key().await;
+    site.put("new", 2).await;
+    let world = site.rebuild().await;
+    assert_holds(&world, "new", 2).await;
+    finish(world).await;
+}
