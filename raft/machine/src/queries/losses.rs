@@ -60,19 +60,21 @@ pub fn losses(
         budget: budget.max(1),
         page: LossPage::default(),
     };
-    // In the order of the tables' numbers, so that one key says how far the walk has come.
+    // In the order in which writes move content between two pages: an upload is completed, an object is overwritten.
+    // So it may be met twice, but does not slip behind the walk.
+    walk.table(|walk, key: UploadKey, _| walk.upload(key))?;
     walk.table(|walk, key: CurrentKey, object| walk.object(key.bucket, key.key, &object))?;
     walk.table(|walk, key: VersionKey, entry| match entry {
         VersionEntry::Object(object) => walk.object(key.bucket, key.key, &object),
         VersionEntry::DeleteMarker(_) => Ok(()),
     })?;
-    walk.table(|walk, key: UploadKey, _| walk.upload(key))?;
     Ok(walk.page)
 }
 
 struct Walk<'a, T> {
     tables: &'a T,
     gone: &'a [BackendId],
+    /// The row to go on with, whose key names its table too. Empty once that table is reached.
     from: &'a [u8],
     budget: usize,
     page: LossPage,
@@ -84,11 +86,13 @@ impl<T: ReadTables> Walk<'_, T> {
         visit: impl Fn(&mut Self, K, K::Record) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         let range = KeyRange::of_table(K::TABLE);
-        if self.page.next.is_some() || self.from >= &range.upper[..] {
+        let is_reached = self.from.is_empty() || (&range.lower[..]..&range.upper[..]).contains(&self.from);
+        if self.page.next.is_some() || !is_reached {
             return Ok(());
         }
         let mut rows = rows::scan::<_, K>(self.tables, &range)?;
         rows.seek(self.from.max(&range.lower[..]))?;
+        self.from = &[];
         while let Some((key, record)) = rows.take()? {
             if self.budget == 0 {
                 self.page.next = Some(key.to_bytes());

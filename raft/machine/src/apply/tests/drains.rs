@@ -149,7 +149,7 @@ fn losses_are_found_among_versions_and_uploads_with_pages_of_any_size() {
         }
         assert_eq!(
             found,
-            ["current", "earlier", "a-upload"].map(|name| (key(name), 10)),
+            ["a-upload", "current", "earlier"].map(|name| (key(name), 10)),
             "{budget}"
         );
     }
@@ -157,4 +157,26 @@ fn losses_are_found_among_versions_and_uploads_with_pages_of_any_size() {
         queries::losses(&machine.tables, &[], &[], 100).unwrap().losses,
         []
     );
+}
+
+#[test]
+fn an_upload_that_is_completed_between_two_pages_is_among_the_losses() {
+    let gone = [ONE, BackendId(2)];
+    let mut machine = Machine::ready();
+    put_on(&mut machine, "object", &[1]);
+    machine.create_upload("another");
+    let upload = machine.create_upload("completed");
+    machine.put_part(&upload, 1, 10);
+
+    let first = queries::losses(&machine.tables, &gone, &[], 1).unwrap();
+    let complete = machine.complete(&upload, &[1]);
+    machine.committed(Command::CompleteUpload(Box::new(complete)));
+    let rest = queries::losses(&machine.tables, &gone, &first.next.unwrap(), 100).unwrap();
+    let found: Vec<_> = first
+        .losses
+        .into_iter()
+        .chain(rest.losses)
+        .map(|loss| loss.key)
+        .collect();
+    assert_eq!(found, ["completed", "object"].map(key));
 }
