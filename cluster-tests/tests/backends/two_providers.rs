@@ -12,7 +12,7 @@ use cluster_tests::{Answer, Client, Cluster, Store, wait};
 use cluster_tests_provider::{ACCESS_KEY, BUCKET, SECRET_KEY};
 use http::Method;
 use serde_json::Value;
-use tokio::sync::watch;
+use tokio::sync::{RwLock, watch};
 use tokio::task::JoinSet;
 
 const FILE: &str = include_str!("../../../node/src/config/tests/seeds/orchestrator-nomad.yaml");
@@ -32,11 +32,12 @@ async fn every_object_keeps_its_copies_through_outage_quota_drain_and_kills() {
     until_backend(&cluster, "r2", |row| row["state"] == "active").await;
     let nodes: Vec<Client> = (0..3).map(|number| cluster.client(number)).collect();
     let (rounds, mut progress) = watch::channel(0);
+    let gate = Arc::new(RwLock::new(()));
     let mut clients = JoinSet::new();
     for number in 0..3 {
         let mut nodes = nodes.clone();
         nodes.rotate_left(number);
-        clients.spawn(client(number, nodes.into(), rounds.clone()));
+        clients.spawn(client(number, nodes.into(), rounds.clone(), Arc::clone(&gate)));
     }
     drop(rounds);
     go_on(&mut progress).await;
@@ -51,7 +52,7 @@ async fn every_object_keeps_its_copies_through_outage_quota_drain_and_kills() {
 
     objects.extend(write(&nodes, "ballast", 10, 1 << 20).await);
     wait::until("a full backend", PATIENCE, || async {
-        let held = r2.attempt_bytes().await?;
+        let (_, held) = r2.attempts().await?;
         assert!(held <= QUOTA, "{held} bytes lie under a quota of {QUOTA}");
         (held > QUOTA - (2 << 20))
             .then_some(())
@@ -59,6 +60,10 @@ async fn every_object_keeps_its_copies_through_outage_quota_drain_and_kills() {
     })
     .await;
     go_on(&mut progress).await;
+
+    let clients_held = gate.write().await;
+    r2.until_counted(&cluster).await;
+    drop(clients_held);
 
     let drain = ["backends", "drain", "r2", "--remove", "--detach"];
     cluster
@@ -94,7 +99,7 @@ async fn every_object_keeps_its_copies_through_outage_quota_drain_and_kills() {
         until_copies(&cluster, path, ["oci", "third"]).await;
     }
     cluster.assert_no_orphans().await;
-    assert_eq!(r2.attempt_bytes().await, Ok(0));
+    assert_eq!(r2.entries().await, Ok(Vec::new()));
     // What is left to read from has nearly all been written by jobs.
     oci.down();
     for (path, body) in &objects {
@@ -145,8 +150,8 @@ impl Bucket {
         }
     }
 
-    /// The bytes of all but system objects.
-    async fn attempt_bytes(&self) -> Result<u64, String> {
+    /// All keys, with their sizes.
+    async fn entries(&self) -> Result<Vec<(String, u64)>, String> {
         let page = self
             .client
             .send(Method::GET, &self.path, &[("list-type", "2")], &[], "")
@@ -154,23 +159,54 @@ impl Bucket {
         if page.element("IsTruncated").as_deref() != Some("false") {
             return Err(page.text());
         }
-        let is_system = |key: &str| matches!(key.split('/').nth(1), Some("identity" | "keyring" | "probe"));
-        let entries = page.elements("Key").into_iter().zip(page.elements("Size"));
-        Ok(entries
-            .filter(|(key, _)| !is_system(key))
-            .map(|(_, size)| size.parse::<u64>().unwrap())
-            .sum())
+        let sizes = page
+            .elements("Size")
+            .into_iter()
+            .map(|size| size.parse::<u64>().unwrap());
+        Ok(page.elements("Key").into_iter().zip(sizes).collect())
+    }
+
+    /// The number and the bytes of all but system objects.
+    async fn attempts(&self) -> Result<(usize, u64), String> {
+        let mut entries = self.entries().await?;
+        entries.retain(|(key, _)| !matches!(key.split('/').nth(1), Some("identity" | "keyring" | "probe")));
+        Ok((entries.len(), entries.iter().map(|(_, size)| size).sum()))
+    }
+
+    /// Waits until the cluster counts what the provider lists. The audit cannot tell: it reads folders.
+    async fn until_counted(&self, cluster: &Cluster) {
+        wait::until("counters that equal the listing", PATIENCE, || async {
+            let (count, bytes) = self.attempts().await?;
+            assert!(count > 0, "there is nothing to compare");
+            let rows = ask(cluster, &["backends", "list"]).await?;
+            let is_equal = rows.as_array().unwrap().iter().any(|row| {
+                row["name"] == self.store.name()
+                    && row["replicas"] == count
+                    && row["stored_bytes"] == bytes
+                    && row["garbage_bytes"] == 0
+            });
+            is_equal
+                .then_some(())
+                .ok_or(format!("{count} attempts of {bytes} bytes beside {rows}"))
+        })
+        .await;
     }
 }
 
 /// Writes, reads and deletes for as long as somebody counts its rounds. Gives what must be there afterwards.
-async fn client(number: usize, nodes: Arc<[Client]>, rounds: watch::Sender<usize>) -> Vec<Object> {
+async fn client(
+    number: usize,
+    nodes: Arc<[Client]>,
+    rounds: watch::Sender<usize>,
+    gate: Arc<RwLock<()>>,
+) -> Vec<Object> {
     let (mut recent, mut lasting, nothing) = (VecDeque::new(), Vec::new(), Bytes::new());
     // A steady load, which leaves the machine to the jobs.
     let mut pace = tokio::time::interval(Duration::from_millis(100));
     pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     for round in (0..).take_while(|_| !rounds.is_closed()) {
         pace.tick().await;
+        let _in_round = gate.read().await;
         let (path, body) = object(&format!("client-{number}"), round, 1_000 + round % 8 * 1_000);
         match insist(&nodes, Method::PUT, &path, &body).await.1 {
             1 => recent.push_back((path, body)),
