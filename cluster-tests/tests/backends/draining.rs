@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use cluster_tests::hooks::Failpoint;
 use cluster_tests::{Cluster, Store, backend, wait};
+use serde_json::Value;
 
 use crate::job_board::{admin, until_answer};
 
 const OBJECTS: usize = 12;
+const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backend_is_replaced_without_a_restart_and_its_drain_outlives_the_leader() {
@@ -38,7 +41,7 @@ async fn a_backend_is_replaced_without_a_restart_and_its_drain_outlives_the_lead
     cluster.node_mut(0).ready().await;
     admin(&cluster, 0, "jobs resume replicate").expect(0);
     until_answer(&cluster, 1, "backends progress", |drains| drains[0].is_null()).await;
-    wait::until("an empty bucket", Duration::from_secs(60), || async {
+    wait::until("an empty bucket", PATIENCE, || async {
         let left = backend::all_files(old.folder());
         left.is_empty().then_some(()).ok_or(format!("{left:?}"))
     })
@@ -59,6 +62,51 @@ async fn a_backend_is_replaced_without_a_restart_and_its_drain_outlives_the_lead
 
     cluster.set_stores(&[&old]);
     cluster.reload().await;
+    for n in 0..OBJECTS {
+        let read = cluster.client(n % 3).get(&format!("/kept/{n}")).await.expect(200);
+        assert_eq!(read.text(), n.to_string());
+    }
+    cluster.assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_that_is_half_done_is_finished_by_the_next_leader() {
+    let (old, new) = (Store::s3("old"), Store::fs("new"));
+    let mut cluster = Cluster::start_over(3, &[&old], "").await;
+    let s3 = cluster.client(0);
+    s3.put("/kept", "").await.expect(200);
+    for n in 0..OBJECTS {
+        s3.put(&format!("/kept/{n}"), n.to_string()).await.expect(200);
+    }
+    cluster.set_stores(&[&old, &new]);
+    cluster.reload().await;
+    until_answer(&cluster, 0, "backends list", |list| list[1]["state"] == "active").await;
+
+    // On all nodes: whoever leads, no copy leaves the backend unless it is let through here.
+    let point = Failpoint::arm("cp_b1", (0..3).map(|node| cluster.node(node).hooks()));
+    admin(&cluster, 0, "backends drain old --remove --detach").expect(0);
+    for _ in 0..OBJECTS / 2 {
+        drop(wait::within("a copy that is moved", PATIENCE, point.reached()).await);
+    }
+    let held = wait::within("a move that is held", PATIENCE, point.reached()).await;
+    let is_half_done = |drains: &Value| (OBJECTS / 2..OBJECTS).any(|left| drains[0]["replicas_left"] == left);
+    until_answer(&cluster, 0, "backends progress", is_half_done).await;
+    let leader = cluster.leader().await;
+    let survivor = (leader + 1) % 3;
+    cluster.node_mut(leader).kill();
+    until_answer(&cluster, survivor, "backends progress", is_half_done).await;
+    drop((point, held));
+    until_answer(&cluster, survivor, "backends list", |list| {
+        list[0]["replicas"] == 0
+    })
+    .await;
+
+    cluster.node_mut(leader).run();
+    cluster.node_mut(leader).ready().await;
+    until_answer(&cluster, survivor, "backends list", |list| {
+        list[0]["state"] == "removed"
+    })
+    .await;
     for n in 0..OBJECTS {
         let read = cluster.client(n % 3).get(&format!("/kept/{n}")).await.expect(200);
         assert_eq!(read.text(), n.to_string());
