@@ -136,5 +136,6 @@ fn meaning(kind: FindingKind) -> &'static str {
         FindingKind::Unreadable => "a copy that is damaged, or whose key is gone",
         FindingKind::Missing => "in the backup, and its bytes are gone: deleted since, or lost",
         FindingKind::Bucket => "has an owner or name that it may not have had",
+        FindingKind::Restored => "back on the word of the backup; it may have been deleted since",
     }
 }

@@ -128,11 +128,11 @@ impl Backup {
         }
     }
 
-    /// Lists its objects that still stand and cannot be read: deleted since, lost, or only on backends left out.
-    pub(super) fn note_missing(&self, draft: &mut Draft, remains: &Remains) -> Result<(), RebuildError> {
+    /// Lists its objects that still stand, readable or not: any of them may have been deleted since.
+    pub(super) fn note_objects(&self, draft: &mut Draft, remains: &Remains) -> Result<(), RebuildError> {
         for (bucket, record) in queries::buckets_after(&draft.view(), None, usize::MAX)? {
             if queries::bucket(&self.view, bucket)?.is_some() {
-                note_missing_of(draft, remains, bucket, &record.name)?;
+                note_objects_of(draft, remains, self.life, bucket, &record.name)?;
             }
         }
         Ok(())
@@ -185,9 +185,10 @@ fn update_blob(
     Ok(())
 }
 
-fn note_missing_of(
+fn note_objects_of(
     draft: &mut Draft,
     remains: &Remains,
+    backup_life: IncarnationCounter,
     bucket: BucketId,
     name: &BucketName,
 ) -> Result<(), RebuildError> {
@@ -206,9 +207,15 @@ fn note_missing_of(
         };
         query.start = ListStart::AfterKey(Bytes::copy_from_slice(last.name()));
         for entry in entries {
+            // What was adopted has a version of the new life, and is listed already.
             if let ListEntry::Object(key, object) = entry
-                && !is_readable(&view, &object, |backend| remains.reads(backend))?
+                && object.version.incarnation <= backup_life
             {
+                let kind = if is_readable(&view, &object, |backend| remains.reads(backend))? {
+                    FindingKind::Restored
+                } else {
+                    FindingKind::Missing
+                };
                 let finding = FindingRecord {
                     bucket: Some(name.to_string()),
                     key: Some(key.as_str().to_owned()),
@@ -216,7 +223,7 @@ fn note_missing_of(
                     written: Some(object.modified),
                     ..FindingRecord::default()
                 };
-                draft.note(FindingKind::Missing, finding)?;
+                draft.note(kind, finding)?;
             }
         }
     }

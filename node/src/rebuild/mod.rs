@@ -172,7 +172,7 @@ impl Rebuild<'_> {
         scan.read_backends(draft).await?;
         backup.update_replicas(draft, &catalog, self.remains)?;
         writes::adopt_all(&scan, draft)?;
-        backup.note_missing(draft, self.remains)?;
+        backup.note_objects(draft, self.remains)?;
         let view = draft.view();
         let keeps_settings = queries::settings(&view)?.is_some();
         let factor = self.factor;

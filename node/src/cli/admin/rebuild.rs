@@ -90,10 +90,7 @@ async fn list(node: &mut AdminClient, kind: String, form: Form) -> Result<(), Ad
 
 fn show(rebuild: &Rebuild) -> String {
     let from = match rebuild.backup_index {
-        Some(index) => format!(
-            "a backup up to entry {index} and the backends\n\
-             any object of that backup may have been deleted since: it is a finding only if its bytes are gone"
-        ),
+        Some(index) => format!("a backup up to entry {index} and the backends"),
         None => "the backends alone".to_owned(),
     };
     let accepted = match rebuild.accepted_ms {

@@ -47,7 +47,8 @@ async fn where_nothing_happened_since_the_state_is_that_of_the_backup_and_no_blo
     let before = data(&site.old);
     let world = site.rebuild().await;
     assert_eq!(data(&world), before);
-    assert!(world.rows().findings.is_empty());
+    assert_eq!(found(&world, FindingKind::Restored), ["key", "parts"]);
+    assert_eq!(world.rows().findings.len(), 2);
     finish(world).await;
 }
 
@@ -94,6 +95,22 @@ async fn later_writes_come_on_top_and_nothing_is_written_or_deleted_until_that_i
 }
 
 #[tokio::test]
+async fn what_was_deleted_after_the_backup_and_not_collected_is_back_and_listed() {
+    let mut site = Site::new(Options::default()).await;
+    for key in ["deleted", "kept", "overwritten"] {
+        site.put(key, 1).await;
+    }
+    site.back_up().await;
+    site.old.delete("deleted").await.unwrap();
+    site.put("overwritten", 2).await;
+    let world = site.rebuild().await;
+    assert_holds(&world, "deleted", 1).await;
+    assert_eq!(found(&world, FindingKind::Restored), ["deleted", "kept"]);
+    assert_eq!(found(&world, FindingKind::Object), ["overwritten"]);
+    finish(world).await;
+}
+
+#[tokio::test]
 async fn bytes_that_outlived_their_deletion_do_not_go_before_what_the_backup_holds() {
     let mut site = Site::new(Options::default()).await;
     let memory = site.old.backends[0].memory.clone();
@@ -135,6 +152,7 @@ async fn what_was_moved_since_is_followed_and_what_is_gone_is_listed() {
     let world = site.rebuild().await;
     assert_holds(&world, "moved", 1).await;
     assert_eq!(found(&world, FindingKind::Missing), ["gone"]);
+    assert_eq!(found(&world, FindingKind::Restored), ["moved"]);
     accept(&world).await;
     for key in ["moved", "gone"] {
         world.delete(key).await.unwrap();

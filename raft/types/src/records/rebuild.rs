@@ -43,6 +43,8 @@ numbered! {
         6 => Missing,
         /// A bucket that is entered with an owner or name that it may not have had.
         7 => Bucket,
+        /// An object that is back on the word of the backup. It may have been deleted since.
+        8 => Restored,
     }
 }
 
@@ -58,6 +60,7 @@ impl FindingKind {
             Self::Unreadable => "unreadable",
             Self::Missing => "missing",
             Self::Bucket => "bucket",
+            Self::Restored => "restored",
         }
     }
 }
