@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cluster_tests::{Answer, Client};
-use http::Method;
+use http::{Method, StatusCode};
 use tokio::task::JoinHandle;
 
 /// A request on its way. It ends with `None` where its outcome is unknown.
@@ -67,9 +67,18 @@ impl Request {
             &self.headers,
             self.body.clone(),
         );
-        let answer = sent
+        let mut answer = sent
             .await
             .map_err(|none| format!("{} {}: {}", self.method, self.path, none.0))?;
+        // A Complete that takes long has sent its 200 before it fails, as at Amazon S3.
+        if self.method == Method::POST && answer.status == StatusCode::OK {
+            answer.status = match answer.element("Code").as_deref() {
+                None => StatusCode::OK,
+                Some("NoSuchUpload") => StatusCode::NOT_FOUND,
+                Some("ServiceUnavailable" | "InternalError") => StatusCode::SERVICE_UNAVAILABLE,
+                Some(_) => StatusCode::BAD_REQUEST,
+            };
+        }
         if answer.status.is_server_error() {
             return Err(format!("{} {}: {}", self.method, self.path, answer.text()));
         }
