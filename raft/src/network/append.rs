@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt, stream};
 use openraft::OptionalSend;
 use openraft::errors::RPCError;
@@ -21,14 +22,14 @@ const OPEN_LIMIT: Duration = Duration::from_secs(3);
 /// peer that is gone is noticed earlier by the connection.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
-type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+pub(super) type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// Opens the call. Its first message is the header alone: openraft may have nothing to send for a while.
 pub(super) async fn open<S>(
     mut link: Link,
     header: Header,
     input: S,
-) -> Result<impl Stream<Item = Answer> + Send + 'static, CallFailed>
+) -> Result<BoxStream<'static, Answer>, CallFailed>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
 {
@@ -53,7 +54,8 @@ where
         let answer = answers.next().await?;
         let goes_on = matches!(answer, Ok(Ok(_)));
         Some((answer, goes_on.then_some(answers)))
-    }))
+    })
+    .boxed())
 }
 
 struct Answers {

@@ -19,6 +19,7 @@ use tonic::Status;
 use super::address_book::Source;
 use super::failure::{CallFailed, within};
 use super::gate::Gate;
+use super::heartbeat::Heartbeats;
 use super::links::{Lane, Link, Links};
 use super::wire::{self, Header};
 use super::{append, snapshot_sender};
@@ -55,6 +56,7 @@ impl Network {
             way: self.way(target, peer, lane),
             gate: self.peers.as_ref().map(|(gate, _)| Arc::clone(gate)),
             appends,
+            heartbeats: Heartbeats::default(),
         }
     }
 
@@ -86,9 +88,9 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 /// How requests to append are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Appends {
-    /// Over one call that stays open.
+    /// Without waiting for answers.
     Streamed,
-    /// Each as a call: for heartbeats, of which each opens and ends a stream of its own.
+    /// As [`Heartbeats`]: openraft opens and ends a stream for each of those.
     OneByOne,
 }
 
@@ -98,6 +100,7 @@ pub(crate) struct Client {
     way: Option<(Link, Header)>,
     gate: Option<Arc<Gate>>,
     appends: Appends,
+    heartbeats: Heartbeats,
 }
 
 impl Client {
@@ -121,11 +124,12 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let from_the_beginning = request.prev_log_id.is_none();
-        let mut message = wire::AppendRequest::from(request);
-        let (mut link, header) = self.way()?;
-        message.header = Some(header);
-        let reply = within(limit(&option), link.append_once(message)).await?;
-        let result: StreamAppendResult<TypeConfig> = reply.try_into().map_err(CallFailed::from)?;
+        let (link, header) = self.way()?;
+        let exchange = self
+            .heartbeats
+            .exchange(request, |requests| append::open(link, header, requests));
+        let answer = tokio::time::timeout(limit(&option), exchange).await;
+        let result = answer.map_err(|_| CallFailed::Silent(limit(&option)))??;
         if from_the_beginning && matches!(result, Err(StreamAppendError::Conflict(_))) {
             // openraft would panic.
             let error = wire::Malformed("nothing conflicts with the beginning of the log");
@@ -154,10 +158,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         Box::pin(async move {
             let (link, header) = self.way()?;
             match append::open(link, header, input).await {
-                Ok(replies) => {
-                    let replies: BoxStream<'s, _> = Box::pin(replies);
-                    Ok(replies)
-                }
+                Ok(replies) => Ok(replies),
                 Err(failed) => {
                     tokio::time::sleep(OPEN_PAUSE).await;
                     Err(failed.into())

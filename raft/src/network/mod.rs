@@ -16,6 +16,7 @@ mod append;
 mod client;
 mod failure;
 mod gate;
+mod heartbeat;
 mod hello;
 mod incoming;
 mod joining;

@@ -103,6 +103,7 @@ impl Peer for PeerService {
         Ok(Response::new(self.hello.answer(&caller, &request.into_inner())))
     }
 
+    /// Called only by earlier releases, during an upgrade.
     async fn append_once(
         &self,
         request: Request<wire::AppendRequest>,
