@@ -11,6 +11,7 @@ mod access_key;
 mod client;
 mod clock;
 mod connector;
+mod direct;
 mod failure;
 mod list;
 mod options;
@@ -38,9 +39,7 @@ pub use access_key::{AccessKey, KeySource};
 pub use options::{Addressing, Checksums, Endpoint, InvalidEndpoint, Payload, S3Options, SdkHeaders};
 
 use crate::body::Body;
-use crate::capabilities::{
-    Capabilities, ClockReading, CreateSupport, EvidenceSupport, ListOrder, VersionSupport,
-};
+use crate::capabilities::{Capabilities, CreateSupport, EvidenceSupport, ListOrder, VersionSupport};
 use crate::download::Download;
 use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::findings::{ChecksumSupport, Findings, Versioning};
@@ -58,10 +57,13 @@ pub struct S3Backend {
     name: Arc<BackendName>,
     options: S3Options,
     client: aws_sdk_s3::Client,
+    signer: direct::Signer,
+    connector: connector::Connector,
     timeout: Duration,
+    /// The limit of each request of a probe, which no caller bounds.
+    deadline: Option<Duration>,
     versioning: Arc<Mutex<Option<Versioning>>>,
     findings: Arc<Mutex<Option<Findings>>>,
-    clock: Arc<Mutex<Option<ClockReading>>>,
     /// The probe that runs, if any: many first puts cost one.
     probing: AsyncMutex<JoinSet<Result<Findings>>>,
     /// Set once the provider has said that it knows no DeleteObjects.
@@ -74,7 +76,7 @@ impl S3Backend {
     /// Makes ready to use a bucket; sends no request. A connection that takes nothing for `timeout` is closed.
     ///
     /// # Errors
-    /// The endpoint speaks TLS, and this machine trusts no authority.
+    /// The endpoint speaks TLS, and this machine trusts no authority; or endpoint, region and bucket make no address.
     pub async fn open(
         name: BackendName,
         options: S3Options,
@@ -90,10 +92,10 @@ impl S3Backend {
                 Error::new(ErrorKind::Unavailable, Operation::Open, &name).with_source(cause)
             })?
         };
-        Self::trusting(roots, name, options, keys, timeout)
+        Self::trusting(roots, name, options, keys, timeout).await
     }
 
-    fn trusting(
+    async fn trusting(
         roots: Arc<RootCertStore>,
         name: Arc<BackendName>,
         options: S3Options,
@@ -102,9 +104,14 @@ impl S3Backend {
     ) -> Result<Self> {
         let connector = connector::Connector::new(&options.endpoint, roots, timeout)
             .map_err(|cause| Error::new(ErrorKind::Unavailable, Operation::Open, &name).with_source(cause))?;
+        let signer = direct::Signer::new(&options, keys.clone())
+            .await
+            .map_err(|cause| Error::new(ErrorKind::Unavailable, Operation::Open, &name).with_source(cause))?;
         Ok(Self {
-            clock: Arc::clone(&connector.clock),
-            client: client::build(&name, &options, keys, connector),
+            client: client::build(&name, &options, keys, connector.clone()),
+            signer,
+            connector,
+            deadline: None,
             name,
             options,
             timeout,
@@ -151,7 +158,7 @@ impl Backend for S3Backend {
             },
             order: findings.map_or(unprobed, |found| found.order),
             max_put: findings.and_then(|found| found.largest_put).unwrap_or(MAX_PUT),
-            clock: *self.clock.lock(),
+            clock: *self.connector.clock.lock(),
         }
     }
 

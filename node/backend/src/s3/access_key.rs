@@ -1,6 +1,7 @@
 //! What requests are signed with.
 
 use std::fmt;
+use std::sync::Arc;
 
 use aws_credential_types::provider::future;
 use aws_sdk_s3::config::{Credentials, ProvideCredentials};
@@ -17,12 +18,17 @@ impl AccessKey {
 }
 
 /// Asked for each request, so that a key can be changed while its backend is in use.
-pub struct KeySource(Box<dyn Fn() -> AccessKey + Send + Sync>);
+#[derive(Clone)]
+pub struct KeySource(Arc<dyn Fn() -> AccessKey + Send + Sync>);
 
 impl KeySource {
     /// Signs with what `current` gives, which must not block.
     pub fn new(current: impl Fn() -> AccessKey + Send + Sync + 'static) -> Self {
-        Self(Box::new(current))
+        Self(Arc::new(current))
+    }
+
+    pub(super) fn credentials(&self) -> Credentials {
+        (self.0)().0
     }
 }
 
@@ -37,7 +43,7 @@ impl ProvideCredentials for KeySource {
     where
         Self: 'a,
     {
-        future::ProvideCredentials::ready(Ok((self.0)().0))
+        future::ProvideCredentials::ready(Ok(self.credentials()))
     }
 }
 

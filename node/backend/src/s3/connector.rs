@@ -2,19 +2,20 @@
 //!
 //! HTTP/2 is not offered: all bodies would share one connection and its window.
 
-use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant, SystemTime};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use aws_sdk_s3::config::http::{HttpRequest, HttpResponse};
 use aws_sdk_s3::error::{BoxError, ConnectorError};
 use aws_smithy_runtime_api::client::http::{HttpConnector, HttpConnectorFuture};
 use aws_smithy_types::body::SdkBody;
 use http::uri::Scheme;
-use http::{Method, Request, StatusCode, Uri};
+use http::{Method, Request, Response, StatusCode, Uri};
 use http_body_util::Limited;
+use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::{HttpConnector as TcpConnector, capture_connection};
+use hyper_util::client::legacy::{Client, Error as ClientError};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore};
@@ -32,11 +33,11 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_IDLE: usize = 128;
 /// What a connection buffers in each direction: four chunks of the usual size per system call.
 const MAX_BUFFER: usize = 256 << 10;
-/// The longest answer that is no object; the SDK holds those whole. A page of the longest keys has a third of it.
+/// The longest answer to the SDK, which holds it whole. A page of the longest keys has a third of it.
 const MAX_DOCUMENT: usize = 16 << 20;
 
-/// Sends what the SDK has built and signed.
-#[derive(Debug)]
+/// Sends what is built and signed. Its clones share the connections.
+#[derive(Debug, Clone)]
 pub(super) struct Connector {
     pool: Client<HttpsConnector<TcpConnector>, SdkBody>,
     scheme: Scheme,
@@ -49,8 +50,6 @@ pub(super) struct Connector {
 pub(super) struct Tap {
     /// The provider has answered `100 Continue`.
     pub(super) continued: Notify,
-    /// The `Date` of its answer.
-    pub(super) date: OnceLock<SystemTime>,
 }
 
 impl Connector {
@@ -90,6 +89,30 @@ impl Connector {
         })
     }
 
+    /// Sends a request, and waits for the head of its answer.
+    pub(super) fn send(
+        &self,
+        mut request: Request<SdkBody>,
+    ) -> impl Future<Output = Result<Response<Incoming>, ClientError>> + use<> {
+        let upload = (request.method() == Method::PUT).then(|| capture_connection(&mut request));
+        let (latest, asked) = (Arc::clone(&self.clock), Instant::now());
+        let response = self.pool.request(request);
+        async move {
+            let response = response.await?;
+            if let Some(reading) = clock::reading(response.headers(), asked, asked.elapsed()) {
+                *latest.lock() = Some(reading);
+            }
+            // A server that has refused a body unread closes the connection, and not each one says so.
+            if !response.status().is_success()
+                && let Some(upload) = &upload
+                && let Some(connection) = upload.connection_metadata().as_ref()
+            {
+                connection.poison();
+            }
+            Ok(response)
+        }
+    }
+
     fn addressed(&self, request: HttpRequest) -> Result<Request<SdkBody>, BoxError> {
         let mut request = request.try_into_http1x()?;
         let mut uri = std::mem::take(request.uri_mut()).into_parts();
@@ -106,43 +129,18 @@ impl HttpConnector for Connector {
             Ok(request) => request,
             Err(cause) => return HttpConnectorFuture::ready(Err(ConnectorError::user(cause))),
         };
-        if let Some(tap) = tap.clone() {
+        if let Some(tap) = tap {
             hyper::ext::on_informational(&mut request, move |response| {
                 if response.status() == StatusCode::CONTINUE {
                     tap.continued.notify_one();
                 }
             });
         }
-        let wants_object =
-            request.method() == Method::GET && matches!(request.uri().query(), None | Some("x-id=GetObject"));
-        let upload = (request.method() == Method::PUT).then(|| capture_connection(&mut request));
-        let (latest, asked) = (Arc::clone(&self.clock), Instant::now());
-        let response = self.pool.request(request);
+        let response = self.send(request);
         HttpConnectorFuture::new(async move {
             let response = response.await.map_err(|cause| ConnectorError::io(cause.into()))?;
-            if let Some(reading) = clock::reading(response.headers(), asked, asked.elapsed()) {
-                *latest.lock() = Some(reading);
-            }
-            // A server that has refused a body unread closes the connection, and not each one says so.
-            if !response.status().is_success()
-                && let Some(upload) = &upload
-                && let Some(connection) = upload.connection_metadata().as_ref()
-            {
-                connection.poison();
-            }
-            let response = if wants_object && response.status().is_success() {
-                response.map(SdkBody::from_body_1_x)
-            } else {
-                response.map(|body| SdkBody::from_body_1_x(Limited::new(body, MAX_DOCUMENT)))
-            };
-            let response =
-                HttpResponse::try_from(response).map_err(|cause| ConnectorError::io(cause.into()))?;
-            if let Some(tap) = tap
-                && let Some(Ok(date)) = response.headers().get("date").map(httpdate::parse_http_date)
-            {
-                tap.date.get_or_init(|| date);
-            }
-            Ok(response)
+            let response = response.map(|body| SdkBody::from_body_1_x(Limited::new(body, MAX_DOCUMENT)));
+            HttpResponse::try_from(response).map_err(|cause| ConnectorError::io(cause.into()))
         })
     }
 }

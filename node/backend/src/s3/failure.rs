@@ -4,9 +4,14 @@ use std::error::Error as StdError;
 use std::fmt;
 use std::time::Duration;
 
-use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
+use aws_sdk_s3::error::{BoxError, ProvideErrorMetadata, SdkError};
+use aws_smithy_xml::decode::{Document, try_data};
+use http::header::RETRY_AFTER;
+use http::response::Parts;
+use hyper_util::client::legacy::Error as ClientError;
 
 use super::S3Backend;
+use super::direct::header;
 use crate::error::{Error, ErrorKind, Operation};
 
 /// Characters of a provider's words that go into an error, and so into logs.
@@ -38,6 +43,15 @@ impl Refusal {
             code: short(code),
             message: short(message),
             retry_after: None,
+        }
+    }
+
+    /// What an answer says. It has no code unless its body is an error of S3.
+    pub(super) fn read(head: &Parts, body: &[u8]) -> Self {
+        let [code, message] = ["Code", "Message"].map(|name| error_element(body, name));
+        Self {
+            retry_after: retry_after(header(&head.headers, RETRY_AFTER)),
+            ..Self::new(head.status.as_u16(), code.as_deref(), message.as_deref())
         }
     }
 
@@ -107,19 +121,23 @@ impl S3Backend {
         E: ProvideErrorMetadata + StdError + Send + Sync + 'static,
     {
         let SdkError::ServiceError(answer) = &failure else {
-            return self.error(ErrorKind::Unavailable, operation).with_source(failure);
+            return self.unanswered(operation, failure.into());
         };
         let (response, said) = (answer.raw(), answer.err());
         let mut refusal = Refusal::new(response.status().as_u16(), said.code(), said.message());
         if response.status().is_success() && refusal.code.is_empty() {
             "but not as S3 does".clone_into(&mut refusal.message);
         }
-        let seconds = response
-            .headers()
-            .get("retry-after")
-            .and_then(|text| text.parse().ok());
-        refusal.retry_after = seconds.map(|seconds| Duration::from_secs(seconds).min(MAX_RETRY_AFTER));
+        refusal.retry_after = retry_after(response.headers().get(RETRY_AFTER));
         self.refused(operation, refusal)
+    }
+
+    /// No answer came, or no whole one.
+    pub(super) fn unanswered(&self, operation: Operation, cause: BoxError) -> Error {
+        let is_unsent = std::iter::successors(Some(&*cause as &dyn StdError), |&cause| cause.source())
+            .any(|cause| cause.downcast_ref().is_some_and(ClientError::is_connect));
+        let error = self.error(ErrorKind::Unavailable, operation).with_source(cause);
+        if is_unsent { error.unsent() } else { error }
     }
 
     pub(super) fn refused(&self, operation: Operation, refusal: Refusal) -> Error {
@@ -130,5 +148,23 @@ impl S3Backend {
     /// An answer that says yes and cannot be used: the provider's fault, and no evidence against what it stores.
     pub(super) fn garbled(&self, operation: Operation, what: &'static str) -> Error {
         self.error(ErrorKind::Unavailable, operation).with_source(what)
+    }
+}
+
+fn retry_after(seconds: Option<&str>) -> Option<Duration> {
+    Some(Duration::from_secs(seconds?.parse().ok()?).min(MAX_RETRY_AFTER))
+}
+
+fn error_element(body: &[u8], name: &str) -> Option<String> {
+    let mut document = Document::try_from(body).ok()?;
+    let mut root = document
+        .root_element()
+        .ok()
+        .filter(|root| root.start_el().matches("Error"))?;
+    loop {
+        let mut element = root.next_tag()?;
+        if element.start_el().matches(name) {
+            return Some(try_data(&mut element).ok()?.into_owned());
+        }
     }
 }

@@ -7,16 +7,18 @@ use aws_sdk_s3::Client;
 use aws_sdk_s3::config::timeout::TimeoutConfig;
 use bytes::Bytes;
 use futures_util::stream;
+use http::header::{DATE, ETAG};
 use md5::{Digest, Md5};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use raft_types::checksum::Crc64;
 use tokio::task::JoinSet;
 
 use super::connector::Tap;
+use super::direct::{escaped, header};
 use super::failure::Refusal;
 use super::options::Checksums;
 use super::store::{Content, Proof, is_etag_of};
 use super::upload::{Hasher, Upload};
+use super::versions::VERSION_ID;
 use super::{MAX_PUT, S3Backend};
 use crate::body::Body;
 use crate::capabilities::{CreateSupport, ListOrder};
@@ -24,7 +26,7 @@ use crate::error::{Class, Error, ErrorKind, Operation, Result};
 use crate::findings::{ChecksumSupport, Findings};
 use crate::key::{BackendKey, KeyError, KeyPrefix};
 use crate::listing::{ListRequest, Listing, Target};
-use crate::port::{Evidence, Reply};
+use crate::port::{Evidence, PutMode, PutOptions, Reply};
 
 const TEXT: &[u8] = b"Holdfast tries out what this provider can do. This object may be deleted.\n";
 /// Room for the longest blob with its frame.
@@ -35,12 +37,8 @@ const LENGTHS: [u64; 4] = [MAX_PUT, LONGEST_BLOB, 100_000_000, 1 << 20];
 const CONTINUE_WAIT: Duration = Duration::from_secs(1);
 /// Seconds after which the objects of another probe count as left behind; four times what signatures let clocks differ.
 const ABANDONED_AFTER: i64 = 3_600;
-/// What is escaped in the source of a copy.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'/')
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_');
+/// Tries of checksums at a provider that has no other proof: one passing error must not end all verification.
+const CHECKSUM_TRIES: usize = 3;
 
 impl S3Backend {
     /// What is known, or else what a probe finds.
@@ -79,7 +77,9 @@ impl S3Backend {
             timeout: self.timeout,
             versioning: Arc::clone(&self.versioning),
             findings: Arc::clone(&self.findings),
-            clock: Arc::clone(&self.clock),
+            signer: self.signer.clone(),
+            connector: self.connector.clone(),
+            deadline: Some(self.timeout),
             probing: Default::default(),
             names_versions: Default::default(),
             deletes_singly: Default::default(),
@@ -147,30 +147,24 @@ impl<'a> Probe<'a> {
         let backend = self.backend;
         // A plain put first: after its success, a refusal is one of the feature that is tried.
         let plain = self.key("plain")?;
-        let tap = Arc::new(Tap::default());
-        let tapped = Arc::clone(&tap);
-        let request = backend.put_request(&plain).body(text().into()).customize();
-        let request = request.mutate_request(move |request| request.add_extension(Arc::clone(&tapped)));
-        let answer = backend.answer(Operation::Put, request.send()).await?;
-        let clock_offset = tap
-            .date
-            .get()
-            .map(|date| seconds(*date) - seconds(SystemTime::now()));
+        let answer = backend.put_whole(&plain, text(), PutMode::Replace, None).await?;
+        let clock_offset = header(&answer, DATE)
+            .and_then(|date| httpdate::parse_http_date(date).ok())
+            .map(|date| seconds(date) - seconds(SystemTime::now()));
+        let etag_is_md5 = header(&answer, ETAG).is_some_and(|etag| is_etag_of(etag, &Md5::digest(TEXT)));
         // Where the bucket would not say that it keeps versions, this shows it.
-        backend.version(answer.version_id());
+        backend.version(header(&answer, VERSION_ID));
 
         let (create, checksums, copies, largest_put) = tokio::join!(
             Box::pin(self.create()),
-            Box::pin(self.checksums()),
+            Box::pin(self.best_checksums(if etag_is_md5 { 1 } else { CHECKSUM_TRIES })),
             Box::pin(self.copies(&plain)),
             Box::pin(self.largest_put()),
         );
         Ok(Findings {
             create: create?,
             checksums: checksums?,
-            etag_is_md5: answer
-                .e_tag()
-                .is_some_and(|etag| is_etag_of(etag, &Md5::digest(TEXT))),
+            etag_is_md5,
             copies: copies?,
             order: self.order().await,
             largest_put: largest_put?,
@@ -182,14 +176,7 @@ impl<'a> Probe<'a> {
     async fn create(&self) -> Result<CreateSupport> {
         // By bytes it comes before the other steps; by the alphabet and by time it does not.
         let key = self.key("Taken")?;
-        let create = || {
-            let request = self
-                .backend
-                .put_request(&key)
-                .if_none_match("*")
-                .body(text().into());
-            self.backend.send_put(request, Proof::None, None)
-        };
+        let create = || self.backend.put_whole(&key, text(), PutMode::Create, None);
         if refusal(create().await)?.is_some() {
             return Ok(CreateSupport::Unchecked);
         }
@@ -199,24 +186,34 @@ impl<'a> Probe<'a> {
         })
     }
 
-    /// Any failure counts as a no: providers answer what they do not know here with a 500 or by hanging up, and a no
-    /// that is wrong costs only a pass of MD5.
+    async fn best_checksums(&self, tries: usize) -> Result<ChecksumSupport> {
+        let mut best = ChecksumSupport::None;
+        for _ in 0..tries {
+            match self.checksums().await? {
+                ChecksumSupport::Trailer => return Ok(ChecksumSupport::Trailer),
+                ChecksumSupport::Header => best = ChecksumSupport::Header,
+                ChecksumSupport::None => {}
+            }
+        }
+        Ok(best)
+    }
+
+    /// A failure counts as a no: providers answer what they do not know here with a 500 or by hanging up.
     async fn checksums(&self) -> Result<ChecksumSupport> {
         let backend = self.backend;
         if backend.options.checksums == Checksums::Disabled
             || !self
                 .is_proved(&self.key("header")?, Content::Whole(text()), Proof::Header)
-                .await
+                .await?
         {
             return Ok(ChecksumSupport::None);
         }
         // Some say back whatever they were told.
         let wrong = Crc64(!crc_fast::crc64_nvme(TEXT));
-        let request = backend.put_request(&self.key("wrong")?).body(text().into());
-        if !matches!(
-            refusal(backend.send_put(request, Proof::Header, Some(wrong)).await),
-            Ok(Some(_))
-        ) {
+        let answer = backend
+            .put_whole(&self.key("wrong")?, text(), PutMode::Replace, Some(wrong))
+            .await;
+        if !matches!(refusal(unthrottled(answer)?), Ok(Some(_))) {
             return Ok(ChecksumSupport::None);
         }
         let (key, length) = (self.key("trailer")?, TEXT.len() as u64);
@@ -224,7 +221,7 @@ impl<'a> Probe<'a> {
         // Some store the framing of the chunks with the body.
         let takes_trailers = self
             .is_proved(&key, Content::Streamed(body), Proof::Trailer)
-            .await
+            .await?
             && backend
                 .read_head(&key)
                 .await
@@ -236,17 +233,18 @@ impl<'a> Probe<'a> {
         })
     }
 
-    async fn is_proved(&self, key: &BackendKey, content: Content, proof: Proof) -> bool {
-        let stored = self
-            .backend
-            .put_proved(self.backend.put_request(key), content, proof, None)
-            .await;
-        stored.is_ok_and(|stored| stored.evidence != Evidence::None)
+    async fn is_proved(&self, key: &BackendKey, content: Content, proof: Proof) -> Result<bool> {
+        let options = PutOptions {
+            mode: PutMode::Replace,
+            ..PutOptions::default()
+        };
+        let stored = unthrottled(self.backend.put_proved(key, content, proof, options).await)?;
+        Ok(stored.is_ok_and(|stored| stored.evidence != Evidence::None))
     }
 
     async fn copies(&self, source: &BackendKey) -> Result<bool> {
         let bucket = &self.backend.options.bucket;
-        let source = format!("{bucket}/{}", utf8_percent_encode(source.as_str(), ESCAPED));
+        let source = format!("{bucket}/{}", escaped(source));
         let request = self
             .backend
             .client
@@ -330,6 +328,14 @@ fn refusal<T>(answer: Result<T>) -> Result<Option<Error>> {
     match answer {
         Err(error) if error.class() == Class::Retry => Err(error),
         answer => Ok(answer.err()),
+    }
+}
+
+/// Who asks for patience has not looked at the request: that ends the probe.
+fn unthrottled<T>(answer: Result<T>) -> Result<Result<T>> {
+    match answer {
+        Err(error) if matches!(error.kind(), ErrorKind::Throttled { .. }) => Err(error),
+        answer => Ok(answer),
     }
 }
 

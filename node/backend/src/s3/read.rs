@@ -3,10 +3,15 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::TryStreamExt;
+use http::header::{CONTENT_LENGTH, CONTENT_RANGE};
+use http::{HeaderMap, Method};
 use http_body_util::BodyDataStream;
 
 use super::S3Backend;
+use super::direct::{Call, header};
+use super::versions::VERSION_ID;
 use crate::download::{ByteRange, Download, ReadBody};
 use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::key::BackendKey;
@@ -27,19 +32,19 @@ impl S3Backend {
         {
             return Err(short(ErrorKind::corrupt("no body is as long as the range wants")));
         }
-        let request = self
-            .client
-            .get_object()
-            .bucket(&self.options.bucket)
-            .key(key.as_str());
-        let request =
-            request.set_range(bounds.map(|bounds| format!("bytes={}-{}", bounds.start, bounds.end - 1)));
-        let answer = self.answer(Operation::Get, request.send()).await?;
+        let wanted = bounds.map(|bounds| format!("bytes={}-{}", bounds.start, bounds.end - 1));
+        let call = Call {
+            method: Method::GET,
+            key,
+            headers: &[("range", wanted.as_deref())],
+            body: Bytes::new(),
+        };
+        let (answer, body) = self.call(Operation::Get, call).await?.into_parts();
 
-        let (given, size) = match answer.content_range() {
+        let (given, size) = match header(&answer.headers, CONTENT_RANGE) {
             Some(text) => content_range(text).ok_or_else(|| garbled("the answer names no valid range"))?,
             None => {
-                let size = self.size(Operation::Get, answer.content_length)?;
+                let size = self.size(Operation::Get, content_length(&answer.headers))?;
                 (0..size, size)
             }
         };
@@ -49,10 +54,10 @@ impl S3Backend {
         let head = Head {
             size,
             evidence: Evidence::None,
-            version: self.version(answer.version_id()),
+            version: self.version(header(&answer.headers, VERSION_ID)),
         };
         let (name, of) = (Arc::clone(&self.name), key.clone());
-        let pieces = BodyDataStream::new(answer.body.into_inner()).map_err(move |cause| {
+        let pieces = BodyDataStream::new(body).map_err(move |cause| {
             Error::new(ErrorKind::Unavailable, Operation::Get, &name)
                 .with_key(&of)
                 .with_source(cause)
@@ -65,16 +70,17 @@ impl S3Backend {
     }
 
     pub(super) async fn read_head(&self, key: &BackendKey) -> Result<Head> {
-        let request = self
-            .client
-            .head_object()
-            .bucket(&self.options.bucket)
-            .key(key.as_str());
-        let answer = self.answer(Operation::Head, request.send()).await?;
+        let call = Call {
+            method: Method::HEAD,
+            key,
+            headers: &[],
+            body: Bytes::new(),
+        };
+        let answer = self.call_for_headers(Operation::Head, call).await?;
         Ok(Head {
-            size: self.size(Operation::Head, answer.content_length)?,
+            size: self.size(Operation::Head, content_length(&answer))?,
             evidence: Evidence::None,
-            version: self.version(answer.version_id()),
+            version: self.version(header(&answer, VERSION_ID)),
         })
     }
 
@@ -82,6 +88,10 @@ impl S3Backend {
         let size = told.and_then(|size| u64::try_from(size).ok());
         size.ok_or_else(|| self.garbled(operation, "the answer names no length"))
     }
+}
+
+fn content_length(headers: &HeaderMap) -> Option<i64> {
+    header(headers, CONTENT_LENGTH)?.parse().ok()
 }
 
 /// The part and the size of the whole, from `bytes 0-9/100`.

@@ -1,21 +1,26 @@
 //! Puts, each verified by its own answer.
 
-use aws_sdk_s3::operation::put_object::PutObjectOutput;
 use aws_sdk_s3::operation::put_object::builders::PutObjectFluentBuilder as PutRequest;
 use aws_sdk_s3::types::ChecksumAlgorithm;
 use bytes::Bytes;
+use http::header::ETAG;
+use http::{HeaderMap, Method};
 use md5::Md5;
 use raft_types::checksum::Crc64;
 
+use super::direct::{Call, header};
 use super::options::Payload;
 use super::upload::{Digests, Hasher, Upload};
+use super::versions::VERSION_ID;
 use super::{MAX_PUT, S3Backend};
 use crate::body::Body;
 use crate::capabilities::CreateSupport;
-use crate::error::{ErrorKind, Operation, Result};
+use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::findings::{ChecksumSupport, Findings};
 use crate::key::{BackendKey, KeyKind};
 use crate::port::{Evidence, PutMode, PutOptions, Stored};
+
+const CHECKSUM: &str = "x-amz-checksum-crc64nvme";
 
 /// How a provider is made to show what it has stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,6 +41,13 @@ pub(super) enum Content {
     Streamed(Body),
 }
 
+/// What the answer to a put says of what was stored.
+struct Receipt {
+    etag: Option<String>,
+    checksum: Option<String>,
+    version: Option<String>,
+}
+
 impl S3Backend {
     pub(super) async fn store(&self, key: &BackendKey, body: Body, options: PutOptions) -> Result<Stored> {
         let failed = |kind| self.error(kind, Operation::Put);
@@ -47,7 +59,7 @@ impl S3Backend {
                 "the body is longer than one put can be",
             )));
         }
-        let findings = self.findings().await?;
+        let findings = self.findings().await.map_err(Error::unsent)?;
         let content = match body.into_memory() {
             Ok(bytes) => Content::Whole(bytes),
             // There is no last byte to hold back, so the request itself waits for the end.
@@ -60,12 +72,14 @@ impl S3Backend {
             }
             Err(body) => Content::Streamed(body),
         };
-        let is_conditional = options.mode == PutMode::Create && findings.create == CreateSupport::Refused;
-        let request = self
-            .put_request(key)
-            .set_if_none_match(is_conditional.then(|| "*".to_owned()));
+        let mode = if findings.create == CreateSupport::Refused {
+            options.mode
+        } else {
+            PutMode::Replace
+        };
         let proof = self.proof(&findings, &content, options.checksum);
-        self.put_proved(request, content, proof, options.checksum).await
+        self.put_proved(key, content, proof, PutOptions { mode, ..options })
+            .await
     }
 
     /// The cheapest proof there is.
@@ -90,56 +104,81 @@ impl S3Backend {
 
     pub(super) async fn put_proved(
         &self,
-        request: PutRequest,
+        key: &BackendKey,
         content: Content,
         proof: Proof,
-        announced: Option<Crc64>,
+        options: PutOptions,
     ) -> Result<Stored> {
         let failed = |kind| self.error(kind, Operation::Put);
-        let mut hasher = Hasher::new(announced, (proof == Proof::ETag).then(Md5::default));
-        let (size, sent, answer) = match content {
+        let mut hasher = Hasher::new(options.checksum, (proof == Proof::ETag).then(Md5::default));
+        let (size, sent, receipt) = match content {
             Content::Whole(bytes) => {
                 hasher.update(&bytes);
                 let (size, sent) = (bytes.len() as u64, hasher.finish().map_err(failed)?);
-                let answer = self
-                    .send_put(request.body(bytes.into()), proof, Some(sent.crc))
-                    .await?;
-                (size, sent, answer)
+                let checksum = (proof == Proof::Header).then_some(sent.crc);
+                let answer = self.put_whole(key, bytes, options.mode, checksum).await?;
+                let [etag, checksum, version] = [ETAG.as_str(), CHECKSUM, VERSION_ID]
+                    .map(|name| header(&answer, name).map(str::to_owned));
+                (
+                    size,
+                    sent,
+                    Receipt {
+                        etag,
+                        checksum,
+                        version,
+                    },
+                )
             }
             Content::Streamed(body) => {
                 let size = body.length();
                 let (upload, pieces) = Upload::begin(body, hasher);
-                let answer = self
-                    .send_put(
-                        request.content_length(size.cast_signed()).body(pieces),
-                        proof,
-                        announced,
-                    )
-                    .await;
+                let request = self
+                    .put_request(key)
+                    .content_length(size.cast_signed())
+                    .body(pieces);
+                let receipt = Box::pin(self.put_streamed(request, proof, options)).await;
                 // A body that fails breaks the connection, which is not the provider's fault.
                 let sent = upload.end().transpose().map_err(failed)?;
-                let answer = answer?;
+                let receipt = receipt?;
                 let sent = sent.ok_or_else(|| {
                     self.garbled(Operation::Put, "success was answered before the last byte")
                 })?;
-                (size, sent, answer)
+                (size, sent, receipt)
             }
         };
         Ok(Stored {
             size,
-            evidence: evidence(&answer, sent).map_err(failed)?,
-            version: self.version(answer.version_id()),
+            evidence: evidence(&receipt, sent).map_err(failed)?,
+            version: self.version(receipt.version.as_deref()),
         })
     }
 
-    pub(super) fn send_put(
+    pub(super) async fn put_whole(
         &self,
-        request: PutRequest,
-        proof: Proof,
+        key: &BackendKey,
+        body: Bytes,
+        mode: PutMode,
         checksum: Option<Crc64>,
-    ) -> impl Future<Output = Result<PutObjectOutput>> {
+    ) -> Result<HeaderMap> {
+        let checksum = checksum.map(encoded);
+        let headers = &[
+            ("content-type", Some("application/octet-stream")),
+            ("if-none-match", condition(mode)),
+            (CHECKSUM, checksum.as_deref()),
+        ];
+        let call = Call {
+            method: Method::PUT,
+            key,
+            headers,
+            body,
+        };
+        self.call_for_headers(Operation::Put, call).await
+    }
+
+    async fn put_streamed(&self, request: PutRequest, proof: Proof, options: PutOptions) -> Result<Receipt> {
+        let request = request.set_if_none_match(condition(options.mode).map(str::to_owned));
         let request = match proof {
-            Proof::Header => request.set_checksum_crc64_nvme(checksum.map(encoded)),
+            Proof::Header => request.set_checksum_crc64_nvme(options.checksum.map(encoded)),
             Proof::Trailer => request.checksum_algorithm(ChecksumAlgorithm::Crc64Nvme),
             Proof::ETag | Proof::None => request,
         };
@@ -147,13 +186,22 @@ impl S3Backend {
             Payload::Signed => request.customize(),
             Payload::Unsigned => request.customize().disable_payload_signing(),
         };
-        self.answer(Operation::Put, request.send())
+        let answer = self.answer(Operation::Put, request.send()).await?;
+        Ok(Receipt {
+            etag: answer.e_tag,
+            checksum: answer.checksum_crc64_nvme,
+            version: answer.version_id,
+        })
     }
 }
 
+fn condition(mode: PutMode) -> Option<&'static str> {
+    (mode == PutMode::Create).then_some("*")
+}
+
 /// Where the answer shows that the provider has what was sent, the checksum of that is the checksum of what it has.
-fn evidence(answer: &PutObjectOutput, sent: Digests) -> Result<Evidence, ErrorKind> {
-    let agrees = match (sent.md5, answer.e_tag(), answer.checksum_crc64_nvme()) {
+fn evidence(receipt: &Receipt, sent: Digests) -> Result<Evidence, ErrorKind> {
+    let agrees = match (sent.md5, receipt.etag.as_deref(), receipt.checksum.as_deref()) {
         (Some(md5), Some(etag), _) => is_etag_of(etag, &md5),
         (_, _, Some(echoed)) => echoed == encoded(sent.crc),
         _ => return Ok(Evidence::None),

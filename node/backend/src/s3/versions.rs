@@ -10,6 +10,8 @@ use crate::listing::{ListRequest, Listing, ProviderVersion};
 
 /// The version of what was stored while a bucket kept none.
 pub(super) const NULL: &str = "null";
+/// The header in which an answer names a version.
+pub(super) const VERSION_ID: &str = "x-amz-version-id";
 
 impl S3Backend {
     /// What is known, or else what the provider says.

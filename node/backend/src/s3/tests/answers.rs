@@ -117,3 +117,30 @@ async fn an_empty_page_does_not_end_a_listing_and_a_repeated_one_fails_it() {
     assert_eq!(label(rig.backend.list(&second).await), "unavailable");
     assert!(rig.seen()[1].uri.to_string().contains("continuation-token=t"));
 }
+
+#[tokio::test]
+async fn an_error_under_a_200_fails_a_put() {
+    let rig = Rig::new().await;
+    rig.probe().await;
+    rig.on("PutObject", Treatment::error(200, "InternalError"));
+    for body in [whole(), streamed()] {
+        assert_eq!(label(rig.put("a", body).await), "unavailable");
+    }
+}
+
+#[tokio::test]
+async fn a_put_is_unsent_only_where_no_connection_was_made() {
+    let rig = Rig::new().await;
+    let findings = rig.probe().await;
+    rig.on("PutObject", Treatment::error(500, "InternalError"));
+    // Bound and not listening: it refuses, and no other test gets its port.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let endpoint = format!("http://{}", socket.local_addr().unwrap());
+    let away = Rig::with(|options| options.endpoint = endpoint.parse().unwrap()).await;
+    *away.backend.findings.lock() = Some(findings);
+    for body in [whole, streamed] {
+        assert!(!rig.put("a", body()).await.unwrap_err().is_unsent());
+        assert!(away.put("a", body()).await.unwrap_err().is_unsent());
+    }
+}

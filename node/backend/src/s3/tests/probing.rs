@@ -152,3 +152,20 @@ async fn a_probe_of_a_provider_that_hangs_ends_by_itself() {
     let probed = tokio::time::timeout(PATIENCE, rig.backend.probe()).await;
     assert_eq!(label(probed.unwrap()), "unavailable");
 }
+
+#[tokio::test]
+async fn a_passing_error_does_not_end_verification_where_etags_prove_nothing() {
+    for step in ["-header", "-wrong", "-trailer"] {
+        let rig = Rig::new().await;
+        rig.header("etag", Some("\"opaque\""));
+        let is_step = move |request: &RequestHead| request.uri.path().ends_with(step);
+        let once = Mutex::new(Some(()));
+        rig.when(
+            move |request| is_step(request) && once.lock().take().is_some(),
+            Treatment::error(500, "InternalError"),
+        );
+        assert_eq!(rig.probe().await.checksums, ChecksumSupport::Trailer, "{step}");
+        rig.when(is_step, Treatment::error(503, "SlowDown"));
+        assert_eq!(label(rig.backend.probe().await), "throttled", "{step}");
+    }
+}

@@ -93,24 +93,48 @@ async fn checksums_and_headers_of_the_sdk_can_be_left_out() {
 }
 
 #[tokio::test]
-async fn the_bucket_is_named_in_the_host_or_in_the_path() {
-    for (addressing, expected) in [
-        (Addressing::VirtualHost, "://store.s3.example.com/a?"),
-        (Addressing::Path, "://s3.example.com/store/a?"),
+async fn the_bucket_is_named_in_the_host_or_in_the_path_with_and_without_the_sdk() {
+    let key = key("a b/+%~*ü");
+    for (endpoint, addressing, bucket) in [
+        (
+            "http://s3.example.com:80/",
+            Addressing::VirtualHost,
+            "http://store.s3.example.com",
+        ),
+        (
+            "http://s3.example.com:81/under",
+            Addressing::Path,
+            "http://s3.example.com:81/under/store",
+        ),
+        (
+            "http://[::1]:81",
+            Addressing::VirtualHost,
+            "http://[::1]:81/store",
+        ),
     ] {
+        let expected = format!("{bucket}/a%20b/%2B%25~%2A%C3%BC");
         let options = S3Options {
             addressing,
-            ..options("http://s3.example.com:80/")
+            ..options(endpoint)
         };
         let backend = S3Backend::open(backend_name(), options, keys(), PATIENCE)
             .await
             .unwrap();
         assert!(!format!("{backend:?}").contains(SECRET_KEY));
         // Stopped before it is sent: nobody has these names.
-        let request = backend.put_request(&key("a")).customize();
+        let request = backend.put_request(&key).customize();
         let request = request.map_request(|request| Err(std::io::Error::other(request.uri().to_owned())));
         let stopped = format!("{:?}", backend.answer(Operation::Put, request.send()).await);
-        assert!(stopped.contains(expected), "{stopped}");
+        assert!(stopped.contains(&format!("{expected}?")), "{stopped}");
+        let call = direct::Call {
+            method: http::Method::PUT,
+            key: &key,
+            headers: &[],
+            body: Bytes::new(),
+        };
+        let request = backend.signer.request(call).unwrap();
+        assert_eq!(request.uri().to_string(), expected);
+        assert_eq!(request.headers()["content-length"], "0");
     }
 }
 

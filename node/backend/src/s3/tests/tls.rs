@@ -46,8 +46,9 @@ async fn an_https_endpoint_is_used_only_with_a_trusted_certificate_of_its_name()
         (plain.to_string(), &trusted, "unavailable"),
     ] {
         let (roots, options) = (Arc::new(roots.clone()), options(&format!("https://{place}")));
-        let backend =
-            S3Backend::trusting(roots, Arc::new(backend_name()), options, keys(), PATIENCE).unwrap();
+        let backend = S3Backend::trusting(roots, Arc::new(backend_name()), options, keys(), PATIENCE)
+            .await
+            .unwrap();
         assert_eq!(
             label(backend.put(&key("a"), streamed(), PutOptions::default()).await),
             expected,

@@ -1,0 +1,179 @@
+//! Gets, heads and puts of whole bodies, which clients wait for: built here, past the SDK's orchestrator (ADR 38).
+//!
+//! Where the bucket is and how a request is signed remain the SDK's business.
+
+use std::time::SystemTime;
+
+use aws_sdk_s3::config::endpoint::{DefaultResolver, Params, ResolveEndpoint};
+use aws_sdk_s3::error::BoxError;
+use aws_sigv4::http_request::{
+    PayloadChecksumKind, PercentEncodingMode, SignableBody, SignableRequest, SigningSettings,
+    UriPathNormalizationMode, sign,
+};
+use aws_sigv4::sign::v4::SigningParams;
+use aws_smithy_types::body::SdkBody;
+use bytes::Bytes;
+use http::header::{AsHeaderName, CONTENT_LENGTH, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Method, Request, Response};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+
+use super::S3Backend;
+use super::access_key::KeySource;
+use super::failure::Refusal;
+use super::options::{Addressing, Payload, S3Options};
+use crate::error::{Operation, Result};
+use crate::key::BackendKey;
+
+/// The longest answer that is read for the words of a refusal. Those of S3 have a few hundred bytes.
+const MAX_REFUSAL: usize = 64 << 10;
+/// Some firewalls refuse a request that names none.
+const AGENT: HeaderValue = HeaderValue::from_static(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
+/// What SigV4 escapes in a path.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+
+/// A request about one key.
+pub(super) struct Call<'a> {
+    pub(super) method: Method,
+    pub(super) key: &'a BackendKey,
+    /// Those without a value are not sent.
+    pub(super) headers: &'a [(&'static str, Option<&'a str>)],
+    pub(super) body: Bytes,
+}
+
+/// Addresses and signs the calls of one bucket.
+#[derive(Debug, Clone)]
+pub(super) struct Signer {
+    /// The URL of the bucket, without a last slash.
+    bucket: String,
+    service: String,
+    region: String,
+    payload: Payload,
+    keys: KeySource,
+}
+
+impl Signer {
+    /// Asks the SDK's rules, once, what it would ask them for each request.
+    pub(super) async fn new(options: &S3Options, keys: KeySource) -> Result<Self, BoxError> {
+        let params = Params::builder()
+            .endpoint(options.endpoint.url(options.endpoint.scheme()))
+            .region(&options.region)
+            .bucket(&options.bucket)
+            .force_path_style(options.addressing == Addressing::Path)
+            .disable_s3_express_session_auth(true)
+            .build()?;
+        let resolver = DefaultResolver::new();
+        let endpoint = ResolveEndpoint::resolve_endpoint(&resolver, &params).await?;
+        let scheme = endpoint
+            .auth_schemes()
+            .iter()
+            .find(|scheme| scheme.name() == "sigv4");
+        let told = |name| scheme?.get(name)?.as_string();
+        Ok(Self {
+            bucket: endpoint.url().trim_end_matches('/').to_owned(),
+            service: told("signingName").unwrap_or("s3").to_owned(),
+            region: told("signingRegion").unwrap_or(&options.region).to_owned(),
+            payload: options.payload,
+            keys,
+        })
+    }
+
+    pub(super) fn request(&self, call: Call<'_>) -> Result<Request<SdkBody>, BoxError> {
+        let url = format!("{}/{}", self.bucket, escaped(call.key));
+        let headers = || {
+            call.headers
+                .iter()
+                .filter_map(|(name, value)| Some((*name, (*value)?)))
+        };
+        let body = match self.payload {
+            Payload::Unsigned if call.method == Method::PUT => SignableBody::UnsignedPayload,
+            _ => SignableBody::Bytes(&call.body),
+        };
+        let identity = self.keys.credentials().into();
+        let params = SigningParams::builder()
+            .identity(&identity)
+            .name(&self.service)
+            .region(&self.region)
+            .time(SystemTime::now())
+            .settings(settings())
+            .build()?;
+        let signable = SignableRequest::new(call.method.as_str(), url.as_str(), headers(), body)?;
+        let (signature, _) = sign(signable, &params.into())?.into_parts();
+
+        let mut request = Request::builder().uri(&url).header(USER_AGENT, AGENT);
+        if call.method == Method::PUT {
+            // hyper names no length for an empty body, and S3 answers that with 411.
+            request = request.header(CONTENT_LENGTH, call.body.len());
+        }
+        let request = headers().fold(request, |request, (name, value)| request.header(name, value));
+        let mut request = request.method(call.method).body(SdkBody::from(call.body))?;
+        signature.apply_to_request_http1x(&mut request);
+        Ok(request)
+    }
+}
+
+impl S3Backend {
+    /// Sends a call; the answer is one of success, with its body unread.
+    pub(super) async fn call(&self, operation: Operation, call: Call<'_>) -> Result<Response<Incoming>> {
+        let request = self.signer.request(call);
+        let request = request.map_err(|cause| self.unanswered(operation, cause))?;
+        let response = self.connector.send(request).await;
+        let response = response.map_err(|cause| self.unanswered(operation, cause.into()))?;
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        let (head, body) = response.into_parts();
+        let refusal = Refusal::read(&head, &self.words(operation, body).await?);
+        Err(self.refused(operation, refusal))
+    }
+
+    /// Sends a call whose answer is all in its headers.
+    pub(super) async fn call_for_headers(&self, operation: Operation, call: Call<'_>) -> Result<HeaderMap> {
+        let answered = async {
+            let (head, body) = self.call(operation, call).await?.into_parts();
+            // S3 may fail after it has sent a 200.
+            let refusal = Refusal::read(&head, &self.words(operation, body).await?);
+            if refusal.code.is_empty() {
+                return Ok(head.headers);
+            }
+            Err(self.refused(operation, refusal))
+        };
+        let Some(deadline) = self.deadline else {
+            return answered.await;
+        };
+        let answered = tokio::time::timeout(deadline, answered).await;
+        answered.map_err(|cause| self.unanswered(operation, cause.into()))?
+    }
+
+    async fn words(&self, operation: Operation, body: Incoming) -> Result<Bytes> {
+        let words = Limited::new(body, MAX_REFUSAL).collect().await;
+        Ok(words
+            .map_err(|cause| self.unanswered(operation, cause))?
+            .to_bytes())
+    }
+}
+
+/// Where S3 differs from other services.
+fn settings() -> SigningSettings {
+    let mut settings = SigningSettings::default();
+    settings.percent_encoding_mode = PercentEncodingMode::Single;
+    settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
+    settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
+    settings
+}
+
+/// A key as it stands in a URL.
+pub(super) fn escaped(key: &BackendKey) -> PercentEncode<'_> {
+    utf8_percent_encode(key.as_str(), ESCAPED)
+}
+
+/// A header of an answer, if it is there and is text.
+pub(super) fn header(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
+    headers.get(name)?.to_str().ok()
+}
