@@ -1,15 +1,17 @@
 //! Reads one piece of a blob: replica after replica until every chunk was checked and handed out.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use node_backend::{ByteRange, Class, GetOptions, ReadBody};
+use node_backend::{ByteRange, Class, ErrorKind, GetOptions, ReadBody};
 use node_crypto::frame::Decoder;
 use node_crypto::keys;
 use raft_types::address::{AttemptAddress, PhysicalKey};
 use raft_types::ids::{BlobId, ClusterId, Incarnation, IncarnationCounter};
 use raft_types::records::{Replica, ReplicaState};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::attached::{AttachedBackend, Backends};
 use super::pieces::{OpenError, PieceOpener, PieceRead};
@@ -22,6 +24,9 @@ const SUSPICION_QUEUE: usize = 1_024;
 /// How often broken connections are opened again for one piece, which has a gigabyte at most. A backend that breaks
 /// more often is failing, and each request to it is paid for.
 const REOPENINGS: u32 = 8;
+
+/// A get that fails within this time was refused or cut off, not waited out: the client has time for another.
+const QUICK_FAILURE: Duration = Duration::from_secs(1);
 
 /// Why a piece could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -88,6 +93,7 @@ pub(crate) struct PieceStream {
     untried: Vec<Replica>,
     tried: Vec<AttemptAddress>,
     reopenings: u32,
+    has_second_try: bool,
     source: Option<Source>,
     last: Option<ReplicaError>,
 }
@@ -146,6 +152,7 @@ impl BlobReader {
             untried,
             tried: Vec::new(),
             reopenings: 0,
+            has_second_try: true,
             source: None,
             last: None,
         })
@@ -254,6 +261,7 @@ impl PieceStream {
         while let Some(replica) = self.untried.pop() {
             let address = replica.address();
             self.tried.push(address);
+            let asked = Instant::now();
             match self.reader.get(self.piece.blob, &address, range.clone()).await {
                 Ok(body) => {
                     return Ok(Some(Source {
@@ -263,13 +271,29 @@ impl PieceStream {
                         has_served: false,
                     }));
                 }
-                Err(error) => self.note_failure(&replica, error),
+                Err(error) => self.note_refusal(replica, error, asked.elapsed()),
             }
         }
         Err(ReadError::Replicas {
             blob: self.piece.blob,
             last: self.last.take(),
         })
+    }
+
+    /// Providers answer one request in some hundreds with a 500 and expect it again. One replica of a piece gets a second
+    /// try for that, after the others; none whose backend asks for patience or is known to be down.
+    fn note_refusal(&mut self, replica: Replica, error: ReplicaError, waited: Duration) {
+        let may_pass =
+            matches!(&error, ReplicaError::Backend(error) if matches!(error.kind(), ErrorKind::Unavailable));
+        self.note_failure(&replica, error);
+        if may_pass
+            && self.has_second_try
+            && waited < QUICK_FAILURE
+            && self.reader.backends.is_usable(replica.backend)
+        {
+            self.has_second_try = false;
+            self.untried.insert(0, replica);
+        }
     }
 
     /// A connection that has served and then breaks says little against its replica: providers close those that a slow

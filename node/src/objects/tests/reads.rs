@@ -581,3 +581,18 @@ async fn a_replica_that_is_being_removed_serves_as_long_as_it_is_there() {
     assert_eq!(world.jobs.report().await, 0);
     world.finish().await;
 }
+
+#[tokio::test]
+async fn an_only_replica_is_asked_twice_unless_its_backend_wants_patience() {
+    let failure = Fault::FailBefore(|| ErrorKind::Unavailable);
+    let throttling = Fault::FailBefore(|| ErrorKind::Throttled { retry_after: None });
+    let world = World::new().await;
+    world.put("k", &bytes(3, 100)).await.unwrap();
+    for (fault, failures, is_read) in [(&failure, 2, false), (&failure, 1, true), (&throttling, 1, false)] {
+        let rule = on_reads(&world, 0, When::First(failures), fault.clone());
+        assert_eq!(world.get("k").await.is_ok(), is_read, "{failures} of {fault:?}");
+        assert_eq!(world.backends[0].script.fired(rule), failures);
+        world.backends[0].script.end(rule);
+    }
+    world.finish().await;
+}
