@@ -1,8 +1,6 @@
 //! Repair and drain of objects of 1 MiB beside `rclone copy`, and what clients feel of a drain.
 
 use std::process::Command;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use cluster_tests_provider::{ACCESS_KEY, BUCKET, SECRET_KEY};
@@ -102,7 +100,8 @@ fn foreground(plan: &Plan, rig: &Rig<'_>, title: &str, report: &mut Report) -> R
     let leader = rig.leader()?;
     leader.fill("small", READERS, KIB_4)?;
     rig.nodes.admin(&["backends", "cancel", NAMES[0]])?;
-    let gets = |until| {
+    let gets = || {
+        let until = Until::Elapsed(Duration::from_secs(plan.seconds * plan.rounds as u64 * 2));
         let heads = leader.heads("GET", "small", READERS, 0);
         let paced = Load {
             pace: Some(PACE),
@@ -110,20 +109,23 @@ fn foreground(plan: &Plan, rig: &Rig<'_>, title: &str, report: &mut Report) -> R
         };
         checked("read in the foreground", paced.run()?)
     };
-    let calm = gets(Until::Elapsed(Duration::from_secs(plan.seconds)))?;
-    let over = Arc::new(AtomicBool::new(false));
-    let busy = std::thread::scope(|scope| {
-        let reading = scope.spawn(|| gets(Until::Told(Arc::clone(&over))));
-        let drained = drain(rig, NAMES[1]);
-        over.store(true, Ordering::Relaxed);
-        drained.and(reading.join().map_err(|_| SuiteError::Generator)?)
-    })?;
+    let calm = gets()?;
+    let before = rig.replicas(NAMES[1])?;
+    // Nobody looks at it meanwhile: each look is a process, which clients would feel as they do the drain.
+    rig.nodes.admin(&["backends", "drain", NAMES[1], "--detach"])?;
+    let busy = gets()?;
+    let left = rig.replicas(NAMES[1])?;
+    if left == 0 || left == before {
+        return Err(SuiteError::Stuck(format!(
+            "{left} of {before} copies are left: the drain has not run throughout; try more --mebibytes"
+        )));
+    }
     report.add(Figure {
         name: format!("{title}: 4 KiB GET under a drain, p99 of calm"),
         value: busy.p99_us as f64 / calm.p99_us as f64,
         unit: "times",
         goal: Goal::Under(1.5),
-        detail: json!({ "calm": calm, "under_a_drain": busy }),
+        detail: json!({ "calm": calm, "under_a_drain": busy, "moved_per_second": (before - left) as f64 / busy.seconds }),
     });
     Ok(())
 }

@@ -126,6 +126,18 @@ impl<'a> Rig<'a> {
         }
     }
 
+    /// How many copies a backend holds.
+    pub(super) fn replicas(&self, name: &str) -> Result<u64, SuiteError> {
+        let rows = self.nodes.admin(&["backends", "list"])?;
+        let row = rows
+            .as_array()
+            .into_iter()
+            .flatten()
+            .find(|row| row["name"] == name);
+        row.and_then(|row| row["replicas"].as_u64())
+            .ok_or_else(|| SuiteError::Stuck(rows.to_string()))
+    }
+
     /// Waits until `holdfast admin backends list` shows this of a backend.
     pub(super) fn until(&self, name: &str, holds: impl Fn(&Value) -> bool) -> Result<(), SuiteError> {
         let begun = Instant::now();
