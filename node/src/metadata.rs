@@ -79,9 +79,9 @@ impl Metadata {
         *self.applied.borrow()
     }
 
-    /// How many requests this node has begun so far: each starts a barrier.
-    pub(crate) fn requests_begun(&self) -> u64 {
-        self.reads.begun()
+    /// The reads of this node: every request begins with one.
+    pub(crate) fn reads(&self) -> &Reads {
+        &self.reads
     }
 
     /// Starts a barrier. Registers the read first: its view is not older than what is applied now.

@@ -13,6 +13,7 @@ mod commit;
 mod destination;
 mod epoch;
 mod fanout;
+mod latencies;
 mod ownership;
 mod pieces;
 mod placing;
@@ -40,6 +41,7 @@ pub(crate) use attached::{AttachedBackend, Backends};
 pub(crate) use commit::commit;
 pub(crate) use destination::{BeginError, Destination, VerifiedCopy};
 pub(crate) use epoch::{AdvanceError, EpochLimits, Epochs, EpochsError};
+pub(crate) use latencies::Latencies;
 pub(crate) use pieces::{KeyIds, PieceOpener, PieceRead};
 #[cfg(test)]
 pub(crate) use policy::ListedBackend;

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use raft::View;
 use raft_machine::Fault;
 use raft_types::{BackendId, BlobId};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Mutex as AsyncMutex, Semaphore, watch};
 use tokio::task::{JoinError, JoinSet};
 
 use super::alarm;
@@ -36,7 +36,7 @@ const TARGET_FAILURES: u32 = 2;
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) shared: Shared,
-    pub(super) pace: Mutex<Pace>,
+    pub(super) pace: AsyncMutex<Pace>,
     /// Backends that refuse copies. Their breakers stay closed where they answer that they are full or forbid it.
     pub(super) targets: Mutex<Backoff<BackendId>>,
     blobs: Mutex<Backoff<(Lane, BlobId)>>,
@@ -111,7 +111,7 @@ impl Crew {
         let tick = shared.times.repair_tick;
         let context = Context {
             shared: shared.clone(),
-            pace: Mutex::new(Pace::new(shared.metadata.requests_begun(), Instant::now())),
+            pace: AsyncMutex::new(Pace::new(shared.metadata.reads())),
             targets: Mutex::new(Backoff::new(tick, tick * TARGET_REST, TARGET_FAILURES)),
             blobs: Mutex::new(Backoff::new(tick, tick * BLOB_REST, 0)),
             job,
@@ -137,8 +137,10 @@ impl Crew {
             job,
             ..
         } = &*self.context;
-        pace.lock()
-            .observe(shared.metadata.requests_begun(), Instant::now());
+        // Whoever holds it has just looked.
+        if let Ok(mut pace) = pace.try_lock() {
+            pace.observe();
+        }
         let policy = self.context.policy(&shared.metadata.local())?;
         let has_changed = self
             .policy

@@ -1,7 +1,6 @@
 //! Moves the stored bytes of one blob, verbatim and verified.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use node_backend::capabilities::EvidenceSupport;
 use node_backend::{BackendKey, Body, BodyWriter, Error, ErrorKind, Operation};
@@ -171,13 +170,7 @@ impl Transfer<'_> {
         if self.urgency == Urgency::AtRisk {
             return;
         }
-        let wait = {
-            let (mut pace, now) = (self.context.pace.lock(), Instant::now());
-            pace.observe(self.context.shared.metadata.requests_begun(), now);
-            pace.charge(cost, self.context.settings().concurrency, now)
-        };
-        if !wait.is_zero() {
-            tokio::time::sleep(wait).await;
-        }
+        let mut pace = self.context.pace.lock().await;
+        pace.admit(cost, self.context.settings().concurrency).await;
     }
 }
