@@ -15,7 +15,7 @@ use tokio::task::{JoinError, JoinSet};
 use super::alarm;
 use super::backoff::Backoff;
 use super::claims::Claims;
-use super::pace::Pace;
+use super::pace::{Haste, Pace};
 use super::visit::Visit;
 use crate::config::ReplicationSettings;
 use crate::jobs::{Job, Pass, Shared};
@@ -37,6 +37,7 @@ const TARGET_FAILURES: u32 = 2;
 pub(super) struct Context {
     pub(super) shared: Shared,
     pub(super) pace: AsyncMutex<Pace>,
+    pub(super) haste: Haste,
     /// Backends that refuse copies. Their breakers stay closed where they answer that they are full or forbid it.
     pub(super) targets: Mutex<Backoff<BackendId>>,
     blobs: Mutex<Backoff<(Lane, BlobId)>>,
@@ -109,9 +110,11 @@ pub(super) struct Crew {
 impl Crew {
     pub(super) fn new(job: Job, shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
         let tick = shared.times.repair_tick;
+        let haste = Haste::default();
         let context = Context {
             shared: shared.clone(),
-            pace: AsyncMutex::new(Pace::new(shared.metadata.reads())),
+            pace: AsyncMutex::new(Pace::new(shared.metadata.reads(), &haste)),
+            haste,
             targets: Mutex::new(Backoff::new(tick, tick * TARGET_REST, TARGET_FAILURES)),
             blobs: Mutex::new(Backoff::new(tick, tick * BLOB_REST, 0)),
             job,
@@ -230,6 +233,7 @@ impl Crew {
             blob,
             findings: Findings::default(),
             permit: None,
+            haste: None,
         };
         self.visits.spawn(async move {
             match Box::pin(visit.run()).await {

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::replicas::{Latencies, Reads};
@@ -48,10 +49,28 @@ pub(super) enum Cost {
     Bytes(usize),
 }
 
+/// Whether a blob at risk is among the visits of a job. It may wait for a transfer's turn to end, so none may dawdle.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Haste(watch::Sender<()>);
+
+/// Calls for haste until it is dropped.
+pub(super) type HasteGuard = watch::Receiver<()>;
+
+impl Haste {
+    pub(super) fn call_for(&self) -> HasteGuard {
+        self.0.subscribe()
+    }
+
+    fn is_called_for(&self) -> bool {
+        !self.0.is_closed()
+    }
+}
+
 /// Spaces out the work of all transfers of a job, which take turns at it.
 #[derive(Debug)]
 pub(super) struct Pace {
     reads: Reads,
+    haste: Haste,
     sample: Sample,
     is_busy: bool,
     /// The reads of a time in which the work stood still, and when that ended.
@@ -80,9 +99,10 @@ impl Sample {
 }
 
 impl Pace {
-    pub(super) fn new(reads: &Reads) -> Self {
+    pub(super) fn new(reads: &Reads, haste: &Haste) -> Self {
         Self {
             reads: reads.clone(),
+            haste: haste.clone(),
             sample: Sample::of(reads),
             is_busy: false,
             baseline: None,
@@ -112,7 +132,7 @@ impl Pace {
     /// Waits until it may be done.
     pub(super) async fn admit(&mut self, cost: Cost, concurrency: usize) {
         self.observe();
-        if !self.is_busy {
+        if !self.is_busy || self.haste.is_called_for() {
             return;
         }
         if self
@@ -171,7 +191,7 @@ mod tests {
     async fn rate(reads_per_second: u32, millis: impl Fn(Duration, bool) -> u64) -> u64 {
         const MINUTE: Duration = Duration::from_secs(60);
         let (reads, start) = (Reads::default(), Instant::now());
-        let (mut pace, mut blobs, latest) = (Pace::new(&reads), 0, Cell::new([start; 2]));
+        let (mut pace, mut blobs, latest) = (Pace::new(&reads, &Haste::default()), 0, Cell::new([start; 2]));
         let clients = async {
             while start.elapsed() < 2 * MINUTE {
                 sleep(Duration::from_secs(1) / reads_per_second).await;
@@ -196,6 +216,20 @@ mod tests {
             () = work => {}
         }
         blobs / MINUTE.as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_waits_beside_a_blob_at_risk() {
+        let (reads, haste) = (Reads::default(), Haste::default());
+        let mut pace = Pace::new(&reads, &haste);
+        (0..100).for_each(|_| drop(reads.register(0)));
+        sleep(SAMPLE).await;
+        let (at_risk, start) = (haste.call_for(), Instant::now());
+        pace.admit(Cost::Blob, 1).await;
+        assert!(start.elapsed().is_zero());
+        drop(at_risk);
+        pace.admit(Cost::Blob, 1).await;
+        assert!(!start.elapsed().is_zero());
     }
 
     #[tokio::test(start_paused = true)]

@@ -13,6 +13,7 @@ use raft_types::{AttemptAddress, BackendId, BlobId, Command, Feature, Outcome, l
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::crew::Context;
+use super::pace::HasteGuard;
 use super::transfer::{CopyError, Transfer, Urgency};
 use crate::jobs::{JobError, Pass};
 use crate::replicas::Suspicion;
@@ -36,6 +37,8 @@ pub(super) struct Visit {
     pub(super) findings: Findings,
     /// The right to move bytes. Given back before each command, so that the next transfer does not wait for the log.
     pub(super) permit: Option<OwnedSemaphorePermit>,
+    /// Held while the blob is at risk.
+    pub(super) haste: Option<HasteGuard>,
 }
 
 impl Visit {
@@ -79,6 +82,7 @@ impl Visit {
         } else {
             Urgency::CanWait
         };
+        self.haste = (urgency == Urgency::AtRisk).then(|| context.haste.call_for());
         self.take(
             step,
             &Transfer {
