@@ -180,16 +180,18 @@ impl<'a> Probe<'a> {
         if refusal(create().await)?.is_some() {
             return Ok(CreateSupport::Unchecked);
         }
-        Ok(match refusal(create().await)? {
-            Some(error) if matches!(error.kind(), ErrorKind::AlreadyExists) => CreateSupport::Refused,
-            _ => CreateSupport::Unchecked,
-        })
+        match create().await {
+            Err(error) if matches!(error.kind(), ErrorKind::AlreadyExists) => Ok(CreateSupport::Refused),
+            // Who takes one write of a key in a second would say so to every probe.
+            Err(error) if matches!(error.kind(), ErrorKind::Throttled { .. }) => Ok(CreateSupport::Unchecked),
+            answer => refusal(answer).map(|_| CreateSupport::Unchecked),
+        }
     }
 
     async fn best_checksums(&self, tries: usize) -> Result<ChecksumSupport> {
         let mut best = ChecksumSupport::None;
-        for _ in 0..tries {
-            match self.checksums().await? {
+        for round in 0..tries {
+            match self.checksums(round).await? {
                 ChecksumSupport::Trailer => return Ok(ChecksumSupport::Trailer),
                 ChecksumSupport::Header => best = ChecksumSupport::Header,
                 ChecksumSupport::None => {}
@@ -199,11 +201,13 @@ impl<'a> Probe<'a> {
     }
 
     /// A failure counts as a no: providers answer what they do not know here with a 500 or by hanging up.
-    async fn checksums(&self) -> Result<ChecksumSupport> {
+    async fn checksums(&self, round: usize) -> Result<ChecksumSupport> {
+        // Some providers take one write of a key in a second.
+        let key = |step| self.key(&format!("{round}-{step}"));
         let backend = self.backend;
         if backend.options.checksums == Checksums::Disabled
             || !self
-                .is_proved(&self.key("header")?, Content::Whole(text()), Proof::Header)
+                .is_proved(&key("header")?, Content::Whole(text()), Proof::Header)
                 .await?
         {
             return Ok(ChecksumSupport::None);
@@ -211,12 +215,12 @@ impl<'a> Probe<'a> {
         // Some say back whatever they were told.
         let wrong = Crc64(!crc_fast::crc64_nvme(TEXT));
         let answer = backend
-            .put_whole(&self.key("wrong")?, text(), PutMode::Replace, Some(wrong))
+            .put_whole(&key("wrong")?, text(), PutMode::Replace, Some(wrong))
             .await;
         if !matches!(refusal(unthrottled(answer)?), Ok(Some(_))) {
             return Ok(ChecksumSupport::None);
         }
-        let (key, length) = (self.key("trailer")?, TEXT.len() as u64);
+        let (key, length) = (key("trailer")?, TEXT.len() as u64);
         let body = Body::from_stream(length, stream::iter([Ok(text())]));
         // Some store the framing of the chunks with the body.
         let takes_trailers = self

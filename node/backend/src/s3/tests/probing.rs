@@ -169,3 +169,16 @@ async fn a_passing_error_does_not_end_verification_where_etags_prove_nothing() {
         assert_eq!(label(rig.backend.probe().await), "throttled", "{step}");
     }
 }
+
+#[tokio::test]
+async fn a_provider_that_throttles_second_writes_of_a_key_is_usable() {
+    let rig = Rig::new().await;
+    rig.header("etag", Some("\"opaque\""));
+    rig.header(CHECKSUM, None);
+    let written = Mutex::new(std::collections::HashSet::new());
+    let is_second = move |request: &RequestHead| {
+        operation(request) == "PutObject" && !written.lock().insert(request.uri.clone())
+    };
+    rig.when(is_second, Treatment::error(429, "SlowDown"));
+    assert_eq!(label(rig.put("a", whole()).await), "ok");
+}
