@@ -62,11 +62,16 @@ fn warning(quarantine: &Quarantine) -> String {
         known_until_ms,
         ..
     } = quarantine;
+    let skipped = if incarnation + 1 < *followed_by {
+        ", or for what the lives between the two have written: their keys go with the last quarantine"
+    } else {
+        ""
+    };
     format!(
         "this deletes objects for ever. Life {incarnation} of the cluster ended with the restore or recovery that began \
          life {followed_by}, which knows what had happened until {}. What was written after that lies on the backends \
          and is in no listing; once the quarantine has ended it is deleted, and no backup brings it back. Go on only \
-         when nobody will look for it any more",
+         when nobody will look for it any more{skipped}",
         moment(*known_until_ms)
     )
 }
