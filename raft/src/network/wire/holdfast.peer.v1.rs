@@ -635,7 +635,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("holdfast.peer.v1.Peer", "Hello"));
             self.inner.unary(req, path, codec).await
         }
-        /// Log entries and heartbeats: one request. `Append` keeps one call open for many.
+        /// One heartbeat, from earlier releases. `Append` keeps one call open for many, and for log entries.
         pub async fn append_once(
             &mut self,
             request: impl tonic::IntoRequest<super::AppendRequest>,
@@ -955,7 +955,7 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::HelloRequest>,
         ) -> std::result::Result<tonic::Response<super::HelloReply>, tonic::Status>;
-        /// Log entries and heartbeats: one request. `Append` keeps one call open for many.
+        /// One heartbeat, from earlier releases. `Append` keeps one call open for many, and for log entries.
         async fn append_once(
             &self,
             request: tonic::Request<super::AppendRequest>,
