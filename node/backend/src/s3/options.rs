@@ -101,7 +101,8 @@ impl Endpoint {
 
     /// The same place under another scheme.
     pub(super) fn url(&self, scheme: &Scheme) -> String {
-        format!("{scheme}://{}{}", self.authority, self.path)
+        // The SDK appends the bucket to a path as it is.
+        format!("{scheme}://{}{}/", self.authority, self.path)
     }
 }
 

@@ -97,6 +97,16 @@ async fn the_bucket_is_named_in_the_host_or_in_the_path_with_and_without_the_sdk
     let key = key("a b/+%~*ü");
     for (endpoint, addressing, bucket) in [
         (
+            "http://s3.example.com",
+            Addressing::Path,
+            "http://s3.example.com/store",
+        ),
+        (
+            "http://s3.example.com/under",
+            Addressing::VirtualHost,
+            "http://store.s3.example.com/under",
+        ),
+        (
             "http://s3.example.com:80/",
             Addressing::VirtualHost,
             "http://store.s3.example.com",
