@@ -23,7 +23,13 @@ async fn shred(world: &World) {
 
 /// A second life whose keyring does not open what the first has written.
 async fn second_life_without_the_key() -> Site {
-    let site = Site::new(Options::default()).await;
+    let mut site = Site::new(Options::default()).await;
+    // Only its owner deletes a bucket.
+    let buckets = queries::buckets_after(&site.old.metadata.local(), None, 1).unwrap();
+    site.choices.owners = buckets
+        .into_iter()
+        .map(|(_, bucket)| (bucket.name, bucket.owner))
+        .collect();
     site.put("key", 1).await;
     let overtaken = ".holdfast/keyring/00000001-0000000000000000";
     site.old.backends[0].memory.plant(overtaken, bytes(1, 10));
