@@ -68,10 +68,10 @@ fn warning(quarantine: &Quarantine) -> String {
         ""
     };
     format!(
-        "this deletes objects for ever. Life {incarnation} of the cluster ended with the restore or recovery that began \
-         life {followed_by}, which knows what had happened until {}. What was written after that lies on the backends \
-         and is in no listing; once the quarantine has ended it is deleted, and no backup brings it back. Go on only \
-         when nobody will look for it any more{skipped}",
+        "this deletes objects for ever. Life {incarnation} of the cluster ended with the restore, recovery or rebuild that \
+         began life {followed_by}, which knows what had happened until {}. What was written after that, and what a \
+         rebuild has left out, lies on the backends and is in no listing; once the quarantine has ended it is deleted, and \
+         no backup brings it back. Go on only when nobody will look for it any more{skipped}",
         moment(*known_until_ms)
     )
 }
