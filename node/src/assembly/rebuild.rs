@@ -6,7 +6,7 @@ use std::path::Path;
 use node_backend::BodyMemory;
 use node_crypto::DomainId;
 use node_crypto::keys::LoadRequest;
-use raft_types::NodeName;
+use raft_types::{BackendName, NodeName};
 
 use super::backends;
 use super::new_life::{self, Restore};
@@ -38,6 +38,11 @@ pub(crate) async fn rebuild(
         let loaded = provider.map(|provider| provider.load(LoadRequest { domain, sealed: None }));
         loaded.transpose().map(|loaded| loaded.map(|loaded| loaded.key))
     };
+    // A backup may know backends that the file has dropped since, and demands a word about each.
+    let is_unknown = |name: &&BackendName| cluster.backends.iter().all(|settings| settings.name != **name);
+    if let (None, Some(name)) = (&backup, choices.without.iter().find(is_unknown)) {
+        return Err(RebuildError::UnknownBackend(name.clone()));
+    }
     let remains = Remains::read(sources(config, choices).await?, choices.keyring_of, &master).await?;
     let about = backup.as_ref().map(|backup| &backup.about);
     let members = about.map(|about| about.members.clone()).unwrap_or_default();
@@ -60,11 +65,6 @@ pub(crate) async fn rebuild(
 
 async fn sources(config: &Config, choices: &Choices) -> Result<Vec<Source>, RebuildError> {
     let Config { node: local, cluster } = config;
-    for name in &choices.without {
-        if cluster.backends.iter().all(|settings| settings.name != *name) {
-            return Err(RebuildError::UnknownBackend(name.clone()));
-        }
-    }
     let memory = BodyMemory::new(local.server.body_memory);
     let mut sources = Vec::new();
     for settings in cluster

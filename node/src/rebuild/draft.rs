@@ -5,10 +5,10 @@ use std::fmt::Display;
 use raft::{NewLife, Rebuilding, View};
 use raft_machine::queries;
 use raft_types::commands::{Adopt, NewFinding};
-use raft_types::records::{FindingKind, FindingRecord};
+use raft_types::records::{FindingKind, FindingRecord, Replica, ReplicaState};
 use raft_types::{Outcome, Rejection};
 
-use super::RebuildError;
+use super::{RebuildError, Remains};
 
 /// Rows that are read at a time.
 pub(super) const PAGE: usize = 1_000;
@@ -47,7 +47,10 @@ impl Draft {
         self.adopt(Adopt::Finding(NewFinding { kind, record }), "a finding")
     }
 
-    pub(super) fn blobs_with_more_copies(&self, than: u32) -> Result<u64, RebuildError> {
+    /// Copies that only the backup knows of, on a backend that is left out, do not count.
+    pub(super) fn blobs_with_more_copies(&self, than: u32, remains: &Remains) -> Result<u64, RebuildError> {
+        let is_found =
+            |replica: &&Replica| replica.state == ReplicaState::Present && remains.reads(replica.backend);
         let view = self.view();
         let (mut count, mut after) = (0, None);
         loop {
@@ -58,7 +61,7 @@ impl Draft {
             after = Some(*last);
             count += page
                 .iter()
-                .filter(|(_, blob)| blob.present() > than as usize)
+                .filter(|(_, blob)| blob.replicas.iter().filter(is_found).count() > than as usize)
                 .count() as u64;
         }
     }

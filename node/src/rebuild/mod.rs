@@ -179,7 +179,7 @@ impl Rebuild<'_> {
         let surplus = if keeps_settings {
             0
         } else {
-            draft.blobs_with_more_copies(factor)?
+            draft.blobs_with_more_copies(factor, self.remains)?
         };
         if surplus > 0 && !self.choices.drop_surplus {
             return Err(RebuildError::Surplus {

@@ -214,3 +214,16 @@ async fn what_lies_only_on_a_backend_that_is_left_out_is_missing() {
     assert_eq!(found(&world, FindingKind::Missing), ["only there"]);
     world.shutdown().await;
 }
+
+#[tokio::test]
+async fn copies_on_a_backend_that_is_left_out_are_no_surplus() {
+    let mut site = Site::new(Options::two_copies()).await;
+    site.put("key", 1).await;
+    site.back_up().await;
+    site.options.copies = 1;
+    assert!(matches!(site.run().await, Err(RebuildError::Surplus { .. })));
+    site.old.backends.pop();
+    site.choices.without.insert("memory-2".parse().unwrap());
+    assert_eq!(site.run().await.unwrap().summary.unwrap().surplus, 0);
+    site.old.shutdown().await;
+}
