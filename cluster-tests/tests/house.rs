@@ -288,7 +288,9 @@ fn every_target_of_make_that_a_document_names_exists() {
             }
             let rest = &text[mention.0 + "make ".len()..];
             let line = rest.split(['`', '\n', '#']).next().unwrap_or_default();
-            for target in line.split_whitespace().filter(|word| !word.contains(['=', '"'])) {
+            // What stands between quotes is the value of a variable, however many words it has.
+            let unquoted = line.split('"').step_by(2).flat_map(str::split_whitespace);
+            for target in unquoted.filter(|word| !word.contains('=')) {
                 assert!(
                     targets.contains(target),
                     "{}: there is no `make {target}`",
