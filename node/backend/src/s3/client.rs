@@ -16,7 +16,7 @@ use raft_types::BackendName;
 
 use super::access_key::KeySource;
 use super::connector::Connector;
-use super::options::{Addressing, Payload, S3Options, SdkHeaders};
+use super::options::{Payload, S3Options, SdkHeaders};
 
 const SDK_HEADERS: [&str; 4] = [
     "amz-sdk-invocation-id",
@@ -42,7 +42,7 @@ pub(super) fn build(
         .behavior_version(BehaviorVersion::v2026_12_14())
         .http_client(http_client_fn(move |_, _| connector.clone()))
         .endpoint_url(options.endpoint.url(&scheme))
-        .force_path_style(options.addressing == Addressing::Path)
+        .force_path_style(options.is_path_style())
         .region(Region::new(options.region.clone()))
         .credentials_provider(keys)
         .identity_cache(IdentityCache::no_cache())

@@ -22,7 +22,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_e
 use super::S3Backend;
 use super::access_key::KeySource;
 use super::failure::Refusal;
-use super::options::{Addressing, Payload, S3Options};
+use super::options::{Payload, S3Options};
 use crate::error::{Operation, Result};
 use crate::key::BackendKey;
 
@@ -65,7 +65,7 @@ impl Signer {
             .endpoint(options.endpoint.url(options.endpoint.scheme()))
             .region(&options.region)
             .bucket(&options.bucket)
-            .force_path_style(options.addressing == Addressing::Path)
+            .force_path_style(options.is_path_style())
             .disable_s3_express_session_auth(true)
             .build()?;
         let resolver = DefaultResolver::new();

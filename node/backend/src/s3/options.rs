@@ -29,6 +29,14 @@ pub struct S3Options {
     pub sdk_headers: SdkHeaders,
 }
 
+impl S3Options {
+    /// No wildcard certificate covers the host of a bucket with a dot. The SDK knows that, but only under `https`, and
+    /// the scheme that it is told is not always that of the endpoint.
+    pub(super) fn is_path_style(&self) -> bool {
+        self.addressing == Addressing::Path || self.bucket.contains('.')
+    }
+}
+
 /// Where a request names the bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Addressing {

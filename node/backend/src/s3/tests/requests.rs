@@ -92,9 +92,34 @@ async fn checksums_and_headers_of_the_sdk_can_be_left_out() {
     }
 }
 
+/// Holds the address of a put by the SDK against that of a direct one, and both against the URL of the bucket.
+async fn assert_addressed(options: S3Options, bucket: &str) {
+    let key = key("a b/+%~*ü");
+    let expected = format!("{bucket}/a%20b/%2B%25~%2A%C3%BC");
+    let backend = S3Backend::open(backend_name(), options, keys(), PATIENCE)
+        .await
+        .unwrap();
+    assert!(!format!("{backend:?}").contains(SECRET_KEY));
+    // Stopped before it is sent: nobody has these names.
+    let request = backend.put_request(&key).customize();
+    let request = request.map_request(|request| Err(std::io::Error::other(request.uri().to_owned())));
+    let stopped = format!("{:?}", backend.answer(Operation::Put, request.send()).await);
+    // Its scheme is set by the connector.
+    let (_, place) = expected.split_once("://").unwrap();
+    assert!(stopped.contains(&format!("://{place}?")), "{stopped}");
+    let call = direct::Call {
+        method: http::Method::PUT,
+        key: &key,
+        headers: &[],
+        body: Bytes::new(),
+    };
+    let request = backend.signer.request(call).unwrap();
+    assert_eq!(request.uri().to_string(), expected);
+    assert_eq!(request.headers()["content-length"], "0");
+}
+
 #[tokio::test]
 async fn the_bucket_is_named_in_the_host_or_in_the_path_with_and_without_the_sdk() {
-    let key = key("a b/+%~*ü");
     for (endpoint, addressing, bucket) in [
         (
             "http://s3.example.com",
@@ -122,29 +147,26 @@ async fn the_bucket_is_named_in_the_host_or_in_the_path_with_and_without_the_sdk
             "http://[::1]:81/store",
         ),
     ] {
-        let expected = format!("{bucket}/a%20b/%2B%25~%2A%C3%BC");
         let options = S3Options {
             addressing,
             ..options(endpoint)
         };
-        let backend = S3Backend::open(backend_name(), options, keys(), PATIENCE)
-            .await
-            .unwrap();
-        assert!(!format!("{backend:?}").contains(SECRET_KEY));
-        // Stopped before it is sent: nobody has these names.
-        let request = backend.put_request(&key).customize();
-        let request = request.map_request(|request| Err(std::io::Error::other(request.uri().to_owned())));
-        let stopped = format!("{:?}", backend.answer(Operation::Put, request.send()).await);
-        assert!(stopped.contains(&format!("{expected}?")), "{stopped}");
-        let call = direct::Call {
-            method: http::Method::PUT,
-            key: &key,
-            headers: &[],
-            body: Bytes::new(),
-        };
-        let request = backend.signer.request(call).unwrap();
-        assert_eq!(request.uri().to_string(), expected);
-        assert_eq!(request.headers()["content-length"], "0");
+        assert_addressed(options, bucket).await;
+    }
+}
+
+#[tokio::test]
+async fn a_bucket_with_a_dot_is_named_in_the_path_whatever_is_signed() {
+    for endpoint in ["https://s3.example.com", "http://s3.example.com"] {
+        for payload in [Payload::Signed, Payload::Unsigned] {
+            let options = S3Options {
+                bucket: "my.backups".to_owned(),
+                addressing: Addressing::VirtualHost,
+                payload,
+                ..options(endpoint)
+            };
+            assert_addressed(options, &format!("{endpoint}/my.backups")).await;
+        }
     }
 }
 
