@@ -12,9 +12,10 @@ use md5::{Digest, Md5};
 
 use super::S3Backend;
 use super::failure::Refusal;
+use super::versions::NULL;
 use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::findings::Versioning;
-use crate::listing::{Target, TargetKind};
+use crate::listing::{ProviderVersion, Target, TargetKind};
 
 /// Single deletes under way at once: hides the distance to a provider, and leaves connections to clients.
 const SINGLES_AT_ONCE: usize = 16;
@@ -24,7 +25,8 @@ impl S3Backend {
         Target::check_batch(targets, &self.name)?;
         let versioning = self.versioning().await?;
         let mut targets = Cow::Borrowed(targets);
-        if versioning == Versioning::Undisclosed && self.names_versions.load(Ordering::Relaxed) {
+        let kept_versions = self.keeps_versions(versioning);
+        if versioning == Versioning::Undisclosed && kept_versions {
             self.name_versions(targets.to_mut()).await?;
         }
         // A provider without versions would overlook the one that is named, and delete what is there.
@@ -35,8 +37,8 @@ impl S3Backend {
         };
         let named: Vec<&Target> = targets.iter().filter(|target| can_be_named(target)).collect();
         let mut outcomes = self.remove_named(&named).await?.into_iter();
-        // The caller took it that no version is needed. Its next try lists them.
-        let was_misled = versioning == Versioning::Off && *self.versioning.lock() == Some(Versioning::On);
+        // It was taken that no version is needed. The next try finds them out.
+        let was_misled = !kept_versions && self.keeps_versions(self.versioning().await?);
         let outcome = |target: &Target| {
             let outcome = if can_be_named(target) {
                 outcomes.next()
@@ -67,10 +69,13 @@ impl S3Backend {
         if target.kind != TargetKind::Current {
             return Ok(());
         }
-        match self.read_head(&target.key).await {
-            Ok(head) => target.kind = head.version.map_or(TargetKind::Current, TargetKind::Version),
-            Err(error) => unless_absent(error.with_key(&target.key))?,
-        }
+        let named = match self.read_head(&target.key).await {
+            Ok(head) => head.version,
+            Err(error) => unless_absent(error.with_key(&target.key)).map(|()| None)?,
+        };
+        // What was stored before versioning was switched on has the null version, also behind a marker. Where there is
+        // nothing, naming it makes no marker.
+        target.kind = TargetKind::Version(named.unwrap_or_else(|| ProviderVersion::new(NULL)));
         Ok(())
     }
 

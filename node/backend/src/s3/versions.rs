@@ -66,6 +66,15 @@ impl S3Backend {
         }
     }
 
+    /// Whether the bucket is known to keep versions: by its listing, or by its answers where the key may not list them.
+    pub(super) fn keeps_versions(&self, versioning: Versioning) -> bool {
+        match versioning {
+            Versioning::On => true,
+            Versioning::Undisclosed => self.names_versions.load(Ordering::Relaxed),
+            Versioning::Off | Versioning::Unsupported => false,
+        }
+    }
+
     /// A delete was answered with a marker, which only a bucket with versions makes.
     pub(super) fn note_marker(&self) {
         self.names_versions.store(true, Ordering::Relaxed);

@@ -101,3 +101,20 @@ async fn a_delete_that_is_answered_with_an_unexpected_marker_has_failed() {
         assert_eq!(rig.backend.capabilities().versions, VersionSupport::Versioned);
     }
 }
+
+#[tokio::test]
+async fn what_is_older_than_versioning_is_freed_although_versions_cannot_be_listed() {
+    let rig = Rig::new().await;
+    rig.on("ListObjectVersions", Treatment::error(403, "AccessDenied"));
+    for name in ["hidden", "shown"] {
+        rig.put(name, whole()).await.unwrap();
+    }
+    rig.header("x-amz-delete-marker", Some("true"));
+    assert_ne!(rig.delete(&["hidden"]).await, ["ok"]);
+    rig.header("x-amz-delete-marker", None);
+    for name in ["hidden", "shown"] {
+        assert_eq!(rig.delete(&[name]).await, ["ok"]);
+        let delete = rig.seen().pop().unwrap().uri.to_string();
+        assert!(delete.contains("versionId=null"), "{delete}");
+    }
+}
