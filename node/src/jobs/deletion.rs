@@ -2,6 +2,8 @@
 //!
 //! A put whose answer was lost may have made a version. A delete that names none would only hide it behind a marker,
 //! and the bytes would be billed although the quota has them back. So the versions of such a key are listed.
+//! All that was stored before versioning was switched on, or while it was suspended, is of this kind, so one listing
+//! serves as many keys as it can.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +14,8 @@ use node_backend::{BackendKey, KeyPrefix, ListRequest, Listing, Position, Target
 use super::{JobError, Pass};
 use crate::replicas::AttachedBackend;
 
-/// Entries asked for at once. A key is written once, so one page holds its version and shows that no other follows.
-const VERSIONS_PER_PAGE: u32 = 16;
+/// Entries asked for where one key is wanted. It is written once, so they hold its version and show that no other follows.
+const VERSIONS_OF_ONE_KEY: u32 = 16;
 
 /// Every version and delete marker of some keys.
 type Versions<'a> = BTreeMap<&'a str, Vec<Target>>;
@@ -31,7 +33,10 @@ pub(super) async fn delete_attempts(
     let mut versions = Versions::new();
     let is_versioned = || attached.backend.capabilities().versions == VersionSupport::Versioned;
     let was_versioned = is_versioned();
-    for (place, attempt) in attempts.iter().enumerate() {
+    // By key, so that a listing passes those that come next.
+    let mut places: Vec<_> = attempts.iter().enumerate().collect();
+    places.sort_by_key(|(_, attempt)| attempt.key.as_str());
+    for (place, attempt) in places {
         if !is_versioned() || attempt.kind != TargetKind::Current {
             targets.push(attempt.clone());
         } else {
@@ -70,7 +75,7 @@ pub(super) async fn delete_attempts(
     Ok(gone)
 }
 
-/// Adds those of `key` to `versions`. Where the whole folder has to be listed for that, also those of all of `batch` in it.
+/// Adds those of `key` to `versions`, and those of every other key of `batch` that the listing passes on its way.
 async fn find_versions<'a>(
     attached: &AttachedBackend,
     key: &BackendKey,
@@ -78,20 +83,22 @@ async fn find_versions<'a>(
     versions: &mut Versions<'a>,
 ) -> Result<(), JobError> {
     let is_ordered = attached.backend.capabilities().order == ListOrder::ByKey;
+    let mut found: Versions<'a> = batch
+        .iter()
+        .filter(|other| other.kind == TargetKind::Current && other.key.folder() == key.folder())
+        .map(|other| other.key.as_str())
+        .filter(|other| !is_ordered || *other >= key.as_str())
+        .map(|other| (other, Vec::new()))
+        .collect();
     let mut request = ListRequest::first(Listing::Versions, KeyPrefix::parse(key.folder())?);
     if is_ordered {
         let mut before = key.as_str().to_owned();
         before.pop();
         request.after = Some(Position::after_key(before));
-        request.limit = VERSIONS_PER_PAGE;
+        if found.len() == 1 {
+            request.limit = VERSIONS_OF_ONE_KEY;
+        }
     }
-    let is_covered =
-        |other: &&Target| other.key == *key || (!is_ordered && other.key.folder() == key.folder());
-    let mut found: Versions<'a> = batch
-        .iter()
-        .filter(is_covered)
-        .map(|other| (other.key.as_str(), Vec::new()))
-        .collect();
     loop {
         let page = attached.backend.list(&request).await?;
         for entry in &page.entries {
@@ -101,7 +108,12 @@ async fn find_versions<'a>(
         }
         match page.next {
             Some(next) if !is_ordered || next.key.as_str() <= key.as_str() => request = request.after(next),
-            _ => break,
+            Some(next) => {
+                // The key at which the page ends may have further versions.
+                found.retain(|other, _| *other < next.key.as_str());
+                break;
+            }
+            None => break,
         }
     }
     versions.append(&mut found);

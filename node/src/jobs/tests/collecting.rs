@@ -278,3 +278,31 @@ async fn h2_a_version_whose_id_was_never_learnt_is_freed_before_its_row_goes() {
     world.assert_exact().await;
     world.finish().await;
 }
+
+#[tokio::test]
+async fn one_listing_finds_the_versions_of_all_keys_that_it_passes() {
+    let mut world = World::with(Options {
+        versioned: true,
+        ..Options::default()
+    })
+    .await;
+    world.put("kept", &bytes(1, 50)).await.unwrap();
+    let (memory, script) = (world.backends[0].memory.clone(), world.backends[0].script.clone());
+    let before = memory.stored_bytes();
+    let unanswered = script.on(
+        Operation::Put,
+        When::Always,
+        Fault::FailAfter(|| ErrorKind::Unavailable),
+    );
+    for _ in 0..20 {
+        world.put("failed", &bytes(3, 50)).await.unwrap_err();
+    }
+    world.quiet().await;
+    script.end(unanswered);
+    // It means nothing to a listing, and only counts them.
+    let listings = script.on(Operation::List, When::Always, Fault::Lie);
+    world.jobs.collect().await;
+    assert_eq!((script.fired(listings), memory.stored_bytes()), (1, before));
+    script.end_all();
+    world.finish().await;
+}
