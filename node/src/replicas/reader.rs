@@ -104,6 +104,7 @@ struct Source {
     body: ReadBody,
     /// Stored bytes that came and were not decoded yet.
     buffered: Bytes,
+    asked: Instant,
     /// Whether a chunk of it was handed out.
     has_served: bool,
 }
@@ -268,6 +269,7 @@ impl PieceStream {
                         replica,
                         body,
                         buffered: Bytes::new(),
+                        asked,
                         has_served: false,
                     }));
                 }
@@ -297,11 +299,14 @@ impl PieceStream {
     }
 
     /// A connection that has served and then breaks says little against its replica: providers close those that a slow
-    /// client leaves idle. That replica gets another turn, after the others.
+    /// client leaves idle. That replica gets another turn, after the others. One that breaks sooner has refused.
     fn note_break(&mut self, source: Source, error: ReplicaError) {
+        if !source.has_served {
+            return self.note_refusal(source.replica, error, source.asked.elapsed());
+        }
         let may_pass = matches!(&error, ReplicaError::Backend(error) if error.class() == Class::Retry);
         self.note_failure(&source.replica, error);
-        if may_pass && source.has_served && self.reopenings < REOPENINGS {
+        if may_pass && self.reopenings < REOPENINGS {
             self.reopenings += 1;
             self.untried.insert(0, source.replica);
         }

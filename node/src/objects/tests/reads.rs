@@ -116,7 +116,7 @@ async fn an_only_replica_that_breaks_is_reopened_while_it_serves_and_not_for_eve
     let body = bytes(3, 12 * chunk);
     let mut world = World::new().await;
     world.put("k", &body).await.unwrap();
-    for (chunks_per_request, requests, is_whole) in [(4, 3, true), (1, 9, false), (0, 1, false)] {
+    for (chunks_per_request, requests, is_whole) in [(4, 3, true), (1, 9, false), (0, 2, false)] {
         let reset = Fault::Reset {
             keep: chunks_per_request * chunk + chunk / 2,
             error: || ErrorKind::Unavailable,
