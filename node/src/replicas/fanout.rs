@@ -242,7 +242,10 @@ impl<'a> FanOut<'a> {
                     self.route.exclude(id);
                     refusal = Some(error);
                 }
-                Err(error) => return Err(error.into()),
+                Err(error) => {
+                    self.unstarted.drain(..).for_each(Destination::withdraw);
+                    return Err(error.into());
+                }
             }
         }
         if self.route.accepts(&self.holders) {
