@@ -40,6 +40,13 @@ impl Findings {
         self.removed += 1;
     }
 
+    /// Whether a copy was written.
+    pub fn has_written(&self) -> bool {
+        self.replicas
+            .iter()
+            .any(|(_, finding)| *finding == Finding::Written)
+    }
+
     pub(super) fn of(&self, replica: &Replica) -> Option<Finding> {
         let latest = self
             .replicas

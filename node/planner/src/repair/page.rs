@@ -39,6 +39,8 @@ impl Lane {
 pub struct Page {
     /// Blobs that have a next step.
     pub due: Vec<BlobId>,
+    /// Those of them that have too few copies.
+    pub at_risk: Vec<BlobId>,
     /// How many need something that cannot be done now.
     pub held: BTreeMap<Obstacle, u64>,
     /// All work rows of the page, each with the time since which it stands.
@@ -130,7 +132,10 @@ impl Page {
 
     fn add(&mut self, policy: &Policy, blob: BlobId, record: &BlobRecord, pending: &[BackendId]) {
         match next_step(policy, record, pending, &Findings::default()) {
-            Ok(Some(_)) => self.due.push(blob),
+            Ok(Some(_)) => {
+                self.due.push(blob);
+                self.at_risk.extend(policy.is_at_risk(record).then_some(blob));
+            }
             Ok(None) => {}
             Err(obstacle) => self.hold(obstacle),
         }

@@ -194,6 +194,10 @@ impl Visit {
             metrics::counter!(names::DRAINED_BYTES).increment(stored);
         } else {
             metrics::counter!(names::COPIES_REMOVED).increment(1);
+            // A move was counted by its copy. A surplus has none.
+            if !self.findings.has_written() {
+                self.pass.advance(1, 0);
+            }
         }
         Ok(flow)
     }

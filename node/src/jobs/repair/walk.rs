@@ -3,12 +3,14 @@
 //!
 //! The walk goes in circles and plans each page under the policy of its moment. So a change in mid-pass needs no
 //! restart, only another pass, and a backend that flaps does not keep it from the end of the table.
+//!
+//! Work that can wait may take days under load (ADR 39). Blobs with too few copies do not queue behind it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use node_planner::repair::Lane;
+use node_planner::repair::{Lane, Policy};
 use raft_types::BlobId;
 use tokio::sync::watch;
 
@@ -16,7 +18,7 @@ use super::alarm;
 use super::claims::Claims;
 use super::crew::Crew;
 use super::scan::{Scan, show_held};
-use crate::jobs::{Job, JobError, Shared, next_turn};
+use crate::jobs::{Job, JobError, Pass, Shared, next_turn};
 use crate::telemetry::names;
 
 /// Ticks between two savings of the cursor. A pass that is shorter writes nothing into the log.
@@ -35,6 +37,8 @@ pub(in crate::jobs) struct Walk {
     crew: Crew,
     pause: Duration,
     due: Instant,
+    /// The policy under which all blobs at risk were last taken in hand.
+    rescued: Option<Policy>,
 }
 
 impl Walk {
@@ -44,6 +48,7 @@ impl Walk {
             crew: Crew::new(Job::Replicate, shared, claims, stopped),
             pause: Duration::ZERO,
             due: Instant::now(),
+            rescued: None,
         }
     }
 
@@ -69,7 +74,7 @@ impl Walk {
             return Ok(());
         }
         if self.crew.take_news()? {
-            (self.pause, self.due) = (Duration::ZERO, Instant::now());
+            (self.pause, self.due, self.rescued) = (Duration::ZERO, Instant::now(), None);
         }
         if self.due <= Instant::now() {
             let rest = self.pass().await?;
@@ -96,6 +101,9 @@ impl Walk {
                 self.crew.stand_by();
                 return Ok(Duration::ZERO);
             }
+            if page.due.len() > page.at_risk.len() {
+                self.rescue(&pass).await?;
+            }
             self.crew.dispatch(Lane::Walk, &mut page, &pass).await;
             due += page.due.len();
             held += show_held(&page, &pass);
@@ -116,6 +124,28 @@ impl Walk {
         };
         let is_idle = due == 0 && held == 0 && !self.crew.sees_drain();
         Ok(self.pause.max(scan.rest() * if is_idle { IDLE_REST } else { 1 }))
+    }
+
+    /// Begins the visits of all blobs at risk, wherever the cursor stands; once for each policy.
+    async fn rescue(&mut self, pass: &Arc<Pass>) -> Result<(), JobError> {
+        let policy = self.crew.context.policy(&self.shared.metadata.local())?;
+        if self
+            .rescued
+            .as_ref()
+            .is_some_and(|earlier| !policy.differs_from(earlier))
+        {
+            return Ok(());
+        }
+        let mut scan = Scan::new(&self.crew.context, Lane::Walk, None);
+        while let Some(mut page) = scan.next().await? {
+            if !self.crew.context.may_run() {
+                return Ok(());
+            }
+            page.due = std::mem::take(&mut page.at_risk);
+            self.crew.dispatch(Lane::Walk, &mut page, pass).await;
+        }
+        self.rescued = Some(policy);
+        Ok(())
     }
 
     fn longer_pause(&self) -> Duration {

@@ -201,3 +201,30 @@ async fn a_target_does_not_rest_for_blobs_that_exceed_its_largest_put() {
     assert_eq!(target.script.fired(puts), 8);
     world.finish().await;
 }
+
+#[tokio::test]
+async fn blobs_at_risk_do_not_queue_behind_a_drain_that_does_not_get_on() {
+    const DRAINED: usize = 20;
+    let world = world(4, 2).await;
+    world.change_policy(|policy| {
+        policy.replication.batch_size = 2;
+        policy.replication.concurrency = 1;
+        policy.replication.unhealthy_threshold = Duration::ZERO;
+    });
+    put_many(&world, DRAINED).await;
+    set_state(&world, 0, Active, Draining).await;
+    let mut at_risk = Vec::new();
+    for number in 0..6 {
+        at_risk.push(put(&world, &format!("at risk {number}"), 100).await);
+    }
+    world.take_down(2).await;
+    for _ in 0..DRAINED {
+        world.wire.next("RemoveReplica", Fate::Held);
+    }
+    tokio::join!(world.jobs.replicate(), async {
+        until_present(&world, &at_risk, &[1, 2, 3]).await;
+        world.wire.release();
+    });
+    world.bring_up(2).await;
+    world.finish().await;
+}
