@@ -128,6 +128,11 @@ struct Wire {
 }
 
 impl NodeReport {
+    /// Whether the node has read the identity of a backend, and has not found it failing since.
+    pub(crate) fn can_use(&self, backend: BackendId) -> bool {
+        self.identified.contains(&backend) && !self.failing.contains(&backend)
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let wire = Wire {
             horizon: self.horizon,

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use cluster_tests::hooks::Failpoint;
 use cluster_tests::{Cluster, Store, backend, wait};
-use serde_json::Value;
+use cluster_tests_provider::SECRET_KEY;
+use serde_json::{Value, json};
 
 use crate::job_board::{admin, until_answer};
 
@@ -137,4 +138,33 @@ async fn a_dead_backend_goes_only_with_consent_to_what_is_lost() {
     cluster.set_stores(&[&other]);
     cluster.reload().await;
     cluster.assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_lacks_the_key_of_a_backend_does_not_give_it_up() {
+    let (sound, other) = (Store::s3("sound"), Store::fs("other"));
+    let mut cluster = Cluster::start_over(3, &[&sound, &other], "").await;
+    let s3 = cluster.client(0);
+    s3.put("/kept", "").await.expect(200);
+    s3.put("/kept/only-there", "kept").await.expect(200);
+    restart_with(&mut cluster, SECRET_KEY, "a-mistyped-secret").await;
+    until_answer(&cluster, 2, "backends list", |list| {
+        list[0]["usable_from"] == json!(["n1", "n2"]) && list[0]["unusable_from"] == json!(["n3"])
+    })
+    .await;
+    let refused = admin(&cluster, 2, "backends remove sound --accept-loss --yes").expect(1);
+    assert!(refused.words.contains("uses it: ask that node"), "{refused:?}");
+
+    restart_with(&mut cluster, "a-mistyped-secret", SECRET_KEY).await;
+    assert_eq!(s3.get("/kept/only-there").await.expect(200).text(), "kept");
+    cluster.assert_no_orphans().await;
+}
+
+/// Starts the third node anew with another word in its file.
+async fn restart_with(cluster: &mut Cluster, from: &str, to: &str) {
+    let node = cluster.node_mut(2);
+    node.stop().await;
+    node.configure(from, to);
+    node.run();
+    node.ready().await;
 }

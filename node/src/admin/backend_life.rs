@@ -10,8 +10,9 @@ use raft_types::records::{BackendCounters, BackendRecord, BackendState, DrainGoa
 use raft_types::{BackendId, Command, Feature, Outcome, Rejection};
 use tokio::time::timeout;
 
-use super::office::{Office, backend_named, fault, no_outcome, require};
+use super::office::{Office, backend_named, fault, name_of, no_outcome, require};
 use super::sample::Sample;
+use super::status::is_recent;
 use crate::assembly::enter_backend;
 use crate::lifecycle::chain;
 
@@ -211,21 +212,34 @@ impl Office {
     async fn fence(&self, backend: &Named) -> Result<(), Error> {
         match backend.row.state {
             // It takes no replica as it is.
-            BackendState::Attaching => Ok(()),
+            BackendState::Attaching => return Ok(()),
+            BackendState::Active => self.check_dead(backend).await?,
             // One that is draining may answer and still not give up its last copies.
-            BackendState::Active if self.answers(backend.id).await => {
-                Err(backend.refuse("answers: `backends drain --remove` takes it out without a loss"))
-            }
-            // Copies fall short already, and keeping its row brings none back.
-            _ => self.begin_drain(backend, DrainGoal::Fence, 1).await,
+            BackendState::Draining | BackendState::Removed => {}
         }
+        // Copies fall short already, and keeping its row brings none back.
+        self.begin_drain(backend, DrainGoal::Fence, 1).await
     }
 
-    async fn answers(&self, backend: BackendId) -> bool {
-        let Some(attached) = self.backends.get(backend) else {
-            return false;
+    async fn check_dead(&self, backend: &Named) -> Result<(), Error> {
+        if let Some(attached) = self.backends.get(backend.id) {
+            return match timeout(LAST_WORD, attached.confirm_identity()).await {
+                Ok(Ok(())) => {
+                    Err(backend.refuse("answers: `backends drain --remove` takes it out without a loss"))
+                }
+                _ => Ok(()),
+            };
+        }
+        // This node has never reached it, and may merely lack its mount or its access key.
+        let heard = self.heard().await?;
+        let mut others = heard.iter().filter(|(_, heard)| is_recent(heard.age));
+        let Some((user, _)) = others.find(|(_, heard)| heard.report.can_use(backend.id)) else {
+            return Ok(());
         };
-        matches!(timeout(LAST_WORD, attached.confirm_identity()).await, Ok(Ok(())))
+        let user = name_of(&self.metadata.local(), *user)?;
+        Err(backend.refuse(&format!(
+            "cannot be reached from this node, but {user} uses it: ask that node"
+        )))
     }
 
     async fn begin_drain(&self, backend: &Named, goal: DrainGoal, keep: u32) -> Result<(), Error> {

@@ -53,7 +53,7 @@ fn describe(
         return Ok(backend);
     }
     for (node, heard) in heard.iter().filter(|(_, heard)| is_recent(heard.age)) {
-        let list = if heard.report.identified.contains(&id) && !heard.report.failing.contains(&id) {
+        let list = if heard.report.can_use(id) {
             &mut backend.usable_from
         } else {
             &mut backend.unusable_from

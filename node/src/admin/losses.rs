@@ -3,7 +3,8 @@
 use api::port::admin::{Error, ListLosses, Loss, LossPage, Problem};
 use raft_machine::ReadTables;
 use raft_machine::queries::{self, LostContent};
-use raft_types::records::{BackendRecord, WorkKind};
+use raft_types::BackendId;
+use raft_types::records::{BackendRecord, BackendState, WorkKind};
 
 use super::office::{Office, backend_named, fault};
 
@@ -35,6 +36,19 @@ pub(super) fn problems(tables: &impl ReadTables) -> Result<Vec<Problem>, Error> 
         }));
     }
     Ok(found)
+}
+
+/// What `status` says once so many backends were given up that no object can have its copies. No work row tells that.
+pub(super) fn too_few_backends(backends: &[(BackendId, BackendRecord)], factor: u32) -> Option<Problem> {
+    let stays = |row: &BackendRecord| matches!(row.state, BackendState::Attaching | BackendState::Active);
+    let staying = backends.iter().filter(|(_, row)| stays(row)).count();
+    (staying < backends.len() && staying < factor as usize).then(|| Problem {
+        node: None,
+        what: format!(
+            "objects lack copies: replication.factor is {factor}, and only {staying} of the backends stay; add one, or \
+             lower the factor"
+        ),
+    })
 }
 
 /// A copy that its upload still writes is no work yet.

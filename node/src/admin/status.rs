@@ -47,6 +47,10 @@ impl Office {
         };
         let mut status = facts.status();
         status.problems.extend(super::losses::problems(&view)?);
+        let factor = self.backends.policy().replication.factor;
+        status
+            .problems
+            .extend(super::losses::too_few_backends(&facts.backends, factor));
         status.problems.extend(super::jobs::problems(&view)?);
         status.problems.extend(super::rebuild::problem(&view)?);
         Ok(status)
@@ -278,7 +282,7 @@ impl Facts<'_> {
             .iter()
             .filter(|(_, row)| row.state != BackendState::Removed);
         in_use
-            .filter(|(id, _)| !heard.report.identified.contains(id) || heard.report.failing.contains(id))
+            .filter(|(id, _)| !heard.report.can_use(*id))
             .map(|(_, row)| row.name.to_string())
             .collect()
     }

@@ -425,3 +425,18 @@ async fn status_tells_of_a_write_that_got_too_few_copies() {
     assert!(is_told(&world, "lack copies").await);
     world.shutdown().await;
 }
+
+#[tokio::test]
+async fn status_tells_when_fewer_backends_stay_than_objects_should_have_copies() {
+    let world = World::with(Options::two_copies()).await;
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    assert!(!is_told(&world, "lack copies").await);
+    world.take_down(0).await;
+    for action in [BackendAction::Fence, BackendAction::Abandon] {
+        change(&world, action).await.unwrap();
+    }
+    assert!(is_told(&world, "replication.factor is 2").await);
+    world.change_policy(|policy| policy.replication.factor = 1);
+    assert!(!is_told(&world, "lack copies").await);
+    world.shutdown().await;
+}

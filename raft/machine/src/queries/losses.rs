@@ -61,7 +61,8 @@ pub fn losses(
         page: LossPage::default(),
     };
     // In the order in which writes move content between two pages: an upload is completed, an object is overwritten.
-    // So it may be met twice, but does not slip behind the walk.
+    // So it may be met twice, but does not slip behind the walk. Only a delete by version id, which no surface offers,
+    // moves content the other way.
     walk.table(|walk, key: UploadKey, _| walk.upload(key))?;
     walk.table(|walk, key: CurrentKey, object| walk.object(key.bucket, key.key, &object))?;
     walk.table(|walk, key: VersionKey, entry| match entry {
