@@ -292,3 +292,48 @@ async fn a_backup_is_brought_up_to_date_also_from_a_backend_and_a_bucket_that_it
     cluster.assert_no_orphans().await;
     assert_all_there(&cluster.client(2), &objects).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_beyond_the_factor_of_a_backup_are_told_and_stay_where_it_is_raised_in_time() {
+    let mut rng = Rng::of_test("copies_beyond_the_factor_of_a_backup");
+    let (disk, cloud) = (Store::fs("disk"), Store::s3("cloud"));
+    let mut cluster = Cluster::start_over(3, &[&disk, &cloud], "replication: {factor: 1}\n").await;
+    until_listed(&cluster, "backends", "state", &["active"], 2).await;
+    cluster.client(1).put("/kept", "").await.expect(200);
+    let objects = put_through_all(&cluster, "kept", &mut rng).await;
+    let backup = cluster.node(0).folder().join("backup");
+    let backup = backup.to_str().unwrap();
+    admin(&cluster, &["backup", backup]).expect(0);
+
+    let file = cluster.node(0).folder().join("holdfast.yaml");
+    let raised = std::fs::read_to_string(&file)
+        .unwrap()
+        .replace("{factor: 1}", "{factor: 2}");
+    std::fs::write(&file, raised).unwrap();
+    let raise = ["settings", "apply", file.to_str().unwrap()];
+    admin(&cluster, &raise).expect(0);
+    let copies = || [&disk, &cloud].map(|store| backend::attempts(store.folder()).len());
+    wait::until("second copies", PATIENCE, || async {
+        (copies() == [objects.len(); 2])
+            .then_some(())
+            .ok_or(format!("{:?}", copies()))
+    })
+    .await;
+    for node in 0..3 {
+        wipe(&mut cluster, node);
+    }
+
+    let said = rebuild(&cluster, &[&DEAD[..], &["--backup", backup]].concat())
+        .expect(0)
+        .out;
+    let warning = "6 blobs have more copies than replication.factor 1 of the backup";
+    assert!(said.contains(warning), "{said}");
+    let s3 = start(&mut cluster, 0).await;
+    admin(&cluster, &raise).expect(0);
+    admin(&cluster, &["rebuild", "accept", "--yes"]).expect(0);
+    grow_to_three(&mut cluster).await;
+    admin(&cluster, &["quarantine", "end", "1", "--yes"]).expect(0);
+    cluster.assert_no_orphans().await;
+    assert_eq!(copies(), [objects.len(); 2]);
+    assert_all_there(&s3, &objects).await;
+}

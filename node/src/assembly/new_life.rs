@@ -163,7 +163,7 @@ impl Recovery {
 #[derive(Debug)]
 pub struct Restore {
     file: PathBuf,
-    secret: ClusterSecret,
+    pub(super) secret: ClusterSecret,
     /// Whose state it holds, and of which moment.
     pub about: CopyAbout,
 }

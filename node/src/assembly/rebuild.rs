@@ -6,11 +6,12 @@ use std::path::Path;
 use node_backend::BodyMemory;
 use node_crypto::DomainId;
 use node_crypto::keys::LoadRequest;
+use raft_types::records::SettingsRecord;
 use raft_types::{BackendName, NodeName};
 
-use super::backends;
 use super::new_life::{self, Restore};
 use super::others::Others;
+use super::{backends, settings};
 use crate::config::Config;
 use crate::lifecycle::chain;
 use crate::rebuild::{Choices, Progress, Rebuild, RebuildError, Rebuilt, Remains, Source};
@@ -49,11 +50,22 @@ pub(crate) async fn rebuild(
     Others::find(&store, local, members, dead)
         .await?
         .are_gone(remains.cluster)?;
+    let factor_of = |row: &SettingsRecord| {
+        let secret = &backup.as_ref().ok_or(RebuildError::Lost("its settings"))?.secret;
+        let settings = settings::open(row, secret).map_err(|error| RebuildError::Settings(chain(&error)))?;
+        Ok(settings.replication.factor)
+    };
     let rebuild = Rebuild {
         remains: &remains,
         master: &master,
         encryption: cluster.encryption.mode,
         factor: cluster.replication.factor,
+        factor_of: &factor_of,
+        configured: cluster
+            .backends
+            .iter()
+            .map(|settings| settings.name.clone())
+            .collect(),
         choices,
         address: new_life::beginning(local, None).address,
         progress,

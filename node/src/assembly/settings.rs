@@ -258,12 +258,15 @@ impl Agreement {
     }
 
     pub(crate) fn open(&self, present: &SettingsRecord) -> Result<ClusterSettings, SettingsError> {
-        let opened = self
-            .secret
-            .open(Purpose::Settings, &present.fingerprint.0, &present.content);
-        let document = opened.map_err(SettingsError::Secret)?;
-        Ok(ClusterSettings::read(std::str::from_utf8(&document)?)?)
+        open(present, &self.secret)
     }
+}
+
+/// The settings that a row holds.
+pub(super) fn open(row: &SettingsRecord, secret: &ClusterSecret) -> Result<ClusterSettings, SettingsError> {
+    let opened = secret.open(Purpose::Settings, &row.fingerprint.0, &row.content);
+    let document = opened.map_err(SettingsError::Secret)?;
+    Ok(ClusterSettings::read(std::str::from_utf8(&document)?)?)
 }
 
 impl ReadGranted for Agreement {

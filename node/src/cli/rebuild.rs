@@ -105,9 +105,9 @@ fn found(summary: &Summary) -> String {
     lines.extend(FindingKind::ALL.iter().map(count));
     if summary.surplus > 0 {
         lines.push(format!(
-            "warning: {} blobs have more copies than replication.factor of this file; raise it, or those copies \
-             are deleted once the rebuild is accepted",
-            summary.surplus
+            "warning: {} blobs have more copies than replication.factor {} {settings}; raise it with `holdfast admin \
+             settings apply`, or those copies are deleted once the rebuild is accepted",
+            summary.surplus, summary.factor
         ));
     }
     lines.join("\n")

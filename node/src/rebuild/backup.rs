@@ -1,15 +1,14 @@
 //! What the backup knows, held against what the backends hold now.
 
-use bytes::Bytes;
 use node_crypto::footer::Order;
 use node_crypto::keys::KeyringContents;
 use raft::View;
-use raft_machine::queries::{self, EpochState, ListEntry, ListQuery, ListStart, Lookup};
+use raft_machine::queries::{self, EpochState, Lookup};
 use raft_machine::{Fault, ReadTables};
 use raft_types::commands::{AddReplica, Adopt, MarkSuspect};
 use raft_types::keys::Table;
-use raft_types::records::{BlobRecord, Content, FindingKind, FindingRecord, ObjectRecord, ReplicaState};
-use raft_types::{BackendId, BlobId, BucketId, BucketName, IncarnationCounter, Rejection};
+use raft_types::records::{BlobRecord, Content, ObjectRecord, ReplicaState};
+use raft_types::{BackendId, BlobId, BucketId, IncarnationCounter, Rejection};
 
 use super::catalog::{Catalog, Listed};
 use super::draft::{Draft, PAGE};
@@ -36,6 +35,13 @@ pub(super) enum Standing {
     Unknown,
 }
 
+/// A version or part of the backup that goes before a write which the backup does not know.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rival {
+    /// Its first blob; a delete marker has none.
+    pub(super) write: Option<BlobId>,
+}
+
 impl Backup {
     pub(super) fn new(view: View) -> Result<Self, Fault> {
         let life = queries::identity(&view)?.map(|identity| identity.incarnation.counter);
@@ -51,6 +57,10 @@ impl Backup {
             queries::revision(&self.view, Table::Keys)?,
         );
         Ok(known < (keyring.incarnation, keyring.revision))
+    }
+
+    pub(super) fn has_bucket(&self, bucket: BucketId) -> Result<bool, Fault> {
+        Ok(queries::bucket(&self.view, bucket)?.is_some())
     }
 
     pub(super) fn has_blob(&self, blob: BlobId) -> Result<bool, Fault> {
@@ -81,31 +91,36 @@ impl Backup {
         })
     }
 
-    /// Whether what the backup holds of a key or part was committed after a write began, and can still be read in
+    /// What the backup holds of a key or part, if that was committed after a write began and can still be read in
     /// `now`. That write may be a slow one that came later, or the late copy of one that was overwritten long before:
-    /// it must not win.
-    pub(super) fn overrules(&self, slot: &Slot, order: &Order, now: &View) -> Result<bool, Fault> {
+    /// it must not win unless an operator says so.
+    pub(super) fn rival(&self, slot: &Slot, order: &Order, now: &View) -> Result<Option<Rival>, Fault> {
         let began = (order.incarnation, order.read_index);
         if began >= (u64::from(self.life.0), self.view.applied_index()) {
-            return Ok(false);
+            return Ok(None);
         }
         // A backend that is left out may come back, and what is replaced would be deleted there.
         let anywhere = |_: BackendId| true;
         if let Some((upload, number)) = slot.part {
-            // A part has no version.
-            return match queries::part(&self.view, upload, number)? {
-                Some(part) if order.unix_ms < part.modified.0 => {
-                    have_copies(now, part.pieces.iter().map(|piece| piece.blob), anywhere)
-                }
-                _ => Ok(false),
+            let Some(part) = queries::part(&self.view, upload, number)? else {
+                return Ok(None);
             };
+            let blobs = || part.pieces.iter().map(|piece| piece.blob);
+            // A part has no version.
+            let wins = order.unix_ms < part.modified.0 && have_copies(now, blobs(), anywhere)?;
+            return Ok(wins.then(|| Rival {
+                write: blobs().next(),
+            }));
         }
-        let version = match queries::lookup(&self.view, slot.bucket, &slot.key, None)? {
-            Lookup::Object(object) if is_readable(now, &object, anywhere)? => object.version,
-            Lookup::DeleteMarker(marker) => marker.version,
-            Lookup::Object(_) | Lookup::Nothing => return Ok(false),
+        let (version, write) = match queries::lookup(&self.view, slot.bucket, &slot.key, None)? {
+            Lookup::Object(object) if is_readable(now, &object, anywhere)? => {
+                (object.version, blobs_of(&self.view, &object)?.first().copied())
+            }
+            Lookup::DeleteMarker(marker) => (marker.version, None),
+            Lookup::Object(_) | Lookup::Nothing => return Ok(None),
         };
-        Ok(began < (u64::from(version.incarnation.0), version.index))
+        let wins = began < (u64::from(version.incarnation.0), version.index);
+        Ok(wins.then_some(Rival { write }))
     }
 
     /// Follows what repair and drain have done to its blobs since.
@@ -126,16 +141,6 @@ impl Backup {
                 update_blob(draft, catalog, remains, *blob, record)?;
             }
         }
-    }
-
-    /// Lists its objects that still stand, readable or not: any of them may have been deleted since.
-    pub(super) fn note_objects(&self, draft: &mut Draft, remains: &Remains) -> Result<(), RebuildError> {
-        for (bucket, record) in queries::buckets_after(&draft.view(), None, usize::MAX)? {
-            if queries::bucket(&self.view, bucket)?.is_some() {
-                note_objects_of(draft, remains, self.life, bucket, &record.name)?;
-            }
-        }
-        Ok(())
     }
 }
 
@@ -185,64 +190,26 @@ fn update_blob(
     Ok(())
 }
 
-fn note_objects_of(
-    draft: &mut Draft,
-    remains: &Remains,
-    backup_life: IncarnationCounter,
-    bucket: BucketId,
-    name: &BucketName,
-) -> Result<(), RebuildError> {
-    let view = draft.view();
-    let mut query = ListQuery {
-        bucket,
-        prefix: Bytes::new(),
-        delimiter: Bytes::new(),
-        start: ListStart::Beginning,
-        limit: PAGE,
-    };
-    loop {
-        let entries = queries::list_objects(&view, &query)?.entries;
-        let Some(last) = entries.last() else {
-            return Ok(());
-        };
-        query.start = ListStart::AfterKey(Bytes::copy_from_slice(last.name()));
-        for entry in entries {
-            // What was adopted has a version of the new life, and is listed already.
-            if let ListEntry::Object(key, object) = entry
-                && object.version.incarnation <= backup_life
-            {
-                let kind = if is_readable(&view, &object, |backend| remains.reads(backend))? {
-                    FindingKind::Restored
-                } else {
-                    FindingKind::Missing
-                };
-                let finding = FindingRecord {
-                    bucket: Some(name.to_string()),
-                    key: Some(key.as_str().to_owned()),
-                    size: Some(object.size),
-                    written: Some(object.modified),
-                    ..FindingRecord::default()
-                };
-                draft.note(kind, finding)?;
-            }
-        }
-    }
-}
-
-fn is_readable(
+/// Whether each blob of an object has a copy on a backend that `counts`.
+pub(super) fn is_readable(
     tables: &impl ReadTables,
     object: &ObjectRecord,
     counts: impl Fn(BackendId) -> bool,
 ) -> Result<bool, Fault> {
-    if let Content::Blob(blob) = object.content {
-        // Also that of an empty object, which no range leads to.
-        return have_copies(tables, [blob], counts);
-    }
-    let spans = queries::resolve(tables, &object.content, object.size, 0..object.size, usize::MAX)?;
-    have_copies(tables, spans.iter().map(|span| span.blob), counts)
+    have_copies(tables, blobs_of(tables, object)?, counts)
 }
 
-fn have_copies(
+fn blobs_of(tables: &impl ReadTables, object: &ObjectRecord) -> Result<Vec<BlobId>, Fault> {
+    if let Content::Blob(blob) = object.content {
+        // Also that of an empty object, which no range leads to.
+        return Ok(vec![blob]);
+    }
+    let spans = queries::resolve(tables, &object.content, object.size, 0..object.size, usize::MAX)?;
+    Ok(spans.iter().map(|span| span.blob).collect())
+}
+
+/// Whether each of `blobs` has a copy on a backend that `counts`.
+pub(super) fn have_copies(
     tables: &impl ReadTables,
     blobs: impl IntoIterator<Item = BlobId>,
     counts: impl Fn(BackendId) -> bool,

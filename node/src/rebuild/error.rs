@@ -63,6 +63,8 @@ pub(crate) enum RebuildError {
     Master(#[from] ProviderError),
     #[error("the configured master key does not unwrap bucket key {0}")]
     Locked(node_crypto::KeyRef),
+    #[error("the settings of the backup cannot be used: {0}")]
+    Settings(String),
     #[error("the keys cannot be used: {0}")]
     Keys(String),
     #[error(

@@ -19,6 +19,7 @@ mod inspect;
 mod remains;
 mod scan;
 mod source;
+mod survivors;
 #[cfg(test)]
 #[allow(
     clippy::unwrap_used,
@@ -37,7 +38,7 @@ use node_crypto::DomainId;
 use node_crypto::keys::{MasterKey, ProviderError};
 use raft::{Beginning, CopyAbout, NewLife, Store};
 use raft_machine::queries;
-use raft_types::records::RebuildRecord;
+use raft_types::records::{RebuildRecord, SettingsRecord};
 use raft_types::{BackendName, BlobId, BucketName, PrincipalName};
 
 use crate::config::EncryptionMode;
@@ -101,7 +102,9 @@ pub(crate) struct Summary {
     pub(crate) record: RebuildRecord,
     /// Whether the settings are those of the backup. Otherwise the node's file gives them.
     pub(crate) keeps_settings: bool,
-    /// Blobs with more copies than the file's factor, which deletes those beyond it; 0 where the file does not rule.
+    /// The factor of those settings.
+    pub(crate) factor: u32,
+    /// Blobs with more copies than that. Those beyond it are deleted once the rebuild is accepted.
     pub(crate) surplus: u64,
 }
 
@@ -110,8 +113,12 @@ pub(crate) struct Rebuild<'a> {
     pub(crate) remains: &'a Remains,
     pub(crate) master: LoadMaster<'a>,
     pub(crate) encryption: EncryptionMode,
-    /// Copies that each blob should have.
+    /// Copies that each blob should have, by the node's file.
     pub(crate) factor: u32,
+    /// The same by the settings of the backup, which are sealed.
+    pub(crate) factor_of: &'a dyn Fn(&SettingsRecord) -> Result<u32, RebuildError>,
+    /// The backends that the file names, read or not.
+    pub(crate) configured: BTreeSet<BackendName>,
     pub(crate) choices: &'a Choices,
     /// Where peers reach this node.
     pub(crate) address: String,
@@ -159,6 +166,12 @@ impl Rebuild<'_> {
             return Err(RebuildError::BackupAfterKeyring(life));
         }
         self.remains.adopt_backends(draft, &self.choices.without)?;
+        let settings = queries::settings(&draft.view())?;
+        let keeps_settings = settings.is_some();
+        if !keeps_settings {
+            self.check_configured(draft)?;
+        }
+        let factor = settings.as_ref().map_or(Ok(self.factor), self.factor_of)?;
         if let Some(keyring) = &self.remains.keyring {
             buckets::adopt_keyring(draft, keyring, &backup, self.choices)?;
         }
@@ -172,25 +185,29 @@ impl Rebuild<'_> {
         scan.read_backends(draft).await?;
         backup.update_replicas(draft, &catalog, self.remains)?;
         writes::adopt_all(&scan, draft)?;
-        backup.note_objects(draft, self.remains)?;
-        let view = draft.view();
-        let keeps_settings = queries::settings(&view)?.is_some();
-        let factor = self.factor;
-        let surplus = if keeps_settings {
-            0
-        } else {
-            draft.blobs_with_more_copies(factor, self.remains)?
-        };
-        if surplus > 0 && !self.choices.drop_surplus {
+        survivors::note_all(&backup, draft, self.remains)?;
+        let surplus = draft.blobs_with_more_copies(factor, self.remains)?;
+        // The settings of a backup can be changed only in a cluster that runs.
+        if surplus > 0 && !keeps_settings && !self.choices.drop_surplus {
             return Err(RebuildError::Surplus {
                 blobs: surplus,
                 factor,
             });
         }
         Ok(Summary {
-            record: queries::rebuild(&view)?.ok_or(RebuildError::Lost("its own record"))?,
+            record: queries::rebuild(&draft.view())?.ok_or(RebuildError::Lost("its own record"))?,
             keeps_settings,
+            factor,
             surplus,
         })
+    }
+
+    /// No node starts with settings that leave out a backend in use, and only one that runs can give a backend up.
+    fn check_configured(&self, draft: &Draft) -> Result<(), RebuildError> {
+        let mut rows = queries::backends(&draft.view())?.into_iter().map(|(_, row)| row);
+        match rows.find(|row| row.state.takes_replicas() && !self.configured.contains(&row.name)) {
+            Some(row) => Err(RebuildError::UnnamedBackend(row.name)),
+            None => Ok(()),
+        }
     }
 }

@@ -71,15 +71,18 @@ impl Walk<'_> {
             finding.detail = "its last blob was not found".to_owned();
             return self.draft.note(FindingKind::Incomplete, finding);
         };
-        if self.scan.rebuild.choices.skip.contains(&write.id()) {
+        let skip = &self.scan.rebuild.choices.skip;
+        if skip.contains(&write.id()) {
             return self.draft.note(FindingKind::Skipped, write.finding("by --skip"));
         }
-        if self
-            .scan
-            .backup
-            .overrules(&write.slot, &write.last.facts().order, &self.draft.view())?
+        let order = &write.last.facts().order;
+        if let Some(rival) = self.scan.backup.rival(&write.slot, order, &self.draft.view())?
+            && !rival.write.is_some_and(|rival| skip.contains(&rival))
         {
-            let detail = "by what the backup holds, which was committed after this began";
+            let rival = rival
+                .write
+                .map_or("a delete marker".to_owned(), |write| write.to_string());
+            let detail = format!("by {rival} of the backup, which was committed after this began");
             return self.draft.note(FindingKind::Superseded, write.finding(detail));
         }
         match self.leading.take() {

@@ -6,6 +6,7 @@ mod removal;
 mod with_backup;
 mod without_backup;
 
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use raft_machine::invariants::violations;
 use raft_machine::queries;
 use raft_types::commands::{AcceptRebuild, EndQuarantine};
 use raft_types::records::FindingKind;
-use raft_types::{Command, Outcome};
+use raft_types::{BackendName, Command, Outcome};
 use tempfile::TempDir;
 
 use super::{Choices, Rebuild, RebuildError, Rebuilt, Remains, Source};
@@ -33,6 +34,7 @@ struct Site {
     folder: TempDir,
     master: Option<[u8; 32]>,
     backup: Option<(CopyAbout, Vec<u8>)>,
+    configured: BTreeSet<BackendName>,
     choices: Choices,
 }
 
@@ -44,6 +46,7 @@ impl Site {
     fn of(old: World, options: Options) -> Self {
         Self {
             master: old.master,
+            configured: old.rows().backends.into_values().map(|row| row.name).collect(),
             old,
             options,
             folder: tempfile::tempdir().unwrap(),
@@ -105,6 +108,8 @@ impl Site {
                 EncryptionMode::Off
             },
             factor: self.options.copies as u32,
+            factor_of: &|_| panic!("a world has no settings"),
+            configured: self.configured.clone(),
             choices: &self.choices,
             address: String::new(),
             progress: &|_| {},

@@ -3,6 +3,7 @@
 use api::port::Error;
 use node_backend::Operation;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
+use raft_types::records::FindingRecord;
 use raft_types::{IncarnationCounter, Rejection};
 
 use super::*;
@@ -226,4 +227,71 @@ async fn copies_on_a_backend_that_is_left_out_are_no_surplus() {
     site.choices.without.insert("memory-2".parse().unwrap());
     assert_eq!(site.run().await.unwrap().summary.unwrap().surplus, 0);
     site.old.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_file_that_is_to_give_the_settings_names_every_backend_of_the_backup() {
+    let mut site = Site::new(Options::two_copies()).await;
+    site.put("key", 1).await;
+    site.back_up().await;
+    site.old.backends.pop();
+    let gone: BackendName = "memory-2".parse().unwrap();
+    site.choices.without.insert(gone.clone());
+    site.configured.remove(&gone);
+    assert!(matches!(site.run().await, Err(RebuildError::UnnamedBackend(name)) if name == gone));
+    site.old.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_parts_of_uploads_that_were_open_in_the_backup_are_listed() {
+    let mut site = Site::new(Options::default()).await;
+    let body = |seed| TestBody::of(&bytes(seed, LENGTH));
+    let mut uploads = Vec::new();
+    for key in ["aborted", "completed", "replaced"] {
+        let upload = site.old.create_upload(key, None).await;
+        let part = site.old.part(key, &upload, 1, body(1)).await.unwrap();
+        uploads.push((upload, part));
+    }
+    site.back_up().await;
+    let [(aborted, _), (completed, part), (replaced, _)] = &uploads[..] else {
+        unreachable!()
+    };
+    site.old.abort("aborted", aborted).await.unwrap();
+    site.old
+        .complete("completed", completed, &[(1, part)])
+        .await
+        .unwrap();
+    site.old.part("replaced", replaced, 1, body(2)).await.unwrap();
+    site.old.settle().await;
+
+    let world = site.rebuild().await;
+    assert_eq!(found(&world, FindingKind::Part), ["completed", "replaced"]);
+    assert_eq!(found(&world, FindingKind::Missing), ["aborted"]);
+    accept(&world).await;
+    world.abort("aborted", aborted).await.unwrap();
+    world
+        .complete("completed", completed, &[(1, part)])
+        .await
+        .unwrap();
+    assert_holds(&world, "completed", 1).await;
+    finish(world).await;
+}
+
+#[tokio::test]
+async fn a_slow_put_that_the_backup_overrules_comes_back_where_the_operator_says_so() {
+    for (is_skipped, winner) in [(false, 1), (true, 2)] {
+        let mut site = Site::new(Options::default()).await;
+        let slow = site.slow_put("key", 2, WriteConditions::default()).await;
+        site.put("key", 1).await;
+        let of_backup = site.old.blobs_of("key")[0];
+        site.back_up().await;
+        slow.await.unwrap();
+        site.choices.skip.extend(is_skipped.then_some(of_backup));
+
+        let world = site.rebuild().await;
+        assert_holds(&world, "key", winner).await;
+        let names_it = |finding: &FindingRecord| finding.detail.contains(&of_backup.to_string());
+        assert_eq!(world.rows().findings.values().any(names_it), !is_skipped);
+        finish(world).await;
+    }
 }

@@ -39,7 +39,7 @@ numbered! {
         4 => Incomplete,
         /// A copy that is damaged, or whose key is gone.
         5 => Unreadable,
-        /// An object of the backup whose bytes were not found.
+        /// An object or part of the backup whose bytes were not found.
         6 => Missing,
         /// A bucket that is entered with an owner or name that it may not have had.
         7 => Bucket,

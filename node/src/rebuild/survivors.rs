@@ -1,0 +1,134 @@
+//! Lists what stands on the word of the backup alone, readable or not: any object may have been deleted since, and any
+//! upload completed or aborted.
+
+use bytes::Bytes;
+use raft::View;
+use raft_machine::queries::{self, ListEntry, ListQuery, ListStart, UploadEntry, UploadStart, UploadsQuery};
+use raft_types::records::{FindingKind, FindingRecord};
+use raft_types::{BucketId, BucketName, ObjectKey, UploadId};
+
+use super::backup::{Backup, have_copies, is_readable};
+use super::draft::{Draft, PAGE};
+use super::{RebuildError, Remains};
+
+/// Those of one bucket.
+struct Survivors<'a> {
+    backup: &'a Backup,
+    remains: &'a Remains,
+    /// The state after all writes were adopted.
+    view: &'a View,
+    bucket: BucketId,
+    name: BucketName,
+}
+
+/// Notes a finding for each object and part of the backup that no adopted write has replaced.
+pub(super) fn note_all(backup: &Backup, draft: &mut Draft, remains: &Remains) -> Result<(), RebuildError> {
+    let view = draft.view();
+    for (bucket, record) in queries::buckets_after(&view, None, usize::MAX)? {
+        if !backup.has_bucket(bucket)? {
+            continue;
+        }
+        let survivors = Survivors {
+            backup,
+            remains,
+            view: &view,
+            bucket,
+            name: record.name,
+        };
+        survivors.note_objects(draft)?;
+        survivors.note_uploads(draft)?;
+    }
+    Ok(())
+}
+
+impl Survivors<'_> {
+    fn note_objects(&self, draft: &mut Draft) -> Result<(), RebuildError> {
+        let mut query = ListQuery {
+            bucket: self.bucket,
+            prefix: Bytes::new(),
+            delimiter: Bytes::new(),
+            start: ListStart::Beginning,
+            limit: PAGE,
+        };
+        loop {
+            let entries = queries::list_objects(self.view, &query)?.entries;
+            let Some(last) = entries.last() else {
+                return Ok(());
+            };
+            query.start = ListStart::AfterKey(Bytes::copy_from_slice(last.name()));
+            for entry in entries {
+                // What was adopted has a version of the new life, and is listed already.
+                if let ListEntry::Object(key, object) = entry
+                    && object.version.incarnation <= self.backup.life
+                {
+                    let kind = if is_readable(self.view, &object, |backend| self.remains.reads(backend))? {
+                        FindingKind::Restored
+                    } else {
+                        FindingKind::Missing
+                    };
+                    let finding = FindingRecord {
+                        size: Some(object.size),
+                        written: Some(object.modified),
+                        ..self.finding(&key)
+                    };
+                    draft.note(kind, finding)?;
+                }
+            }
+        }
+    }
+
+    fn note_uploads(&self, draft: &mut Draft) -> Result<(), RebuildError> {
+        let mut start = Some(UploadStart::Beginning);
+        while let Some(from) = start {
+            let query = UploadsQuery {
+                bucket: self.bucket,
+                prefix: Bytes::new(),
+                delimiter: Bytes::new(),
+                start: from,
+                limit: PAGE,
+            };
+            let page = queries::list_uploads(self.view, &query)?;
+            start = page.next;
+            for entry in page.entries {
+                if let UploadEntry::Upload(key, upload, _) = entry {
+                    self.note_parts(draft, &key, upload)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn note_parts(&self, draft: &mut Draft, key: &ObjectKey, upload: UploadId) -> Result<(), RebuildError> {
+        // No more than the 10,000 of S3.
+        for (number, part) in queries::list_parts(self.view, upload, None, usize::MAX)? {
+            let blobs = || part.pieces.iter().map(|piece| piece.blob);
+            let first = blobs().next().ok_or(RebuildError::Lost("a part"))?;
+            if !self.backup.has_blob(first)? {
+                continue;
+            }
+            let kind = if have_copies(self.view, blobs(), |backend| self.remains.reads(backend))? {
+                FindingKind::Part
+            } else {
+                FindingKind::Missing
+            };
+            let finding = FindingRecord {
+                upload: Some(upload),
+                part: Some(number),
+                size: Some(part.size),
+                written: Some(part.modified),
+                detail: "of the backup".to_owned(),
+                ..self.finding(key)
+            };
+            draft.note(kind, finding)?;
+        }
+        Ok(())
+    }
+
+    fn finding(&self, key: &ObjectKey) -> FindingRecord {
+        FindingRecord {
+            bucket: Some(self.name.to_string()),
+            key: Some(key.as_str().to_owned()),
+            ..FindingRecord::default()
+        }
+    }
+}
