@@ -172,9 +172,17 @@ pub fn run() -> ExitCode {
         Ok(code) => code,
         Err(error) => {
             eprintln!("{}", told(&error));
-            ExitCode::from(error.exit_code())
+            exit_at_once(error.exit_code())
         }
     }
+}
+
+/// Ends the process without the destructors of C++. After a failure a thread may still be inside RocksDB, and would
+/// abort on a mutex that they have destroyed: the exit code and the last line would then hide the cause.
+fn exit_at_once(code: u8) -> ! {
+    // Nobody is left to tell that this failed.
+    let _ = io::stdout().flush();
+    signal_hook::low_level::exit(code.into())
 }
 
 fn execute(command: Command) -> Result<ExitCode, CommandError> {
