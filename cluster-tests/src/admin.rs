@@ -1,7 +1,8 @@
 //! `holdfast admin`, as an operator types it.
 
+use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 
 use serde_json::Value;
 
@@ -44,12 +45,19 @@ impl Said {
 /// # Panics
 /// It could not be run, or was killed.
 pub fn admin(arguments: &[&str]) -> Said {
+    admin_typing(arguments, "")
+}
+
+/// As [`admin`], with `typed` as the answer to what it asks.
+///
+/// # Panics
+/// It could not be run, or was killed.
+pub fn admin_typing(arguments: &[&str], typed: &str) -> Said {
+    let (input, mut keyboard) = std::io::pipe().expect("a pipe");
+    keyboard.write_all(typed.as_bytes()).expect("room for a line");
+    drop(keyboard);
     let mut command = Command::new(binary());
-    command
-        .arg("admin")
-        .args(arguments)
-        .stdin(Stdio::null())
-        .env_clear();
+    command.arg("admin").args(arguments).stdin(input).env_clear();
     let Output {
         status,
         stdout,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cluster_tests::admin::admin_typing;
 use cluster_tests::hooks::Failpoint;
 use cluster_tests::{Cluster, Store, backend, wait};
 use cluster_tests_provider::SECRET_KEY;
@@ -32,6 +33,9 @@ async fn a_backend_is_replaced_without_a_restart_and_its_drain_outlives_the_lead
 
     cluster.let_lead(0).await;
     admin(&cluster, 1, "jobs pause replicate").expect(0);
+    admin(&cluster, 2, "backends drain old --detach").expect(0);
+    admin(&cluster, 1, "backends cancel old").expect(0);
+    until_answer(&cluster, 0, "backends list", |list| list[0]["state"] == "active").await;
     admin(&cluster, 2, "backends drain old --remove --detach").expect(0);
     cluster.node_mut(0).kill();
     until_answer(&cluster, 1, "backends progress", |drains| {
@@ -117,6 +121,10 @@ async fn a_drain_that_is_half_done_is_finished_by_the_next_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_backend_goes_only_with_consent_to_what_is_lost() {
+    tokio::join!(give_up(&["--yes"], ""), give_up(&[], "yes\n"));
+}
+
+async fn give_up(flags: &[&str], typed: &str) {
     let (dead, other) = (Store::s3("dead"), Store::fs("other"));
     let mut cluster = Cluster::start_over(1, &[&dead, &other], "").await;
     let s3 = cluster.client(0);
@@ -127,7 +135,16 @@ async fn a_dead_backend_goes_only_with_consent_to_what_is_lost() {
     assert!(declined.out.contains("only-there"), "{declined:?}");
     until_answer(&cluster, 0, "backends list", |list| list[0]["state"] == "active").await;
 
-    admin(&cluster, 0, "backends remove dead --accept-loss --yes").expect(0);
+    let data_dir = cluster.node(0).data_dir().to_str().unwrap();
+    let remove = [
+        "--data-dir",
+        data_dir,
+        "backends",
+        "remove",
+        "dead",
+        "--accept-loss",
+    ];
+    admin_typing(&[&remove, flags].concat(), typed).expect(0);
     assert_eq!(
         admin(&cluster, 0, "backends lost --json").expect(0).json()[0]["key"],
         "only-there"

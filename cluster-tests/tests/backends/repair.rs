@@ -5,6 +5,8 @@ use std::time::Duration;
 use cluster_tests::wait::until;
 use cluster_tests::{Cluster, Store, backend};
 
+use crate::job_board::admin;
+
 const SETTINGS: &str = "replication: {factor: 2, unhealthy_threshold: 1s}\n\
                         backend_circuit_breaker: {failure_threshold: 1, open_timeout: 200ms}\n";
 const LIMIT: Duration = Duration::from_secs(90);
@@ -63,5 +65,55 @@ async fn copies_of_a_backend_that_is_away_are_replaced_and_what_it_has_lost_is_f
     // `spare` keeps the late object and the one that `far` has lost.
     until_holding(&stores, &[3, 5, 2]).await;
     read_all(&cluster, next).await;
+    cluster.assert_no_orphans().await;
+}
+
+async fn until_alarm(cluster: &Cluster, expected: f64) {
+    for node in 0..3 {
+        until("the alarm", LIMIT, || async {
+            let shown = cluster.node(node).metric("s3o_mass_suspicion").await;
+            (shown == Some(expected))
+                .then_some(())
+                .ok_or(format!("{shown:?}"))
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_backend_raises_the_alarm_on_every_node_and_is_filled_when_an_operator_says_so() {
+    /// More than the 32 that are no mass yet.
+    const OBJECTS: usize = 40;
+    let (emptied, sound) = (Store::fs("emptied"), Store::s3("sound"));
+    let settings = "replication: {factor: 2}\nbackend_circuit_breaker: {open_timeout: 200ms}\n";
+    let cluster = Cluster::start_over(3, &[&emptied, &sound], settings).await;
+    let client = cluster.client(0).without_retries();
+    cluster.client(0).put("/bucket", "").await.expect(200);
+    for n in 0..OBJECTS {
+        cluster
+            .client(0)
+            .put(&format!("/bucket/{n}"), "body")
+            .await
+            .expect(200);
+    }
+    until_holding(&[&emptied, &sound], &[OBJECTS; 2]).await;
+    until_alarm(&cluster, 0.0).await;
+
+    for file in backend::attempts(emptied.folder()) {
+        std::fs::remove_file(file.path).unwrap();
+    }
+    // So that every read meets the loss, whichever backend is the faster.
+    sound.down();
+    for n in 0..OBJECTS {
+        client.get(&format!("/bucket/{n}")).await.expect(503);
+    }
+    until_alarm(&cluster, 1.0).await;
+    sound.up();
+    assert!(admin(&cluster, 1, "status").expect(1).out.contains("repair"));
+
+    admin(&cluster, 2, "jobs resume repair").expect(0);
+    admin(&cluster, 1, "jobs run repair").expect(0);
+    until_holding(&[&emptied, &sound], &[OBJECTS; 2]).await;
+    until_alarm(&cluster, 0.0).await;
     cluster.assert_no_orphans().await;
 }
