@@ -63,7 +63,8 @@ impl S3Error {
     pub(crate) fn header_not_implemented(name: &str) -> Self {
         Self::with_message(
             ErrorCode::NotImplemented,
-            "A header you provided implies functionality that is not implemented.",
+            // Command-line clients show the message alone.
+            format!("The header {name} implies functionality that is not implemented."),
         )
         .detail("Header", name)
     }
