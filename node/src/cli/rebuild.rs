@@ -24,8 +24,8 @@ pub(super) struct RebuildArgs {
     /// a restore has given up. What only later keys open is left out.
     #[arg(long, value_name = "LIFE")]
     keyring_of: Option<u32>,
-    /// The owner of a bucket that no backup knows. Without one only keys that the configuration grants it to can use
-    /// it. May be given several times.
+    /// The owner of a bucket that no backup knows. Without one nobody can delete the bucket, and only keys that the
+    /// configuration grants it to can use it. May be given several times.
     #[arg(long, value_name = "BUCKET=USER", value_parser = parse_owner)]
     owner: Vec<(BucketName, PrincipalName)>,
     /// A backend of the configuration that is not read, since it is lost or new. May be given several times.

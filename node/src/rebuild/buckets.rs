@@ -96,11 +96,14 @@ fn enter_new(
     versioning: Versioning,
     choices: &Choices,
 ) -> Result<(), RebuildError> {
-    let owner = match choices.owners.get(name) {
-        Some(owner) => owner.clone(),
-        None => PrincipalName::new(OPERATOR)?,
+    let (owner, verdict) = match choices.owners.get(name) {
+        Some(owner) => (owner.clone(), format!("it belongs to {owner}")),
+        None => (
+            PrincipalName::new(OPERATOR)?,
+            "without --owner no user has it, and none can ever delete it".to_owned(),
+        ),
     };
-    let detail = format!("no backup tells its owner; it belongs to {owner}");
+    let detail = format!("no backup tells its owner; {verdict}");
     enter(
         draft,
         AdoptBucket {
