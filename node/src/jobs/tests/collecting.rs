@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::identity::Identity;
+use node_backend::listing::MAX_PAGE;
 use node_backend::{BackendKey, ErrorKind, KeyPrefix, Operation};
 use raft_types::BackendNonce;
 
@@ -288,7 +289,7 @@ async fn one_listing_finds_the_versions_of_all_keys_that_it_passes() {
     .await;
     world.put("kept", &bytes(1, 50)).await.unwrap();
     let (memory, script) = (world.backends[0].memory.clone(), world.backends[0].script.clone());
-    let before = memory.stored_bytes();
+    let (before, kept) = (memory.stored_bytes(), world.attempts_on(0));
     let unanswered = script.on(
         Operation::Put,
         When::Always,
@@ -299,10 +300,17 @@ async fn one_listing_finds_the_versions_of_all_keys_that_it_passes() {
     }
     world.quiet().await;
     script.end(unanswered);
+    // They fill the page that begins at the first key, so all others lie beyond it.
+    let first = (&world.attempts_on(0) - &kept).pop_first().unwrap();
+    let fillers: Vec<_> = (0..MAX_PAGE).map(|number| format!("{first}.{number}")).collect();
+    for key in &fillers {
+        memory.plant(key, bytes(0, 0));
+    }
     // It means nothing to a listing, and only counts them.
     let listings = script.on(Operation::List, When::Always, Fault::Lie);
     world.jobs.collect().await;
-    assert_eq!((script.fired(listings), memory.stored_bytes()), (1, before));
+    assert_eq!((script.fired(listings), memory.stored_bytes()), (2, before));
+    assert!(fillers.iter().all(|key| memory.lose(key)));
     script.end_all();
     world.finish().await;
 }
