@@ -160,12 +160,13 @@ async fn a_bucket_with_a_dot_is_named_in_the_path_whatever_is_signed() {
     for endpoint in ["https://s3.example.com", "http://s3.example.com"] {
         for payload in [Payload::Signed, Payload::Unsigned] {
             let options = S3Options {
-                bucket: "my.backups".to_owned(),
+                // With a label of under three letters the SDK would choose the path by itself.
+                bucket: "our.backups".to_owned(),
                 addressing: Addressing::VirtualHost,
                 payload,
                 ..options(endpoint)
             };
-            assert_addressed(options, &format!("{endpoint}/my.backups")).await;
+            assert_addressed(options, &format!("{endpoint}/our.backups")).await;
         }
     }
 }
