@@ -9,6 +9,7 @@ use aws_sdk_s3::error::BuildError;
 use aws_sdk_s3::types::{Delete, ObjectIdentifier};
 use futures_util::future::{join_all, try_join_all};
 use md5::{Digest, Md5};
+use parking_lot::Mutex;
 
 use super::S3Backend;
 use super::failure::Refusal;
@@ -19,6 +20,9 @@ use crate::listing::{ProviderVersion, Target, TargetKind};
 
 /// Single deletes under way at once: hides the distance to a provider, and leaves connections to clients.
 const SINGLES_AT_ONCE: usize = 16;
+
+/// The delete markers that answers have named.
+type Markers = Mutex<Vec<Target>>;
 
 impl S3Backend {
     pub(super) async fn remove(&self, targets: &[Target]) -> Result<Vec<Result<()>>> {
@@ -36,7 +40,12 @@ impl S3Backend {
             TargetKind::Incomplete(_) => false,
         };
         let named: Vec<&Target> = targets.iter().filter(|target| can_be_named(target)).collect();
-        let mut outcomes = self.remove_named(&named).await?.into_iter();
+        let markers = Markers::default();
+        let outcomes = self.remove_named(&named, &markers).await;
+        if versioning == Versioning::Undisclosed && !kept_versions {
+            self.take_back(markers).await;
+        }
+        let mut outcomes = outcomes?.into_iter();
         // It was taken that no version is needed. The next try finds them out.
         let was_misled = !kept_versions && self.keeps_versions(self.versioning().await?);
         let outcome = |target: &Target| {
@@ -79,14 +88,24 @@ impl S3Backend {
         Ok(())
     }
 
-    async fn remove_named(&self, targets: &[&Target]) -> Result<Vec<Result<()>>> {
+    /// Deletes markers that were made by mistake: behind one, no HEAD tells the version that holds the bytes.
+    async fn take_back(&self, markers: Markers) {
+        let markers = markers.into_inner();
+        let targets: Vec<_> = markers.iter().collect();
+        let outcomes = self.remove_named(&targets, &Markers::default()).await;
+        if let Err(error) = outcomes.and_then(|outcomes| outcomes.into_iter().collect::<Result<()>>()) {
+            tracing::warn!(backend = %self.name, %error, "bytes may stay behind a delete marker");
+        }
+    }
+
+    async fn remove_named(&self, targets: &[&Target], markers: &Markers) -> Result<Vec<Result<()>>> {
         if let [target] = targets {
             // As the failure of a batch: a circuit breaker looks no deeper.
-            self.remove_one(target).await?;
+            self.remove_one(target, markers).await?;
             return Ok(vec![Ok(())]);
         }
         if !targets.is_empty() && !self.deletes_singly.load(Ordering::Relaxed) {
-            match self.remove_batch(targets).await {
+            match self.remove_batch(targets, markers).await {
                 Err(error) if Refusal::of(&error).is_some_and(Refusal::is_unsupported) => {
                     self.deletes_singly.store(true, Ordering::Relaxed);
                 }
@@ -95,13 +114,16 @@ impl S3Backend {
         }
         let mut outcomes = Vec::with_capacity(targets.len());
         for some in targets.chunks(SINGLES_AT_ONCE) {
-            let deletes: Vec<_> = some.iter().map(|target| self.remove_one(target)).collect();
+            let deletes: Vec<_> = some
+                .iter()
+                .map(|target| self.remove_one(target, markers))
+                .collect();
             outcomes.extend(join_all(deletes).await);
         }
         Ok(outcomes)
     }
 
-    async fn remove_one(&self, target: &Target) -> Result<()> {
+    async fn remove_one(&self, target: &Target, markers: &Markers) -> Result<()> {
         let request = self
             .client
             .delete_object()
@@ -109,11 +131,11 @@ impl S3Backend {
             .key(target.key.as_str());
         let request = request.set_version_id(version(target).map(str::to_owned));
         let answer = self.answer(Operation::Delete, request.send()).await;
-        if answer
-            .as_ref()
-            .is_ok_and(|answer| answer.delete_marker() == Some(true))
+        if let Ok(answer) = &answer
+            && answer.delete_marker() == Some(true)
         {
             self.note_marker();
+            markers.lock().extend(marker(target, answer.version_id()));
         }
         answer
             .map(drop)
@@ -121,7 +143,7 @@ impl S3Backend {
             .map_err(|error| error.with_key(&target.key))
     }
 
-    async fn remove_batch(&self, targets: &[&Target]) -> Result<Vec<Result<()>>> {
+    async fn remove_batch(&self, targets: &[&Target], markers: &Markers) -> Result<Vec<Result<()>>> {
         let batch = batch(targets).map_err(|cause| {
             self.error(
                 ErrorKind::invalid("the batch cannot be written"),
@@ -140,12 +162,16 @@ impl S3Backend {
                 request.customize().mutate_request(use_content_md5).send(),
             )
             .await?;
-        if answer
+        let marked: HashMap<_, _> = answer
             .deleted()
             .iter()
-            .any(|deleted| deleted.delete_marker() == Some(true))
-        {
+            .filter(|deleted| deleted.delete_marker() == Some(true))
+            .map(|deleted| (deleted.key(), deleted.delete_marker_version_id()))
+            .collect();
+        if !marked.is_empty() {
             self.note_marker();
+            let made = |target: &&Target| marker(target, *marked.get(&Some(target.key.as_str()))?);
+            markers.lock().extend(targets.iter().filter_map(made));
         }
         let deleted: HashSet<_> = answer.deleted().iter().map(|deleted| deleted.key()).collect();
         let errors: HashMap<_, _> = answer
@@ -173,6 +199,12 @@ impl S3Backend {
 
 fn unless_absent(error: Error) -> Result<()> {
     if error.is_not_found() { Ok(()) } else { Err(error) }
+}
+
+/// The marker that a delete without a version has made.
+fn marker(target: &Target, id: Option<&str>) -> Option<Target> {
+    let id = id.filter(|_| target.kind == TargetKind::Current)?;
+    Some(Target::stored(target.key.clone(), Some(ProviderVersion::new(id))))
 }
 
 fn version(target: &Target) -> Option<&str> {

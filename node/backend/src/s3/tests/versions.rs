@@ -118,3 +118,24 @@ async fn what_is_older_than_versioning_is_freed_although_versions_cannot_be_list
         assert!(delete.contains("versionId=null"), "{delete}");
     }
 }
+
+#[tokio::test]
+async fn markers_that_would_hide_unlisted_versions_for_ever_are_taken_back() {
+    let rig = Rig::new().await;
+    rig.on("ListObjectVersions", Treatment::error(403, "AccessDenied"));
+    rig.put("a", whole()).await.unwrap();
+    rig.header("x-amz-delete-marker", Some("true"));
+    rig.header("x-amz-version-id", Some("m1"));
+    assert_ne!(rig.delete(&["a"]).await, ["ok"]);
+    let last = rig.seen().pop().unwrap().uri.to_string();
+    assert!(last.contains("/a?") && last.contains("versionId=m1"), "{last}");
+
+    let rig = Rig::new().await;
+    rig.on("ListObjectVersions", Treatment::error(403, "AccessDenied"));
+    let one_marked = "<Deleted><Key>a</Key></Deleted><Deleted><Key>b</Key><DeleteMarker>true</DeleteMarker>\
+                      <DeleteMarkerVersionId>m2</DeleteMarkerVersionId></Deleted>";
+    rig.on("DeleteObjects", document("DeleteResult", one_marked));
+    assert!(!rig.delete(&["a", "b"]).await.contains(&"ok"));
+    let last = rig.seen().pop().unwrap().uri.to_string();
+    assert!(last.contains("/b?") && last.contains("versionId=m2"), "{last}");
+}
