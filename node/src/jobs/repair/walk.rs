@@ -37,8 +37,8 @@ pub(in crate::jobs) struct Walk {
     crew: Crew,
     pause: Duration,
     due: Instant,
-    /// The policy under which all blobs at risk were last taken in hand.
-    rescued: Option<Policy>,
+    /// The policy under which all blobs at risk were last taken in hand, and when those that failed get another turn.
+    rescued: Option<(Policy, Instant)>,
 }
 
 impl Walk {
@@ -126,13 +126,12 @@ impl Walk {
         Ok(self.pause.max(scan.rest() * if is_idle { IDLE_REST } else { 1 }))
     }
 
-    /// Begins the visits of all blobs at risk, wherever the cursor stands; once for each policy.
+    /// Begins the visits of all blobs at risk, wherever the cursor stands: under each new policy, and at intervals.
     async fn rescue(&mut self, pass: &Arc<Pass>) -> Result<(), JobError> {
         let policy = self.crew.context.policy(&self.shared.metadata.local())?;
-        if self
-            .rescued
-            .as_ref()
-            .is_some_and(|earlier| !policy.differs_from(earlier))
+        if let Some((earlier, again)) = &self.rescued
+            && !policy.differs_from(earlier)
+            && Instant::now() < *again
         {
             return Ok(());
         }
@@ -144,7 +143,8 @@ impl Walk {
             page.due = std::mem::take(&mut page.at_risk);
             self.crew.dispatch(Lane::Walk, &mut page, pass).await;
         }
-        self.rescued = Some(policy);
+        let rest = scan.rest().max(self.crew.context.settings().worker_interval);
+        self.rescued = Some((policy, Instant::now() + rest));
         Ok(())
     }
 
