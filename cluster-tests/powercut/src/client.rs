@@ -13,6 +13,7 @@ use thiserror::Error;
 use crate::mount::{MountError, MountOptions, Startup};
 use crate::protocol::{
     Answer, Boundary, Command, CutPoint, CutPolicy, CutReport, Fault, FaultCount, Outage, Side, Stats,
+    SyncKind,
 };
 use crate::skip::require_or_skip;
 
@@ -209,7 +210,17 @@ impl Control {
         self.expect_done(&Command::FreezeAt(CutPoint { boundary, side }), Duration::ZERO)
     }
 
-    /// Forgets the last [`Control::freeze_at`].
+    /// Takes the power away at the next boundary of a kind whose path fits a pattern, as that of a [`Fault`]. For
+    /// syncs whose number differs from run to run.
+    ///
+    /// # Errors
+    /// The control socket failed.
+    pub fn freeze_at_next(&self, kind: SyncKind, path: &str, side: Side) -> Result<(), ControlError> {
+        let path = path.to_owned();
+        self.expect_done(&Command::FreezeAtNext { kind, path, side }, Duration::ZERO)
+    }
+
+    /// Forgets the last [`Control::freeze_at`] or [`Control::freeze_at_next`].
     ///
     /// # Errors
     /// The control socket failed.

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::pattern::Pattern;
 use crate::protocol::{Answer, Command, CutPoint, CutPolicy, CutReport, Outage, Space, Stats};
 use crate::state::Unsynced;
 use crate::volume::Volume;
@@ -12,6 +13,10 @@ impl Volume {
     pub(crate) fn execute(&self, command: Command) -> Answer {
         let answer = match command {
             Command::FreezeAt(point) => self.freeze_at(point).map(|()| Answer::Done),
+            Command::FreezeAtNext { kind, path, side } => {
+                self.lock().power.watch_for(kind, Pattern::new(&path), side);
+                Ok(Answer::Done)
+            }
             Command::ClearFreeze => {
                 self.lock().power.clear_trap();
                 Ok(Answer::Done)

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use crate::pattern::Pattern;
 use crate::protocol::{Boundary, CutPoint, Outage, Side, SyncKind};
 
 /// How many of the last boundaries are remembered: a workload whose boundaries are all to be tried
@@ -15,6 +16,8 @@ pub(crate) struct Power {
     boundaries: u64,
     recent: VecDeque<Boundary>,
     trap: Option<CutPoint>,
+    /// The first boundary that fits gets the trap.
+    watch: Option<(SyncKind, Pattern, Side)>,
     outages: u64,
 }
 
@@ -34,6 +37,7 @@ impl Power {
             boundaries: 0,
             recent: VecDeque::new(),
             trap: None,
+            watch: None,
             outages: 0,
         }
     }
@@ -71,18 +75,30 @@ impl Power {
     pub(crate) fn set_trap(&mut self, trap: CutPoint) -> bool {
         let ahead = trap.boundary > self.boundaries;
         if ahead {
-            self.trap = Some(trap);
+            (self.trap, self.watch) = (Some(trap), None);
         }
         ahead
     }
 
+    /// Takes the power away at the next boundary of this kind and path.
+    pub(crate) fn watch_for(&mut self, kind: SyncKind, path: Pattern, side: Side) {
+        (self.trap, self.watch) = (None, Some((kind, path, side)));
+    }
+
     pub(crate) fn clear_trap(&mut self) {
-        self.trap = None;
+        (self.trap, self.watch) = (None, None);
     }
 
     /// A boundary is reached. Answers its number; the power may be off now.
     pub(crate) fn reach(&mut self, kind: SyncKind, path: String) -> u64 {
         self.boundaries += 1;
+        if let Some((.., side)) = self
+            .watch
+            .take_if(|(wanted, pattern, _)| *wanted == kind && pattern.matches(&path))
+        {
+            let boundary = self.boundaries;
+            self.trap = Some(CutPoint { boundary, side });
+        }
         if self.recent.len() == REMEMBERED_BOUNDARIES {
             self.recent.pop_front();
         }
@@ -136,7 +152,7 @@ impl Power {
     fn freeze(&mut self, outage: Outage) {
         self.supply = Supply::Frozen(outage);
         self.outages += 1;
-        self.trap = None;
+        self.clear_trap();
     }
 
     /// The state was replaced by the surviving one.

@@ -14,7 +14,16 @@ use serde::{Deserialize, Serialize};
 pub enum Command {
     /// Takes the power away at a sync boundary that is still to come.
     FreezeAt(CutPoint),
-    /// Forgets the last `freeze_at`.
+    /// Takes the power away at the next boundary of a kind, whatever its number.
+    FreezeAtNext {
+        /// What is synced.
+        kind: SyncKind,
+        /// A pattern over its path, as that of a [`Fault`].
+        path: String,
+        /// Whether the boundary's own effect is still kept.
+        side: Side,
+    },
+    /// Forgets the last `freeze_at` or `freeze_at_next`.
     ClearFreeze,
     /// Waits until the power is off, at most this long.
     WaitOff {

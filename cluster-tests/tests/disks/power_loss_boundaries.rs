@@ -7,12 +7,10 @@ use std::sync::Arc;
 use cluster_tests::cut::{self, Point, Tally, points};
 use cluster_tests::workload::{Pace, Run, Step, Stopped};
 use cluster_tests::{Disk, Node, NodeConfig, Rng, say};
-use cluster_tests_powercut::{Boundary, CutPolicy, Side};
+use cluster_tests_powercut::{Boundary, CutPolicy, Side, SyncKind};
 
 /// Machines that are cut side by side: most of the time of each goes into waiting.
 const MACHINES: usize = 3;
-/// Further cuts until there was one at a kind of boundary that a test is about.
-const TRIES_OF_A_KIND: usize = 20;
 /// Runs that may end before the point at which they are to be cut, one after the other.
 const TRIES_OF_A_POINT: usize = 5;
 /// The shortest part that another one may follow.
@@ -105,8 +103,8 @@ struct Campaign {
 }
 
 impl Campaign {
-    /// Counts the boundaries of a whole run, then cuts one run at each point, and goes on at those of the
-    /// kinds that are named until there was a cut at each. Does nothing where no disk can be mounted.
+    /// Counts the boundaries of a whole run, then cuts one run at each point, and one at each of the
+    /// kinds that are named. Does nothing where no disk can be mounted.
     async fn run(self, kinds: &[&str]) {
         let mut rng = Rng::of_test(self.test);
         let Some(machine) = Machine::new(self, &mut rng).await else {
@@ -138,7 +136,7 @@ impl Campaign {
             machines.push(machine);
         }
         for kind in kinds {
-            machines[0].cut_at_kind(kind, &passed, &mut tally).await;
+            machines[0].cut_at_kind(kind, &mut tally).await;
         }
         say(&format!(
             "{}: {} sync boundaries in a whole run, {count} points to cut at; {tally}",
@@ -215,11 +213,16 @@ impl Machine {
     /// Cuts the power at a point of one run if it comes to that, and looks at what there is. With how many
     /// boundaries the run has passed.
     async fn cut(&mut self, point: Point, tally: &mut Tally) -> u64 {
-        let (mut run, steps) = self.next_run();
         let base = self.disk.quiet().await;
         self.disk
             .freeze_at(base + point.boundary, point.side)
             .expect("a point of the cut");
+        self.run_until_cut(point.side, point.policy, tally).await - base
+    }
+
+    /// One run on a disk that knows where its power goes off. With the number of the last boundary of the run.
+    async fn run_until_cut(&mut self, side: Side, policy: CutPolicy, tally: &mut Tally) -> u64 {
+        let (mut run, steps) = self.next_run();
         let open = match run.take(&steps, &self.node, &self.disk).await {
             Stopped::Open(step) => Some(step),
             Stopped::BetweenSteps => None,
@@ -235,41 +238,32 @@ impl Machine {
         } else {
             let outage = self.disk.wait_off(std::time::Duration::ZERO).expect("an outage");
             let boundary = outage.boundary.expect("the boundary of the cut");
-            tally.note(&boundary, point.side);
+            tally.note(&boundary, side);
             // Shown if this round fails.
-            eprintln!("{point:?} of run {} was {boundary:?}, {open:?} open", self.runs);
+            eprintln!(
+                "run {} was cut {side:?} {boundary:?} by {policy:?}, {open:?} open",
+                self.runs
+            );
         }
-        let passed = self.disk.passed() - base;
-        self.restart(&mut run, open, point.policy).await;
+        let passed = self.disk.passed();
+        self.restart(&mut run, open, policy).await;
         passed
     }
 
-    /// Cuts at boundaries that were of a kind when they were counted until one is again: what runs beside the
-    /// requests comes earlier or later in each run.
-    async fn cut_at_kind(&mut self, kind: &str, passed: &[Boundary], tally: &mut Tally) {
-        let of_kind = (1..)
-            .zip(passed)
-            .filter(|(_, boundary)| cut::kind(boundary) == kind);
-        let numbers: Vec<u64> = of_kind.map(|(number, _)| number).collect();
-        assert!(!numbers.is_empty(), "a whole run has no sync of the kind {kind}");
-        for _ in 0..TRIES_OF_A_KIND {
-            if tally.has_cut(kind) {
-                return;
-            }
-            let point = Point {
-                boundary: numbers[self.rng.below(numbers.len() as u64) as usize],
-                side: if self.rng.below(2) == 0 {
-                    Side::Before
-                } else {
-                    Side::After
-                },
-                policy: cut::policy(&mut self.rng),
-            };
+    /// Cuts at the first boundary of a kind. Its number would not do: what runs beside the requests comes earlier or
+    /// later in each run.
+    async fn cut_at_kind(&mut self, kind: &str, tally: &mut Tally) {
+        let (sync, path) = kind.split_once(' ').expect("a sync and a path");
+        let sync: SyncKind = serde_json::from_value(sync.into()).expect("a kind of sync");
+        for _ in 0..TRIES_OF_A_POINT {
+            let side = [Side::Before, Side::After][self.rng.below(2) as usize];
+            let policy = cut::policy(&mut self.rng);
+            self.disk.quiet().await;
+            self.disk.freeze_at_next(sync, path, side).expect("a kind of cut");
             let mut made = Tally::default();
-            self.cut(point, &mut made).await;
-            // One that was not reached is tried again.
-            if made.cuts() > 0 {
-                tally.add(made);
+            self.run_until_cut(side, policy, &mut made).await;
+            if made.has_cut(kind) {
+                return tally.add(made);
             }
         }
     }
