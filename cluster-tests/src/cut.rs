@@ -99,7 +99,7 @@ impl Tally {
     }
 
     /// Whether there was a cut at a boundary of this kind.
-    pub fn has_cut(&self, kind: &str) -> bool {
+    fn has_cut(&self, kind: &str) -> bool {
         self.cut.contains_key(kind)
     }
 
@@ -140,7 +140,8 @@ const FAN_DIGITS: usize = 6;
 /// A boundary without what differs from run to run: names with a digit in them stand for all alike.
 pub fn kind(boundary: &Boundary) -> String {
     let path: Vec<String> = boundary.path.split('/').map(alike).collect();
-    format!("{:?} {}", boundary.kind, path.join("/")).to_lowercase()
+    let sync = format!("{:?}", boundary.kind).to_lowercase();
+    format!("{sync} {}", path.join("/"))
 }
 
 fn alike(name: &str) -> String {
