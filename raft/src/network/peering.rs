@@ -274,6 +274,10 @@ impl PeerNetwork {
 
     /// Whether a peer has heard where this node is.
     async fn introduce_to(&self, name: &NodeName, number: Option<NodeId>, reach: &Reach) -> bool {
+        // Until then every member looks as if it had left.
+        if number.is_some() && !reach.knows_members() {
+            return false;
+        }
         // Where those are who joined later, the log alone says.
         let way = match number.map(|number| reach.to(number)) {
             // It has left meanwhile.

@@ -38,6 +38,13 @@ impl Reach {
         }
     }
 
+    /// Whether the core has said who the members are. It has not in its first moments.
+    pub(crate) fn knows_members(&self) -> bool {
+        let server = self.raft.server_metrics();
+        let server = server.borrow_watched();
+        server.membership_config.nodes().next().is_some()
+    }
+
     /// The way to `node`, and the header of a call to it. `None` if it is no member, as far as this node
     /// knows.
     pub(crate) fn to(&self, node: NodeId) -> Option<(Link, Header)> {
