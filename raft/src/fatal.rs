@@ -8,7 +8,15 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
+
+/// What RocksDB says, in the place of the system's error, to whoever uses a WAL on which another thread has just failed
+/// (`file/writable_file_writer.h`, `db/log_writer.cc`).
+const ECHOES: [&str; 2] = ["Writer has previous error", "Seen error. Skip writing buffer"];
+/// How long an echo waits for the thread that has the error itself. That one needs nothing but a processor.
+const ECHO_WAIT: Duration = Duration::from_secs(5);
 
 /// Why the process cannot go on.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -39,6 +47,14 @@ pub enum FatalCause {
     CoreStopped(String),
 }
 
+impl FatalCause {
+    /// Whether it says no more than that somebody else has failed.
+    fn is_echo(&self) -> bool {
+        let text = self.to_string();
+        ECHOES.iter().any(|echo| text.contains(echo))
+    }
+}
+
 /// Shared handle to the process's way out.
 ///
 /// Only the first cause counts: later ones are consequences and are only logged.
@@ -48,7 +64,9 @@ pub struct Fatal {
 }
 
 struct Inner {
-    triggered: AtomicBool,
+    triggered: Mutex<bool>,
+    /// Told when `triggered` is set.
+    reported: Condvar,
     action: Box<dyn Fn(&FatalCause) + Send + Sync>,
 }
 
@@ -64,25 +82,41 @@ impl Fatal {
     pub fn with(action: impl Fn(&FatalCause) + Send + Sync + 'static) -> Self {
         Self {
             inner: Arc::new(Inner {
-                triggered: AtomicBool::new(false),
+                triggered: Mutex::new(false),
+                reported: Condvar::new(),
                 action: Box::new(action),
             }),
         }
     }
 
     /// Reports `cause` and runs the action, unless another cause was first.
+    ///
+    /// A cause that only echoes the failure of another thread blocks until that thread has reported, for 5 s at most:
+    /// the operator is to read "No space left on device", not "previous error".
     pub fn trigger(&self, cause: &FatalCause) {
+        self.trigger_within(cause, ECHO_WAIT);
+    }
+
+    fn trigger_within(&self, cause: &FatalCause, echo_wait: Duration) {
         tracing::error!(%cause, "cannot go on, the process ends");
-        if self.inner.triggered.swap(true, Ordering::AcqRel) {
+        let mut triggered = self.inner.triggered.lock();
+        if cause.is_echo() {
+            self.inner
+                .reported
+                .wait_while_for(&mut triggered, |triggered| !*triggered, echo_wait);
+        }
+        if std::mem::replace(&mut *triggered, true) {
             return;
         }
+        drop(triggered);
         (self.inner.action)(cause);
+        self.inner.reported.notify_all();
     }
 
     /// Whether a cause was reported.
     #[must_use]
     pub fn is_triggered(&self) -> bool {
-        self.inner.triggered.load(Ordering::Acquire)
+        *self.inner.triggered.lock()
     }
 }
 
@@ -108,7 +142,8 @@ impl fmt::Debug for Fatal {
     reason = "tests fail by panicking"
 )]
 mod tests {
-    use std::sync::atomic::AtomicUsize;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::mpsc;
 
     use super::*;
 
@@ -125,5 +160,33 @@ mod tests {
         fatal.trigger(&FatalCause::CoreStopped("storage".into()));
         assert!(fatal.is_triggered());
         assert_eq!(calls.load(Ordering::Relaxed), 1);
+    }
+
+    fn echo() -> FatalCause {
+        FatalCause::LogSync("IO error: Writer has previous error.".into())
+    }
+
+    #[test]
+    fn an_echo_that_comes_first_leaves_the_last_words_to_the_failure_itself() {
+        let (causes, cause) = mpsc::channel();
+        let fatal = Fatal::with(move |cause| causes.send(cause.clone()).unwrap());
+        let full = FatalCause::LogWrite("No space left on device".into());
+        std::thread::scope(|scope| {
+            let echoing = scope.spawn(|| fatal.trigger_within(&echo(), Duration::from_hours(1)));
+            // Wakes somebody only once the echo waits, which then waits again.
+            while !fatal.inner.reported.notify_one() && !echoing.is_finished() {
+                std::thread::yield_now();
+            }
+            fatal.trigger(&full);
+        });
+        assert_eq!(cause.try_iter().collect::<Vec<_>>(), [full]);
+    }
+
+    #[test]
+    fn an_echo_of_a_failure_that_nobody_reports_ends_the_process_too() {
+        let (causes, cause) = mpsc::channel();
+        let fatal = Fatal::with(move |cause| causes.send(cause.clone()).unwrap());
+        fatal.trigger_within(&echo(), Duration::ZERO);
+        assert_eq!(cause.try_recv(), Ok(echo()));
     }
 }

@@ -41,7 +41,9 @@ async fn a_failed_sync_of_the_log_ends_the_process_and_loses_nothing() {
         .after(rig.rng.below(SYNCS))
         .times(1);
         let fault = rig.disk.inject(fault).expect("a fault");
-        rig.until_ended("fsync of the Raft log failed").await;
+        // Said by the thread that syncs, or by a write that RocksDB refuses with the sync's error.
+        rig.until_ended("While fdatasync: ").await;
+        assert!(rig.node.last_words().ends_with(".log: Input/output error"));
         assert_eq!(rig.disk.fault_count(fault).expect("its count").fired, 1);
         rig.disk.clear_faults().expect("a disk that is well");
         // The kernel has dropped what it could not write; with the machine off nobody remembers it.

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use openraft::storage::IOFlushed;
 use parking_lot::{Condvar, Mutex};
@@ -14,9 +14,6 @@ use crate::error::Error;
 use crate::failpoint::{self, Verdict};
 use crate::fatal::{Fatal, FatalCause};
 use crate::telemetry::LogMetrics;
-
-/// How long a failed write waits for the verdict of a sync in flight before it names its own error.
-const VERDICT_WAIT: Duration = Duration::from_secs(5);
 
 /// Somebody whose write stands in the WAL and must reach the disk.
 pub(crate) enum Waiter {
@@ -46,16 +43,12 @@ pub(crate) struct Flusher {
 struct Shared {
     queue: Mutex<Queue>,
     wake: Condvar,
-    /// Told when a sync has ended.
-    synced: Condvar,
 }
 
 #[derive(Default)]
 struct Queue {
     waiting: Vec<Waiter>,
     stopping: bool,
-    /// A sync is in flight.
-    syncing: bool,
     /// Set with the first failed sync: nothing completes successfully after it.
     failure: Option<String>,
 }
@@ -70,7 +63,6 @@ impl Flusher {
         let shared = Arc::new(Shared {
             queue: Mutex::new(Queue::default()),
             wake: Condvar::new(),
-            synced: Condvar::new(),
         });
         let worker = Worker {
             shared: Arc::clone(&shared),
@@ -102,15 +94,6 @@ impl Flusher {
         queue.waiting.push(waiter);
         drop(queue);
         self.shared.wake.notify_one();
-    }
-
-    /// What the sync in flight, or an earlier one, failed with. The database refuses writes as soon as a
-    /// sync has failed, before that sync returns: whoever is refused asks here for the reason.
-    pub(crate) fn failure(&self) -> Option<String> {
-        let mut queue = self.shared.queue.lock();
-        let limit = Instant::now() + VERDICT_WAIT;
-        while queue.syncing && !self.shared.synced.wait_until(&mut queue, limit).timed_out() {}
-        queue.failure.clone()
     }
 
     /// Completes everybody who waits, then ends the thread. Later calls of `submit` fail.
@@ -161,26 +144,17 @@ impl Worker {
             self.metrics.sync_seconds.record(started.elapsed());
             // Below 2^52 in any case.
             self.metrics.writes_per_sync.record(batch.len() as f64);
-            self.note(&result);
+            if let Err(message) = &result {
+                self.shared.queue.lock().failure = Some(message.clone());
+                self.fatal.trigger(&FatalCause::LogSync(message.clone()));
+            }
             for waiter in batch.drain(..) {
                 waiter.complete(result.clone().map_err(io::Error::other));
             }
         }
     }
 
-    /// Ends the sync in flight. A failed one ends the process.
-    fn note(&self, result: &Result<(), String>) {
-        let mut queue = self.shared.queue.lock();
-        queue.syncing = false;
-        queue.failure = result.as_ref().err().cloned();
-        drop(queue);
-        self.shared.synced.notify_all();
-        if let Err(message) = result {
-            self.fatal.trigger(&FatalCause::LogSync(message.clone()));
-        }
-    }
-
-    /// Waits for work, and begins a sync. False once there is none left and none will come.
+    /// Waits for work. False once there is none left and none will come.
     fn take(&self, batch: &mut Vec<Waiter>) -> bool {
         let mut queue = self.shared.queue.lock();
         loop {
@@ -195,7 +169,6 @@ impl Worker {
                     queue = self.shared.queue.lock();
                     continue;
                 }
-                queue.syncing = true;
                 return true;
             }
             if queue.stopping {
@@ -277,30 +250,6 @@ mod tests {
         assert!(vote(&flusher).blocking_recv().unwrap().is_err());
         flusher.stop();
         assert_eq!(syncs.load(Ordering::Relaxed), 1);
-    }
-
-    #[test]
-    fn whoever_asks_why_it_was_refused_waits_for_the_sync_in_flight() {
-        let (entered, wait_entered) = mpsc::channel();
-        let (release, released) = mpsc::channel::<()>();
-        let flusher = Flusher::start(
-            move || {
-                entered.send(()).unwrap();
-                released.recv().unwrap();
-                Err("EIO".to_owned())
-            },
-            Fatal::with(|_| {}),
-            LogMetrics::register(),
-        )
-        .unwrap();
-        assert_eq!(flusher.failure(), None, "nothing is in flight");
-        let waiter = vote(&flusher);
-        wait_entered.recv().unwrap();
-        let releasing = std::thread::spawn(move || release.send(()).unwrap());
-        assert_eq!(flusher.failure(), Some("EIO".into()));
-        releasing.join().unwrap();
-        assert!(waiter.blocking_recv().unwrap().is_err());
-        assert_eq!(flusher.failure(), Some("EIO".into()));
     }
 
     #[test]

@@ -138,14 +138,9 @@ impl Inner {
         Ok(())
     }
 
-    /// Ends the process: the log cannot be written. What it ends with is the sync that failed before, if
-    /// one has.
+    /// Ends the process: the log cannot be written.
     fn refused(&self, error: &rocksdb::Error) -> io::Error {
-        let cause = self
-            .flusher
-            .failure()
-            .map_or_else(|| FatalCause::LogWrite(error.to_string()), FatalCause::LogSync);
-        self.fatal.trigger(&cause);
+        self.fatal.trigger(&FatalCause::LogWrite(error.to_string()));
         database_error(error)
     }
 

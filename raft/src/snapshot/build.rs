@@ -40,14 +40,16 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot<SnapshotHandle>, io::Error> {
         let (store, snapshots) = (Arc::clone(&self.store), Arc::clone(&self.snapshots));
-        let built = tokio::task::spawn_blocking(move || snapshots.build(&store))
+        let fatal = self.fatal.clone();
+        // Reported from the thread that may block: it shares a WAL with the one that applies.
+        let build = move || {
+            let built = snapshots.build(&store);
+            built.inspect_err(|error| fatal.trigger(&FatalCause::Snapshot(error.to_string())))
+        };
+        let built = tokio::task::spawn_blocking(build)
             .await
             .map_err(io::Error::other)?;
-        let handle = built.map_err(|error| {
-            self.fatal.trigger(&FatalCause::Snapshot(error.to_string()));
-            io::Error::other(error)
-        })?;
-        handle.into_snapshot()
+        built.map_err(io::Error::other)?.into_snapshot()
     }
 }
 
