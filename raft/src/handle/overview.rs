@@ -7,6 +7,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use raft_types::{NodeId, SessionId};
 
 use super::{MetadataHandle, Report, Role};
+use crate::consensus::{Membership, RaftId};
 use crate::network::{wire, within};
 
 /// How long the leader may take to answer.
@@ -38,7 +39,7 @@ pub struct Member {
     pub name: String,
     /// Where its peers reach it, `host:port`; empty where nobody has said it.
     pub address: String,
-    /// Whether it has a vote.
+    /// Whether it has a vote. While the voters change, whether it had one before.
     pub role: MemberRole,
     /// Index of the last entry that it is known to have.
     pub matched: Option<u64>,
@@ -53,6 +54,18 @@ pub enum MemberRole {
     Voter,
     /// It follows and serves without a vote.
     Learner,
+}
+
+impl MemberRole {
+    /// Until both steps of a change are committed, the voters of before can still be needed, and those of after are not
+    /// enough: whoever switched one of the former off on the word of a new role could leave nobody to elect a leader.
+    fn of(node: RaftId, committed: &Membership) -> Self {
+        // A joint membership names the voters of before first.
+        match committed.get_joint_config().first() {
+            Some(voters) if voters.contains(&node) => Self::Voter,
+            _ => Self::Learner,
+        }
+    }
 }
 
 /// Why there is no overview. To be asked again.
@@ -118,7 +131,6 @@ impl MetadataHandle {
         let last_log = metrics.last_log_index.unwrap_or_default();
         let membership = metrics.membership_config.membership();
         let members = membership.nodes().map(|(&id, peer)| {
-            let is_voter = metrics.membership_config.voter_ids().any(|voter| voter == id);
             let (matched, heard) = if id == own.0 {
                 (Some(last_log), Some(Duration::ZERO))
             } else {
@@ -131,11 +143,7 @@ impl MetadataHandle {
                 node: NodeId(id),
                 name: peer.name.clone(),
                 address: peer.address.clone(),
-                role: if is_voter {
-                    MemberRole::Voter
-                } else {
-                    MemberRole::Learner
-                },
+                role: MemberRole::of(id, metrics.committed_membership_config.membership()),
                 matched,
                 heard,
             }
@@ -216,6 +224,19 @@ impl From<wire::Overview> for Overview {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn roles_change_only_when_the_change_is_complete() {
+        let voters_under = |configs: &[[RaftId; 3]]| {
+            let configs = configs.iter().map(|voters| (*voters).into()).collect();
+            let committed = Membership::new_with_defaults(configs, 1..=4);
+            let voters = (1..=4).filter(|node| MemberRole::of(*node, &committed) == MemberRole::Voter);
+            voters.collect::<Vec<_>>()
+        };
+        let (before, after) = ([1, 2, 3], [1, 2, 4]);
+        assert_eq!(voters_under(&[before, after]), before);
+        assert_eq!(voters_under(&[after]), after);
+    }
 
     #[test]
     fn an_overview_survives_the_wire() {
