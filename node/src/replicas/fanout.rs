@@ -39,14 +39,17 @@ pub(super) struct FanOut<'a> {
     stored: u64,
     /// Backends of the attempts that have not failed, in the order in which they were chosen.
     holders: Vec<BackendId>,
-    /// Attempts that wait for the first byte.
-    unstarted: Vec<Destination>,
+    unstarted: Unstarted,
     /// `None` before the first byte.
     replay: Option<Replay>,
     lanes: Vec<Lane>,
     patience: Duration,
     finished: Finished,
 }
+
+/// Attempts that wait for the first byte. Dropped, they are withdrawn: no request is spent on deleting them.
+#[derive(Debug, Default)]
+struct Unstarted(Vec<Destination>);
 
 /// A put under way.
 #[derive(Debug)]
@@ -90,7 +93,7 @@ impl<'a> FanOut<'a> {
             blob,
             stored,
             holders: Vec::new(),
-            unstarted: Vec::new(),
+            unstarted: Unstarted::default(),
             replay: None,
             lanes: Vec::new(),
             patience: PATIENCE,
@@ -212,7 +215,7 @@ impl<'a> FanOut<'a> {
         self.holders.retain(|id| *id != failed.id);
         // Boxed, so that the future of every write does not grow by what few of them do.
         Box::pin(self.replenish()).await?;
-        if !self.unstarted.is_empty() {
+        if !self.unstarted.0.is_empty() {
             copies::failover(failed.backend.name());
         }
         self.start_puts();
@@ -236,22 +239,18 @@ impl<'a> FanOut<'a> {
             {
                 Ok(destination) => {
                     self.holders.push(id);
-                    self.unstarted.push(destination);
+                    self.unstarted.0.push(destination);
                 }
                 Err(error) if error.is_of_the_backend() => {
                     self.route.exclude(id);
                     refusal = Some(error);
                 }
-                Err(error) => {
-                    self.unstarted.drain(..).for_each(Destination::withdraw);
-                    return Err(error.into());
-                }
+                Err(error) => return Err(error.into()),
             }
         }
         if self.route.accepts(&self.holders) {
             return Ok(());
         }
-        self.unstarted.drain(..).for_each(Destination::withdraw);
         Err(self.failure(refusal))
     }
 
@@ -268,7 +267,7 @@ impl<'a> FanOut<'a> {
 
     fn start_puts(&mut self) {
         let Some(replay) = &self.replay else { return };
-        for destination in self.unstarted.drain(..) {
+        for destination in self.unstarted.0.drain(..) {
             let (put, writer) = replay.start(destination, Arc::clone(self.memory));
             self.lanes.push(Lane {
                 put,
@@ -293,6 +292,12 @@ impl<'a> FanOut<'a> {
             .verified
             .iter()
             .any(|copy| copy.replica.backend == backend)
+    }
+}
+
+impl Drop for Unstarted {
+    fn drop(&mut self) {
+        self.0.drain(..).for_each(Destination::withdraw);
     }
 }
 

@@ -128,6 +128,12 @@ impl World {
             .await
     }
 
+    /// Begins an attempt on the first backend and drops its ticket, as a write does that breaks off.
+    pub(crate) async fn drop_attempt(&self) {
+        let blob = BlobId(node_crypto::BlobId::generate().unwrap().0);
+        drop(self.epochs.begin(blob, self.backends[0].id, 10).await.unwrap());
+    }
+
     /// PUT in a task of its own; aborting that drops the request, as when a client goes away.
     pub(crate) async fn begin_put(
         &self,

@@ -1,23 +1,17 @@
 //! Handing over what requests dropped.
 
-use api::port::{BodyError, Error, WriteConditions};
 use raft_types::commands::DismissIncident;
 use raft_types::records::IncidentKind;
 use raft_types::{Command, Outcome};
 
-use crate::testing::{Fate, TestBody, World, bytes};
+use crate::testing::{Fate, World, bytes};
 
 #[tokio::test]
 async fn many_dropped_requests_are_handed_over_in_batches() {
     let mut world = World::new().await;
     // More than one command may name.
-    let mut puts = Vec::new();
-    for n in 0..300 {
-        let refused = TestBody::of(&bytes(n, 10)).refused_at_end(BodyError::Md5Mismatch);
-        puts.push(world.begin_put("k", refused, WriteConditions::default()).await);
-    }
-    for put in puts {
-        assert_eq!(put.await.unwrap(), Err(Error::Body(BodyError::Md5Mismatch)));
+    for _ in 0..300 {
+        world.drop_attempt().await;
     }
     world.quiet().await;
     assert_eq!(world.rows().garbage.len(), 300);
@@ -33,11 +27,7 @@ async fn an_attempt_that_is_live_is_never_given_up_and_holds_up_no_other() {
     world.wire.next("CommitObject", Fate::Denied);
     let body = bytes(1, 500);
     world.put("live", &body).await.unwrap_err();
-    let refused = TestBody::of(&bytes(2, 10)).refused_at_end(BodyError::Md5Mismatch);
-    world
-        .put_body("k", refused, WriteConditions::default())
-        .await
-        .unwrap_err();
+    world.drop_attempt().await;
     world.quiet().await;
     // Said, and not repeated for ever; the other one is handed over.
     let incidents: Vec<_> = world.rows().incidents.into_iter().collect();

@@ -1,6 +1,6 @@
 //! The jobs as they run in a process.
 
-use api::port::{BodyError, Error, WriteConditions};
+use api::port::Error;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::{ErrorKind, Operation};
 use raft::OpenSessionError;
@@ -33,11 +33,7 @@ async fn running_jobs_clean_up_after_everything() {
         world.part("parts", &upload, number, body).await.unwrap();
     }
     world.abort("parts", &upload).await.unwrap();
-    let refused = TestBody::of(&bytes(1, 10)).refused_at_end(BodyError::Md5Mismatch);
-    world
-        .put_body("k", refused, WriteConditions::default())
-        .await
-        .unwrap_err();
+    world.drop_attempt().await;
     until("the end of all that is dead", || async {
         let rows = world.rows();
         let left = (

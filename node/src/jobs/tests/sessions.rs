@@ -1,6 +1,6 @@
 //! A session that somebody else sealed while the process runs (DESIGN 3.5).
 
-use api::port::{BodyError, Error, WriteConditions};
+use api::port::{Error, WriteConditions};
 use raft_types::commands::{OpenSession, Proposal, RemoveNode};
 use raft_types::records::SealCause;
 use raft_types::{BootNonce, Command, Envelope, Outcome, Record};
@@ -109,18 +109,11 @@ async fn reads_and_what_they_hold_survive_the_change_of_session() {
 #[tokio::test]
 async fn what_was_dropped_under_the_session_before_holds_up_nothing() {
     let mut world = World::new().await;
-    let refused = || TestBody::of(&bytes(4, 10)).refused_at_end(BodyError::Md5Mismatch);
-    world
-        .put_body("k", refused(), WriteConditions::default())
-        .await
-        .unwrap_err();
+    world.drop_attempt().await;
     world.seal_session().await;
     world.find_sealed().await;
     world.jobs.renew_session().await.unwrap();
-    world
-        .put_body("k", refused(), WriteConditions::default())
-        .await
-        .unwrap_err();
+    world.drop_attempt().await;
     // One batch with attempts of both.
     assert_eq!(world.jobs.discard().await, 2);
     assert_eq!(world.rows().garbage.len(), 1);

@@ -76,6 +76,17 @@ async fn a_body_that_is_refused_after_its_last_byte_leaves_nothing() {
 }
 
 #[tokio::test]
+async fn a_small_body_that_is_refused_leaves_nothing_to_delete() {
+    let mut world = World::with(Options::two_copies()).await;
+    let refused = TestBody::of(&bytes(1, 100)).refused_at_end(BodyError::Md5Mismatch);
+    let put = world.put_body("k", refused, WriteConditions::default()).await;
+    assert_eq!(put, Err(Error::Body(BodyError::Md5Mismatch)));
+    world.quiet().await;
+    assert_eq!(world.rows().garbage.len(), 0);
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn a_body_of_another_length_than_announced_leaves_nothing() {
     for size in [100, 1_500_000] {
         let mut world = World::new().await;
@@ -162,7 +173,8 @@ async fn an_overwrite_replaces_and_the_old_bytes_die_only_with_it() {
     let mut world = World::new().await;
     world.put("k", &bytes(1, 9_000)).await.unwrap();
     let old = world.attempts_on(0);
-    let refused = TestBody::of(&bytes(2, 9_000)).refused_at_end(BodyError::Sha256Mismatch);
+    // Long enough to be sent before it is verified.
+    let refused = TestBody::of(&bytes(2, 300_000)).refused_at_end(BodyError::Sha256Mismatch);
     world
         .put_body("k", refused, WriteConditions::default())
         .await
