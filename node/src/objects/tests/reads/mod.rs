@@ -1,0 +1,41 @@
+//! Reads: from replica to replica at any byte, too late, and while everything around them dies.
+
+mod failover;
+mod late;
+
+use std::time::Duration;
+
+use api::port::Error;
+use bytes::Bytes;
+use node_backend::fault::{Fault, KeyFilter, Rule, RuleId, When};
+use node_backend::identity::Identity;
+use node_backend::{BackendKey, ErrorKind, KeyPrefix, Operation};
+use raft_types::commands::RemoveReplica;
+use raft_types::records::{ReplicaState, WorkKind};
+use raft_types::{BackendId, BlobId, Command, Outcome};
+
+use crate::jobs::JobTimes;
+use crate::testing::{CHUNK, Options, World, bytes, collect};
+
+/// The next reads of replicas on a backend meet this fault; what else lies there is spared.
+fn on_reads(world: &World, backend: usize, when: When, fault: Fault) -> RuleId {
+    let rule = Rule {
+        operation: Some(Operation::Get),
+        // In the key of every attempt, and in no other.
+        key: KeyFilter::Contains(world.identity.cluster.to_string()),
+        when,
+        fault,
+    };
+    world.backends[backend].script.add(rule)
+}
+
+fn states(world: &World, blob: BlobId) -> Vec<(BackendId, ReplicaState)> {
+    let replicas = world.blob(blob).replicas.into_iter();
+    replicas.map(|replica| (replica.backend, replica.state)).collect()
+}
+
+async fn two_copies(body: &Bytes) -> World {
+    let world = World::with(Options::two_copies()).await;
+    world.put("k", body).await.unwrap();
+    world
+}
