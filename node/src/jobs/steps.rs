@@ -7,7 +7,8 @@ use raft_types::limits::ATTEMPTS;
 use tokio::sync::{mpsc, watch};
 
 use super::repair::{Claims, Repair, Walk};
-use super::{JobError, JobParts, JobTimes, Shared};
+use super::{Job, JobError, JobParts, JobTimes, Shared};
+use crate::node_report::JobReport;
 use crate::replicas::{Discarded, Suspicion};
 
 /// What each job does in one turn, when a test says so.
@@ -129,6 +130,12 @@ impl Steps {
         let mut walk = Walk::new(&self.shared, &Claims::default(), &self.running);
         walk.turn().await.unwrap();
         walk.finish().await;
+    }
+
+    /// What operators are shown of a job that has run.
+    pub(crate) fn shown(&self, job: Job) -> JobReport {
+        let mut reports = self.shared.itself.board.reports().into_iter();
+        reports.find(|report| report.job == job.name()).unwrap()
     }
 
     /// Forgets results of uploads that are old enough.

@@ -10,6 +10,7 @@ mod backoff;
 mod checked;
 mod claims;
 mod crew;
+mod forecast;
 mod pace;
 mod scan;
 mod transfer;

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use super::alarm;
 use super::claims::Claims;
 use super::crew::Crew;
+use super::forecast::Forecast;
 use super::scan::{Scan, show_held};
 use crate::jobs::{Job, JobError, Pass, Shared, next_turn};
 use crate::telemetry::names;
@@ -95,12 +96,15 @@ impl Walk {
         let resumed = cursor.as_ref().try_into().ok().map(BlobId);
         let mut scan = Scan::new(&self.crew.context, Lane::Walk, resumed);
         let (mut due, mut held) = (0, 0);
+        let mut forecast = Forecast::new(resumed);
         let mut saved = Instant::now();
         while let Some(mut page) = scan.next().await? {
             if !self.crew.context.may_run() {
                 self.crew.stand_by();
                 return Ok(Duration::ZERO);
             }
+            let found = page.due.len() as u64 + page.held.values().sum::<u64>();
+            pass.set_remaining(forecast.after_page(found, page.next).saturating_add(held + found));
             if page.due.len() > page.at_risk.len() {
                 self.rescue(&pass).await?;
             }

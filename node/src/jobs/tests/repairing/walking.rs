@@ -228,3 +228,23 @@ async fn blobs_at_risk_do_not_queue_behind_a_drain_that_does_not_get_on() {
     world.bring_up(2).await;
     world.finish().await;
 }
+
+#[tokio::test]
+async fn the_walk_shows_what_is_done_and_what_is_left_whether_it_adds_or_removes() {
+    let world = world(2, 1).await;
+    put_many(&world, 5).await;
+    let pass = async || {
+        world.jobs.replicate().await;
+        let shown = world.jobs.shown(Job::Replicate);
+        (shown.items, shown.remaining)
+    };
+    for (factor, done) in [(2, 5), (1, 10)] {
+        set_factor(&world, factor);
+        assert_eq!(pass().await, (done, Some(5)), "left when the pass began");
+        assert_eq!(pass().await, (done, Some(0)));
+    }
+    set_factor(&world, 2);
+    world.take_down(1).await;
+    assert_eq!(pass().await, (10, Some(5)), "held back");
+    world.finish().await;
+}
