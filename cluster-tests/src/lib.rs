@@ -35,6 +35,7 @@
 
 pub mod admin;
 pub mod audit;
+mod audit_duty;
 pub mod backend;
 pub mod balancer;
 pub mod budget;

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::Method;
@@ -12,6 +13,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper_util::client::legacy::Client as HttpClient;
 use hyper_util::rt::TokioExecutor;
 
+use crate::audit_duty::AuditDuty;
 use crate::backend;
 use crate::evidence::{self, Folder};
 use crate::hooks::{self, Hooks};
@@ -71,6 +73,7 @@ pub struct Node {
     binary: Option<PathBuf>,
     process: Option<Child>,
     http: HttpClient<hyper_util::client::legacy::connect::HttpConnector, Empty<bytes::Bytes>>,
+    audit: Arc<AuditDuty>,
 }
 
 impl Node {
@@ -113,6 +116,7 @@ impl Node {
             hooks: Hooks::make(),
             port,
             data_dir,
+            audit: AuditDuty::of(&backend),
             backend,
             master_key: key,
             environment: Vec::new(),
@@ -170,6 +174,7 @@ impl Node {
                 return Some(status);
             }
             if self.status_of("/health/ready").await == Some(200) {
+                self.audit.incur();
                 return None;
             }
             assert!(
@@ -398,6 +403,15 @@ impl Node {
         fs::read_to_string(self.folder.path().join("holdfast.log")).unwrap_or_default()
     }
 
+    /// Waits until it has logged these words. Lines reach the file a moment after what they tell of.
+    pub async fn until_logged(&self, words: &str) {
+        wait::until(words, PATIENCE, || async {
+            let log = self.log();
+            log.contains(words).then_some(()).ok_or(log)
+        })
+        .await;
+    }
+
     /// The metrics as they are served.
     pub async fn metrics(&self) -> String {
         self.unsigned("/metrics").await.expect("metrics").1
@@ -455,6 +469,13 @@ impl Node {
         if self.binary.is_none() {
             self.hooks.audit(backends).await;
         }
+        self.audit.discharge();
+    }
+
+    /// Lets the test end without an audit of this node's backends since its last start, and says why.
+    pub fn waive_audit(&self, reason: &str) {
+        eprintln!("no audit: {reason}");
+        self.audit.discharge();
     }
 
     async fn assert_counted(&self, backends: &[&Path]) {

@@ -116,6 +116,9 @@ impl Rig {
         );
         self.cluster.assert_running();
         self.cluster.assert_equal_states_of(&self.serving()).await;
+        self.cluster
+            .node(self.witness)
+            .waive_audit("`settle` has made a stricter one");
     }
 
     /// Waits until no job has anything left to do, and the audit finds nothing.

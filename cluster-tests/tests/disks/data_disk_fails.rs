@@ -118,7 +118,9 @@ async fn a_first_start_on_a_failing_disk_says_so_and_is_completed_on_one_that_is
     node.run();
     node.ready().await;
     let needed = disk.stats().expect("the counters");
-    let mut refused = 0;
+    node.assert_no_orphans().await;
+    // For want of room, and for a failed sync.
+    let mut refused = [0; 2];
     for round in 0..2 * rounds() {
         let disk = Disk::mount(test).expect("a second mount");
         let mut node = new_node(&disk);
@@ -140,7 +142,7 @@ async fn a_first_start_on_a_failing_disk_says_so_and_is_completed_on_one_that_is
                 last.starts_with("holdfast: cannot start: ") && last.contains(words),
                 "{cause}: {last}"
             );
-            refused += 1;
+            refused[round as usize % 2] += 1;
         }
         node.kill();
         disk.clear_faults().expect("a disk that is well");
@@ -157,8 +159,8 @@ async fn a_first_start_on_a_failing_disk_says_so_and_is_completed_on_one_that_is
         );
         node.assert_no_orphans().await;
     }
-    say(&format!("{test}: {refused} of {} refused", 2 * rounds()));
-    assert!(refused > 0, "no first start has failed");
+    say(&format!("{test}: {refused:?} of {} each refused", rounds()));
+    assert!(refused != [0; 2], "no first start has failed");
 }
 
 /// Leaves `room` bytes free and takes them bit by bit. What is in use is looked at each time: a node that has

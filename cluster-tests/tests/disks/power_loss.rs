@@ -80,6 +80,7 @@ async fn assert_needed(test: &str, mutant: Fault) {
     );
     let got = node.client().get("/mutant/acknowledged").await;
     assert_ne!(got.status, 200, "the power cut was survived without the sync");
+    node.waive_audit("the loss is what was to be shown");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -24,6 +24,7 @@ async fn a_first_start_survives_a_power_cut_at_every_sync_boundary() {
     node.run();
     node.ready().await;
     let passed = disk.quiet().await;
+    node.assert_no_orphans().await;
     drop((node, disk));
 
     let points = Arc::new(points(1..=passed, ORDINARY, &mut rng));

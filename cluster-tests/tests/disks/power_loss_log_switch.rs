@@ -85,7 +85,9 @@ async fn without_the_sync_of_a_full_log_acknowledged_objects_are_lost() {
     let mut switches = [Switch::of(&disk, "state/00000001")];
     let switch = wait_for_switch(&mut switches).await;
     let image = Image::worst(switch, &disk, &load.ledger);
+    node.waive_audit("only its image is looked at");
     let node = Node::start(&image.config(&node)).await;
+    node.waive_audit("the loss is what is to be shown");
     let listed = load.ledger.listed(&node).await;
     let lost = image.acknowledged.difference(&listed).count();
     let acknowledged = image.acknowledged.len();

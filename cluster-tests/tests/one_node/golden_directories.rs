@@ -68,6 +68,7 @@ async fn write_golden(archive: &Path) {
     note(&mut contents, "/golden/in parts", &body);
     let open = begin(&s3, "/golden/open", "a part").await;
     writeln!(contents, "upload\t{open}").expect("a line");
+    node.waive_audit("whoever opens the archive makes it");
     // Not in order: the log has to be replayed.
     node.kill();
     fs::write(node.folder().join(CONTENTS), contents).expect("the contents");
@@ -113,6 +114,7 @@ async fn open_golden(archive: &Path) {
     assert_eq!(s3.get("/golden/open").await.expect(200).text(), body);
     assert_eq!(s3.get("/golden/new").await.expect(200).text(), "written now");
     s3.get("/golden/in parts").await.expect(404);
+    node.assert_no_orphans().await;
 }
 
 /// What earlier releases do not know is switched on by an operator, and stays so.

@@ -129,6 +129,7 @@ fn shared(cluster: &Cluster) -> PathBuf {
 }
 
 fn write_golden(mut cluster: Cluster, archive: &Path) {
+    cluster.node(0).waive_audit("whoever opens the archive makes it");
     // Not in order: the logs have to be replayed.
     for node in 0..NODES {
         cluster.node_mut(node).kill();

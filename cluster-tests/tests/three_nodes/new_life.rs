@@ -177,6 +177,9 @@ async fn rebuild(
     })
     .await;
     assert_all_there(&s3, objects).await;
+    cluster.node_mut(survivor).run();
+    cluster.node_mut(survivor).ready().await;
+    cluster.assert_no_orphans().await;
 }
 
 /// Ends the quarantine of the only earlier life, which costs nothing that an object refers to.
