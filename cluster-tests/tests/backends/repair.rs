@@ -32,7 +32,7 @@ async fn read_all(cluster: &Cluster, node: usize) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn copies_of_a_backend_that_is_away_are_replaced_and_what_it_has_lost_is_found_on_its_return() {
     let (far, near, spare) = (Store::s3("far"), Store::fs("near"), Store::s3("spare"));
     let mut cluster = Cluster::start_over(3, &[&far, &near], SETTINGS).await;

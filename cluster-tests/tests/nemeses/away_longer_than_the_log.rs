@@ -18,9 +18,16 @@ async fn a_node_that_was_away_longer_than_the_log_comes_back_while_writes_go_on(
     let leader = trial.cluster.leader().await;
     let away = trial.others(leader)[trial.rng.below(2) as usize];
     trial.down(away, AWAY);
-    let applied = trial.cluster.node(away).metric(APPLIED).await.expect("a metric");
     trial.cluster.node_mut(away).kill();
-    trial.until_beyond_the_log(away, applied).await;
+    // Its log may reach beyond what it has applied, but not to a write that began after its death.
+    trial.until_writable(&[leader]).await;
+    let beyond = trial
+        .cluster
+        .node(leader)
+        .metric(APPLIED)
+        .await
+        .expect("a metric");
+    trial.until_beyond_the_log(away, beyond).await;
     trial.revive(away).await;
     let installed = trial.cluster.node(away).metric(SNAPSHOTS_INSTALLED).await;
     assert!(installed > Some(0.0), "it caught up from the log");

@@ -253,11 +253,7 @@ async fn a_file_that_does_not_name_a_backend_which_holds_objects_is_refused() {
     // At a reload: nothing of it is taken.
     two.node.configure(&disk, "");
     two.node.reload("").await;
-    assert!(
-        two.node.log().contains("backend disk holds 2 replicas"),
-        "{}",
-        two.node.log()
-    );
+    two.node.until_logged("backend disk holds 2 replicas").await;
     assert_eq!(two.client().get("/kept/one").await.expect(200).text(), "one");
     two.node.stop().await;
 

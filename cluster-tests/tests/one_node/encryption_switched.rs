@@ -67,11 +67,7 @@ async fn a_node_that_lacks_a_key_in_use_is_not_ready_until_it_has_it_or_nothing_
     node.configure(&key, "");
     node.run();
     serves_but_is_not_ready(&node).await;
-    assert!(
-        node.log().contains("encryption.master_key_file"),
-        "{}",
-        node.log()
-    );
+    node.until_logged("encryption.master_key_file").await;
     s3.get("/sealed/old").await.expect(500);
     s3.put("/sealed/new", CANARY).await.expect(503);
     s3.put("/clear/two", "2").await.expect(200);

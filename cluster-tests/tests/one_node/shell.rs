@@ -190,7 +190,28 @@ async fn every_metric_that_is_served_is_on_the_reference_page_with_its_kind_and_
     node.reload("").await;
 
     let page = page();
-    let text = node.metrics().await;
+    // What this test did must have been counted, under the names that dashboards know. Gauges follow a little later.
+    let counted = [
+        "s3o_requests_total{method=\"GET\",status_code=\"206\"} 1",
+        "s3o_auth_errors_total{reason=",
+        "s3o_encryption_operations_total{op=\"encrypt\"} 1",
+        "s3o_encryption_operations_total{op=\"decrypt\"} 1",
+        "s3o_encryption_operations_total{op=\"decrypt_range\"} 1",
+        "s3o_integrity_checks_total{operation=\"read\"} 2",
+        "s3o_cleanup_queue_processed_total{status=\"success\"} 1",
+        "s3o_cleanup_queue_depth 0",
+        "s3o_quota_bytes_used{backend=\"disk\"} 0",
+        "s3o_quota_orphan_bytes{backend=\"disk\"} 0",
+        "s3o_config_reloads_total{status=\"ok\"} 1",
+    ];
+    let text = wait::until("what was done, in the metrics", PATIENCE, || async {
+        let text = node.metrics().await;
+        match counted.iter().find(|line| !text.contains(&format!("\n{line}"))) {
+            Some(line) => Err(format!("{line} is missing:\n{text}")),
+            None => Ok(text),
+        }
+    })
+    .await;
     let kinds: BTreeMap<&str, &str> = text
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '))
@@ -221,22 +242,6 @@ async fn every_metric_that_is_served_is_on_the_reference_page_with_its_kind_and_
             "{line}"
         );
         served.insert(name.to_owned());
-    }
-    // What this test did must have been counted, under the names that dashboards know.
-    for line in [
-        "s3o_requests_total{method=\"GET\",status_code=\"206\"} 1",
-        "s3o_auth_errors_total{reason=",
-        "s3o_encryption_operations_total{op=\"encrypt\"} 1",
-        "s3o_encryption_operations_total{op=\"decrypt\"} 1",
-        "s3o_encryption_operations_total{op=\"decrypt_range\"} 1",
-        "s3o_integrity_checks_total{operation=\"read\"} 2",
-        "s3o_cleanup_queue_processed_total{status=\"success\"} 1",
-        "s3o_cleanup_queue_depth 0",
-        "s3o_quota_bytes_used{backend=\"disk\"} 0",
-        "s3o_quota_orphan_bytes{backend=\"disk\"} 0",
-        "s3o_config_reloads_total{status=\"ok\"} 1",
-    ] {
-        assert!(text.contains(&format!("\n{line}")), "{line} is missing:\n{text}");
     }
     assert!(text.contains("status=\"success\""));
     let rare = ["s3o_tls_handshake_failures_total", "s3o_accept_failures_total"];

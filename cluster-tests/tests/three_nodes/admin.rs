@@ -49,6 +49,16 @@ async fn until(node: &Node, arguments: &[&str], code: i32) -> Said {
     .await
 }
 
+/// Waits until `status` ends with 1 and names this problem. Another one of the same node may come first.
+async fn until_problem(node: &Node, problem: &str) {
+    wait::until(problem, PATIENCE, || async {
+        let said = ask_at(node, &["status"]);
+        let is_told = said.code == 1 && said.out.contains(problem);
+        is_told.then_some(()).ok_or(format!("{said:?}"))
+    })
+    .await;
+}
+
 /// The configuration of a node with another user, in a file of its own.
 fn with_user(node: &Node, name: &str) -> PathBuf {
     let yaml = fs::read_to_string(node.folder().join("holdfast.yaml")).unwrap();
@@ -201,9 +211,8 @@ async fn every_node_tells_the_same_of_the_cluster_and_exit_codes_tell_what_is_wr
     let away = (leader + 1) % 3;
     let asked = (leader + 2) % 3;
     cluster.node_mut(away).kill();
-    let one_less = until(cluster.node(asked), &["status"], 1).await;
     let told = format!("! n{}: the leader has not heard of it for ", away + 1);
-    assert!(one_less.out.contains(&told), "{}", one_less.out);
+    until_problem(cluster.node(asked), &told).await;
     // The next address is tried where nobody answers at the first.
     let mut way = over_the_network(&cluster, away, "ann");
     ask(&way, &["nodes", "list"]).expect(4);
@@ -230,7 +239,12 @@ async fn votes_and_leadership_go_where_an_admin_wants_them_or_he_is_told_why_not
     // An election that comes between is told, and the command is repeated.
     let moved = until(cluster.node(asked), &["nodes", "transfer-leader", &name(heir)], 0).await;
     assert_eq!(moved.words, format!("holdfast: {} leads\n", name(heir)));
-    assert_eq!(role_of(&cluster, heir), "leader");
+    // The one who is asked may be the last to hear of it.
+    wait::until("a new leader", PATIENCE, || async {
+        let role = role_of(&cluster, heir);
+        (role == "leader").then_some(()).ok_or(role)
+    })
+    .await;
 
     ask_at(cluster.node(asked), &["nodes", "demote", &name(old)]).expect(0);
     assert_eq!(role_of(&cluster, old), "learner");
@@ -243,8 +257,7 @@ async fn votes_and_leadership_go_where_an_admin_wants_them_or_he_is_told_why_not
     // It has a vote, and nobody is there who could lead.
     cluster.node_mut(old).kill();
     let away = format!("! {}: the leader has not heard of it for ", name(old));
-    let status = until(cluster.node(asked), &["status"], 1).await;
-    assert!(status.out.contains(&away), "{}", status.out);
+    until_problem(cluster.node(asked), &away).await;
     let refused = ask_at(cluster.node(asked), &["nodes", "transfer-leader", &name(old)]).expect(1);
     assert!(refused.words.contains("has not heard of"), "{}", refused.words);
     cluster.client(asked).put("/still-written", "").await.expect(200);
@@ -373,9 +386,11 @@ async fn a_renewed_certificate_is_shown_after_a_reload_although_the_configuratio
         fs::copy(new.join(file), shared.join(file)).unwrap();
     }
     cluster.node(0).reload("users: nonsense\n").await;
-    let log = cluster.node(0).log();
-    assert!(log.contains("the configuration stays as it was"), "{log}");
-    assert!(is_trusted(&new) && !is_trusted(&old), "{log}");
+    cluster
+        .node(0)
+        .until_logged("the configuration stays as it was")
+        .await;
+    assert!(is_trusted(&new) && !is_trusted(&old), "{}", cluster.node(0).log());
     cluster.assert_no_orphans().await;
 }
 
