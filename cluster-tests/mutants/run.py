@@ -18,8 +18,6 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 BUGS = tomllib.loads((HERE / "bugs.toml").read_text())
 SWITCH = "HOLDFAST_PLANTED_BUG"
-# The packages that may have bugs, by their folders.
-PACKAGES = {"node/src/": "node", "node/planner/src/": "node-planner"}
 # Seconds for one test. One that hangs has caught nothing.
 PATIENCE = 600
 
@@ -29,8 +27,6 @@ def planted():
     files = {}
     for name, bug in BUGS.items():
         path = bug["file"]
-        if not path.startswith(tuple(PACKAGES)):
-            sys.exit(f"{name}: {path} is in none of the packages that are built apart")
         text = files.get(path) or (ROOT / path).read_text()
         tokens = re.findall(r"\w+|\S", bug["find"])
         places = list(re.finditer(r"\s*".join(map(re.escape, tokens)), text))
@@ -50,8 +46,9 @@ def build():
         (tree / path).write_text(text)
     # Without the rest of the workspace, dependencies have other features and are compiled once more.
     command = [os.environ.get("CARGO", "cargo"), "test", "--locked", "--workspace", "--lib", "--no-run"]
-    # Another profile gives their artifacts other names, so no ordinary build takes them for its own.
-    command += [f"--config=profile.dev.package.{package}.debug=false" for package in PACKAGES.values()]
+    # A profile of its own gives the artifacts of all our packages other names than those of ordinary builds and of
+    # deploy/test-upgrade. Under the same name even one without a bug does harm: cargo would watch the copy for changes.
+    command += ['--config=profile.dev.debug="line-directives-only"']
     command += ["--message-format=json-render-diagnostics"]
     built = subprocess.run(command, cwd=tree, stdout=subprocess.PIPE, text=True, check=True)
     messages = map(json.loads, built.stdout.splitlines())
