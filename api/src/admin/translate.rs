@@ -145,7 +145,8 @@ choice!(Role {
     Unknown,
     Leader,
     Follower,
-    Learner
+    Learner,
+    Promoting
 });
 
 message!(

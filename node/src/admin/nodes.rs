@@ -208,7 +208,7 @@ impl Office {
         let overview = self.overview().await?;
         let votes = |node: NodeId| {
             let member = overview.members.iter().find(|member| member.node == node);
-            member.is_some_and(|member| member.role == MemberRole::Voter)
+            member.is_some_and(|member| member.role.votes())
         };
         if !votes(leaver) {
             return Ok(());
@@ -272,7 +272,9 @@ impl Office {
             }
             if Instant::now() >= deadline {
                 return Err(Error::Late(match expected {
-                    MemberRole::Voter => format!("{name} gets its vote once it is there and has caught up"),
+                    MemberRole::Voter | MemberRole::Promoting => {
+                        format!("{name} gets its vote once it is there and has caught up")
+                    }
                     MemberRole::Learner => {
                         format!("{name} loses its vote once the others can go on without it")
                     }

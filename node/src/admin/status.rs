@@ -100,10 +100,7 @@ impl Facts<'_> {
     /// Who leads: answers, and hears of a majority of those who vote.
     fn leader(&self) -> Option<NodeId> {
         let overview = self.overview.as_ref()?;
-        let voters = overview
-            .members
-            .iter()
-            .filter(|member| member.role == MemberRole::Voter);
+        let voters = overview.members.iter().filter(|member| member.role.votes());
         let (there, away): (Vec<_>, Vec<_>) = voters.partition(|member| member.heard.is_some_and(is_recent));
         (there.len() > away.len()).then_some(overview.leader)
     }
@@ -153,6 +150,7 @@ impl Facts<'_> {
         match self.member(id).map(|member| member.role) {
             _ if self.leader() == Some(id) => Role::Leader,
             Some(MemberRole::Voter) => Role::Follower,
+            Some(MemberRole::Promoting) => Role::Promoting,
             Some(MemberRole::Learner) => Role::Learner,
             // Without a leader each node knows of itself alone.
             None if id == self.own.0 && self.leadership.role == raft::Role::Learner => Role::Learner,

@@ -39,7 +39,7 @@ pub struct Member {
     pub name: String,
     /// Where its peers reach it, `host:port`; empty where nobody has said it.
     pub address: String,
-    /// Whether it has a vote. While the voters change, whether it had one before.
+    /// Whether it has a vote.
     pub role: MemberRole,
     /// Index of the last entry that it is known to have.
     pub matched: Option<u64>,
@@ -52,19 +52,35 @@ pub struct Member {
 pub enum MemberRole {
     /// It has a vote.
     Voter,
+    /// It is getting one. It may be needed already, and does not yet stand in for another.
+    Promoting,
     /// It follows and serves without a vote.
     Learner,
 }
 
 impl MemberRole {
-    /// Until both steps of a change are committed, the voters of before can still be needed, and those of after are not
-    /// enough: whoever switched one of the former off on the word of a new role could leave nobody to elect a leader.
-    fn of(node: RaftId, committed: &Membership) -> Self {
+    /// Whether a majority may depend on it.
+    #[must_use]
+    pub fn votes(self) -> bool {
+        self != Self::Learner
+    }
+
+    /// Voters change in two steps. Those of after are needed as soon as the first is appended, those of before until the
+    /// second is committed: whoever switches either off meanwhile may leave nobody who can elect a leader.
+    fn of(node: RaftId, committed: &Membership, effective: &Membership) -> Self {
         // A joint membership names the voters of before first.
-        match committed.get_joint_config().first() {
-            Some(voters) if voters.contains(&node) => Self::Voter,
-            _ => Self::Learner,
+        let before = committed.get_joint_config().first();
+        if before.is_some_and(|voters| voters.contains(&node)) {
+            return Self::Voter;
         }
+        if committed
+            .voter_ids()
+            .chain(effective.voter_ids())
+            .any(|voter| voter == node)
+        {
+            return Self::Promoting;
+        }
+        Self::Learner
     }
 }
 
@@ -143,7 +159,7 @@ impl MetadataHandle {
                 node: NodeId(id),
                 name: peer.name.clone(),
                 address: peer.address.clone(),
-                role: MemberRole::of(id, metrics.committed_membership_config.membership()),
+                role: MemberRole::of(id, metrics.committed_membership_config.membership(), membership),
                 matched,
                 heard,
             }
@@ -169,7 +185,8 @@ impl From<Overview> for wire::Overview {
             node: member.node.0,
             name: member.name,
             address: member.address,
-            voter: member.role == MemberRole::Voter,
+            voter: member.role.votes(),
+            promoting: member.role == MemberRole::Promoting,
             matched: member.matched,
             heard_millis: member.heard.map(millis),
         });
@@ -196,10 +213,10 @@ impl From<wire::Overview> for Overview {
             node: NodeId(seat.node),
             name: seat.name,
             address: seat.address,
-            role: if seat.voter {
-                MemberRole::Voter
-            } else {
-                MemberRole::Learner
+            role: match (seat.voter, seat.promoting) {
+                (true, false) => MemberRole::Voter,
+                (true, true) => MemberRole::Promoting,
+                (false, _) => MemberRole::Learner,
             },
             matched: seat.matched,
             heard: seat.heard_millis.map(Duration::from_millis),
@@ -226,16 +243,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn roles_change_only_when_the_change_is_complete() {
-        let voters_under = |configs: &[[RaftId; 3]]| {
-            let configs = configs.iter().map(|voters| (*voters).into()).collect();
-            let committed = Membership::new_with_defaults(configs, 1..=4);
-            let voters = (1..=4).filter(|node| MemberRole::of(*node, &committed) == MemberRole::Voter);
-            voters.collect::<Vec<_>>()
+    fn roles_are_new_only_when_the_change_is_complete() {
+        use MemberRole::{Learner, Promoting, Voter};
+        let membership = |configs: &[[RaftId; 3]]| {
+            Membership::new_with_defaults(configs.iter().map(|voters| (*voters).into()).collect(), 1..=4)
         };
-        let (before, after) = ([1, 2, 3], [1, 2, 4]);
-        assert_eq!(voters_under(&[before, after]), before);
-        assert_eq!(voters_under(&[after]), after);
+        let (old, new) = ([1, 2, 3], [1, 2, 4]);
+        let [before, joint, after] = [&[old][..], &[old, new], &[new]].map(membership);
+        for (committed, effective, roles) in [
+            (&before, &before, [Voter, Learner]),
+            (&before, &joint, [Voter, Promoting]),
+            (&joint, &joint, [Voter, Promoting]),
+            (&joint, &after, [Voter, Promoting]),
+            (&after, &after, [Learner, Voter]),
+        ] {
+            assert_eq!(
+                [3, 4].map(|node| MemberRole::of(node, committed, effective)),
+                roles
+            );
+        }
     }
 
     #[test]
@@ -256,6 +282,7 @@ mod tests {
             members: vec![
                 member(1, MemberRole::Voter, Some(90), Some(0)),
                 member(2, MemberRole::Learner, None, None),
+                member(3, MemberRole::Promoting, Some(88), Some(5)),
             ],
             reports: vec![Report {
                 session: SessionId(4),

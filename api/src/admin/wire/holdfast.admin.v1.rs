@@ -841,6 +841,8 @@ pub enum Role {
     Follower = 2,
     /// It has no vote.
     Learner = 3,
+    /// It is getting a vote. Until it has it, no node that votes or is to vote should be switched off.
+    Promoting = 4,
 }
 impl Role {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -853,6 +855,7 @@ impl Role {
             Self::Leader => "ROLE_LEADER",
             Self::Follower => "ROLE_FOLLOWER",
             Self::Learner => "ROLE_LEARNER",
+            Self::Promoting => "ROLE_PROMOTING",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -862,6 +865,7 @@ impl Role {
             "ROLE_LEADER" => Some(Self::Leader),
             "ROLE_FOLLOWER" => Some(Self::Follower),
             "ROLE_LEARNER" => Some(Self::Learner),
+            "ROLE_PROMOTING" => Some(Self::Promoting),
             _ => None,
         }
     }

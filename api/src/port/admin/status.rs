@@ -46,6 +46,8 @@ pub enum Role {
     Follower,
     /// It has no vote.
     Learner,
+    /// It is getting a vote. Until it has it, no node that votes or is to vote should be switched off.
+    Promoting,
 }
 
 /// How a node is.

@@ -217,6 +217,25 @@ fn learners_and_those_who_leave_are_told_apart() {
 }
 
 #[test]
+fn those_who_are_getting_a_vote_are_shown_so_and_are_needed_for_a_majority() {
+    let growing = |heard| {
+        status(|facts| {
+            for id in [2, 3] {
+                seat(facts, id).role = MemberRole::Promoting;
+                seat(facts, id).heard = heard;
+            }
+        })
+    };
+    let roles: Vec<_> = growing(Some(Duration::ZERO))
+        .nodes
+        .iter()
+        .map(|node| node.role)
+        .collect();
+    assert_eq!(roles, [Role::Leader, Role::Promoting, Role::Promoting]);
+    assert_eq!(growing(None).leader, None);
+}
+
+#[test]
 fn without_a_leader_that_is_the_only_trouble_and_the_node_that_was_asked_tells_of_itself() {
     let alone = |facts: &mut Facts<'_>| {
         // As a follower sees it whose leader has died.

@@ -116,6 +116,7 @@ fn role(role: Role) -> &'static str {
         Role::Leader => "leader",
         Role::Follower => "follower",
         Role::Learner => "learner",
+        Role::Promoting => "promoting",
     }
 }
 

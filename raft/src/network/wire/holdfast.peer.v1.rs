@@ -442,6 +442,9 @@ pub struct Seat {
     /// How long ago it has answered the leader.
     #[prost(uint64, optional, tag = "6")]
     pub heard_millis: ::core::option::Option<u64>,
+    /// Of a voter: the change that gives it its vote is not complete.
+    #[prost(bool, tag = "7")]
+    pub promoting: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SessionReport {
