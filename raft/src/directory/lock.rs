@@ -13,7 +13,7 @@ const FILE: &str = "LOCK";
 /// Held as long as the directory is open; the kernel lets go of it when the process ends.
 #[derive(Debug)]
 pub(crate) struct DirectoryLock {
-    _file: File,
+    file: File,
 }
 
 impl DirectoryLock {
@@ -29,11 +29,19 @@ impl DirectoryLock {
             .open(&path)
             .map_err(Error::io("open", &path))?;
         match file.try_lock() {
-            Ok(()) => Ok(Self { _file: file }),
+            Ok(()) => Ok(Self { file }),
             Err(TryLockError::WouldBlock) => Err(Error::InUse {
                 path: directory.to_owned(),
             }),
             Err(TryLockError::Error(source)) => Err(Error::io("lock", &path)(source)),
         }
+    }
+}
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process holds a copy of the descriptor until it has begun its program. Where
+        // this fails, the lock ends with the last copy.
+        let _ = self.file.unlock();
     }
 }
