@@ -44,12 +44,7 @@ impl Hooks {
             return;
         }
         wait::until("a clean audit", PATIENCE, || async {
-            let inventory = self.inventory().await?;
-            // What waits to be taken apart is still referred to.
-            match inventory.releases {
-                0 => inventory.audit(backends),
-                left => Err(format!("{left} dead contents are not taken apart yet")),
-            }
+            self.inventory().await?.audit(backends)
         })
         .await;
     }

@@ -2,9 +2,10 @@
 //! process, and the backend holds nothing that no row refers to.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use cluster_tests::s3::etag_of;
-use cluster_tests::{Client, Node, NodeConfig, Rng, backend};
+use cluster_tests::{Client, Node, NodeConfig, Rng, backend, wait};
 use http::Method;
 
 /// Objects of the churn; few, so that they are overwritten and deleted often.
@@ -137,8 +138,8 @@ async fn refused_and_aborted_uploads_leave_nothing_behind() {
     s3.send(Method::DELETE, "/b-1/big", &[("uploadId", &upload)], &[], "")
         .await
         .expect(204);
+    until_holding(&node, 1).await;
     node.assert_no_orphans().await;
-    assert_eq!(backend::attempts(node.backend()).len(), 1);
     assert_eq!(s3.get("/b-1/taken").await.expect(200).text(), "first");
 }
 
@@ -201,20 +202,7 @@ async fn a_multipart_upload_becomes_one_object_at_once() {
     assert_eq!(again.element("ETag"), Some(etag));
     node.assert_no_orphans().await;
     s3.delete("/parts/o").await.expect(204);
-    // What died as a whole is taken apart in steps, after the answer.
-    cluster_tests::wait::until(
-        "the end of the parts",
-        std::time::Duration::from_secs(60),
-        || async {
-            let left = backend::attempts(node.backend());
-            if left.is_empty() {
-                Ok(())
-            } else {
-                Err(format!("{left:?}"))
-            }
-        },
-    )
-    .await;
+    until_holding(&node, 0).await;
     node.assert_no_orphans().await;
 }
 
@@ -271,4 +259,13 @@ async fn verify(s3: &Client, model: &BTreeMap<String, Vec<u8>>) {
         let got = s3.get(&format!("/churn/{key}")).await.expect(200);
         assert!(got.body == *body, "{key}");
     }
+}
+
+/// What died as a whole is taken apart in steps, after the answer.
+async fn until_holding(node: &Node, attempts: usize) {
+    wait::until("the end of the parts", Duration::from_secs(60), || async {
+        let left = backend::attempts(node.backend());
+        (left.len() == attempts).then_some(()).ok_or(format!("{left:?}"))
+    })
+    .await;
 }
