@@ -132,8 +132,10 @@ fn no_log_line_shows_a_secret_however_much_is_logged() {
     stream.read_to_string(&mut answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 4"), "{answer}");
     running.signal("HUP");
+    let mut log = running.until_logged("reloading");
     running.signal("TERM");
-    let (code, _, log) = running.end();
+    let (code, _, rest) = running.end();
+    log += &rest;
     assert_eq!(code, Some(0), "{log}");
 
     let secret = words

@@ -51,10 +51,11 @@ fn the_service_manager_hears_that_the_process_lives_as_often_as_it_asks_for() {
     let mut running = manager.serve(&folder, &path, &[("WATCHDOG_USEC", "300000")]);
     manager.until("READY=1");
     let begun = Instant::now();
+    manager.catch_up();
     for _ in 0..4 {
         manager.until("WATCHDOG=1");
     }
-    // One may have waited already; the others come every 150 ms.
+    // The first may come at once, and late; the others come every 150 ms.
     assert!(begun.elapsed() >= Duration::from_millis(300));
     running.signal("TERM");
     manager.until("STOPPING=1");

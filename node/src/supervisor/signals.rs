@@ -20,7 +20,7 @@ pub(crate) enum Signal {
     TellDigest,
 }
 
-/// The signals of a process, in the order in which they came.
+/// The signals of a process, in the order in which they were noticed: of two that come at once, either may be first.
 pub(crate) struct Signals {
     received: mpsc::Receiver<Signal>,
     receiving: Option<JoinHandle<()>>,

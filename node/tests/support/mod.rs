@@ -65,6 +65,17 @@ impl Running {
         assert!(sent.success());
     }
 
+    /// Reads standard error to the end of these words, and no further. Returns what it has read.
+    pub(crate) fn until_logged(&mut self, words: &str) -> String {
+        let (stderr, mut log) = (self.0.stderr.as_mut().unwrap(), Vec::new());
+        while !log.ends_with(words.as_bytes()) {
+            let mut byte = [0];
+            stderr.read_exact(&mut byte).unwrap();
+            log.extend(byte);
+        }
+        String::from_utf8(log).unwrap()
+    }
+
     /// Waits for the end; returns the code and what was left of standard output and error.
     pub(crate) fn end(&mut self) -> (Option<i32>, String, String) {
         let mut rest = (String::new(), String::new());
@@ -95,6 +106,13 @@ impl Manager {
             .spawn()
             .unwrap();
         Running(child)
+    }
+
+    /// Forgets what it was told and has not read.
+    pub(crate) fn catch_up(&self) {
+        self.0.set_nonblocking(true).unwrap();
+        while self.0.recv(&mut [0; 512]).is_ok() {}
+        self.0.set_nonblocking(false).unwrap();
     }
 
     /// Waits until it is told `line`; returns that message, and all lines of those before it.

@@ -1,5 +1,6 @@
 //! A node that was away longer than the log reaches back.
 
+use std::path::Path;
 use std::time::Duration;
 
 use raft::CompactionLimits;
@@ -50,7 +51,7 @@ async fn a_snapshot_arrives_over_links_that_break_again_and_again() {
     let away = (cluster.leader(0).await + 1) % 3;
     cluster.shut_down(away).await;
     write_past_the_log(&cluster, (away + 1) % 3).await;
-    let limit = limit_below_a_snapshot(&cluster);
+    let limit = limit_below_a_snapshot(&cluster, cluster.leader((away + 1) % 3).await).await;
     for other in (0..3).filter(|other| *other != away) {
         cluster
             .net
@@ -66,21 +67,37 @@ async fn a_snapshot_arrives_over_links_that_break_again_and_again() {
 }
 
 /// Bytes of a stream that carries each file of a snapshot, but not all of them.
-fn limit_below_a_snapshot(cluster: &Cluster) -> u64 {
-    let sizes = |number: usize| -> Vec<u64> {
-        let snapshots = std::fs::read_dir(cluster.folder(number).join("data/snapshots")).unwrap();
-        let newest = snapshots.map(|entry| entry.unwrap().path()).max().unwrap();
-        let files = std::fs::read_dir(newest).unwrap();
-        files
-            .map(|file| file.unwrap().metadata().unwrap().len())
-            .collect()
-    };
-    let sizes = sizes(cluster.running().next().unwrap());
+async fn limit_below_a_snapshot(cluster: &Cluster, leader: usize) -> u64 {
+    let folder = cluster.folder(leader).join("data/snapshots");
+    let sizes = soon("a snapshot that is complete", async {
+        loop {
+            match sizes_of_newest(&folder) {
+                Some(sizes) => return sizes,
+                None => tokio::time::sleep(Duration::from_millis(10)).await,
+            }
+        }
+    })
+    .await;
     let (total, largest) = (sizes.iter().sum::<u64>(), *sizes.iter().max().unwrap());
     // What HTTP/2 and the announcement of the snapshot add.
     let limit = largest + (8 << 10);
     assert!(limit < total, "one stream carries it all: {sizes:?}");
     limit
+}
+
+/// `None` while one is being built, and where the newest is superseded meanwhile.
+fn sizes_of_newest(folder: &Path) -> Option<Vec<u64>> {
+    let names = std::fs::read_dir(folder)
+        .ok()?
+        .map(|entry| entry.unwrap().file_name());
+    // What is being built is named `tmp-…`, and sorts last.
+    let newest = names
+        .max()
+        .filter(|name| name.as_encoded_bytes()[0].is_ascii_digit())?;
+    let files = std::fs::read_dir(folder.join(newest)).ok()?;
+    files
+        .map(|file| Some(file.ok()?.metadata().ok()?.len()))
+        .collect()
 }
 
 /// Generations of the state beyond the first: each is an installed snapshot.

@@ -449,18 +449,15 @@ mod tests {
 
     #[tokio::test]
     async fn whoever_comes_while_every_thread_hangs_is_refused_at_once() {
-        let limits = Limits {
-            stalled: Duration::from_millis(50),
-            ..PATIENT
-        };
-        let threads = threads(limits);
-        let (release, hanging) = hang(&threads, limits.threads - 1);
+        let threads = threads(PATIENT);
+        let let_time_pass = || threads.shared.pool.lock().stirred -= PATIENT.stalled;
+        let (release, hanging) = hang(&threads, PATIENT.threads - 1);
         // One that is free is enough.
-        thread::sleep(2 * limits.stalled);
+        let_time_pass();
         soon(threads.step(|| Ok(()))).await.unwrap();
         let (more, last) = hang(&threads, 1);
         let queued = threads.step(|| Ok(1));
-        thread::sleep(2 * limits.stalled);
+        let_time_pass();
         let refused = threads.step(|| Ok(2));
         let failure = refused.now_or_never().expect("at once").unwrap_err();
         assert!(format!("{failure:?}").contains("Throttled"), "{failure:?}");

@@ -119,11 +119,13 @@ async fn discards_that_do_not_get_through_are_kept() {
     let jobs = Jobs::start(world.take_jobs());
     let script = &world.backends[0].script;
     world.put("before", &bytes(1, 10)).await.unwrap();
-    script.on(
-        Operation::Put,
-        When::First(1),
-        Fault::FailAfter(|| ErrorKind::Unavailable),
-    );
+    script.add(Rule {
+        operation: Some(Operation::Put),
+        // An attempt, and not the keyring, which a job writes whenever it likes.
+        key: KeyFilter::Contains(format!("/{}-", world.identity.cluster)),
+        when: When::First(1),
+        fault: Fault::FailAfter(|| ErrorKind::Unavailable),
+    });
     let failed = world.put("k", &bytes(2, 10)).await;
     assert!(matches!(failed, Err(Error::Unavailable { .. })), "{failed:?}");
     until("the deletion", || async {

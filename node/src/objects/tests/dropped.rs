@@ -11,19 +11,25 @@ use crate::testing::{Options, TestBody, World, bytes, key_of, poll_times};
 
 /// A request that has not ended after so many polls never ends.
 const MOST_POLLS: usize = 2_000;
+/// One that ends in its first poll so many times never waits.
+const MOST_UNWAITED: usize = 20;
 
 /// Drops a request after its first poll, after its second one, and so on, until it is not dropped any
 /// more. After each of them what it left is known to the state.
 macro_rules! dropped_everywhere {
     ($world:ident, |$n:ident| $request:expr, $check:expr) => {
+        let mut unwaited = 0;
         for $n in 0..MOST_POLLS {
-            let ended = poll_times($request, $n).await.is_some();
+            let polls = $n - unwaited;
+            let ended = poll_times($request, polls).await.is_some();
             $world.assert_handed_over().await;
             $check($n, ended).await;
-            if ended {
-                assert!($n > 1, "it never waited");
+            if ended && polls > 1 {
                 break;
             }
+            // Raft's own threads may answer within the first poll. That poll is repeated.
+            unwaited += usize::from(ended);
+            assert!(unwaited < MOST_UNWAITED, "it never waits");
             assert!($n + 1 < MOST_POLLS, "it never ends");
         }
     };
