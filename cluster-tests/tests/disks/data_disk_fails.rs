@@ -18,6 +18,8 @@ const ROOM: u64 = 256 << 10;
 const BITE: u64 = 8 << 10;
 /// Time between two bites.
 const PAUSE: Duration = Duration::from_millis(20);
+/// Less than a first start writes. What it uses is no measure: nearly all of that is reserved for logs, which do without.
+const FIRST_START: u64 = 16 << 10;
 /// What the system says of a full disk.
 const NO_SPACE: &str = "No space left on device";
 /// The exit code of a node that served and could not go on.
@@ -125,7 +127,7 @@ async fn a_first_start_on_a_failing_disk_says_so_and_is_completed_on_one_that_is
         let disk = Disk::mount(test).expect("a second mount");
         let mut node = new_node(&disk);
         let (cause, words) = if round % 2 == 0 {
-            let budget = rng.below(needed.space.used);
+            let budget = rng.below(FIRST_START);
             disk.set_space_budget(Some(budget)).expect("a small disk");
             (format!("{budget} bytes"), NO_SPACE)
         } else {
@@ -160,7 +162,8 @@ async fn a_first_start_on_a_failing_disk_says_so_and_is_completed_on_one_that_is
         node.assert_no_orphans().await;
     }
     say(&format!("{test}: {refused:?} of {} each refused", rounds()));
-    assert!(refused != [0; 2], "no first start has failed");
+    assert_eq!(refused[0], rounds(), "a first start had room");
+    assert!(refused[1] > 0, "no sync of a first start has failed");
 }
 
 /// Leaves `room` bytes free and takes them bit by bit. What is in use is looked at each time: a node that has
