@@ -1,4 +1,4 @@
-//! Where attempts lie: their addresses in the state, and the physical keys that follow from them.
+//! Attempt addresses in the state, and the physical keys derived from them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -20,7 +20,7 @@ record! {
     pub struct AttemptAddress {
         /// The backend.
         1 => backend: BackendId,
-        /// The life of the cluster in which its epoch was opened.
+        /// The incarnation in which its epoch was opened.
         2 => incarnation: IncarnationCounter,
         /// The epoch.
         3 => epoch: EpochId,
@@ -63,7 +63,7 @@ record! {
 pub struct PhysicalKey {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The life of the cluster in which the epoch was opened.
+    /// The incarnation in which the epoch was opened.
     pub incarnation: Incarnation,
     /// The epoch.
     pub epoch: EpochId,
@@ -79,12 +79,12 @@ impl PhysicalKey {
         format!("{FOLDER}/{cluster}-{incarnation}/{:016x}/", epoch.0)
     }
 
-    /// Prefix of all keys of a life, with the slash that ends it.
+    /// Prefix of all keys of an incarnation, with the slash that ends it.
     pub fn life_prefix(cluster: ClusterId, incarnation: Incarnation) -> String {
         format!("{FOLDER}/{cluster}-{incarnation}/")
     }
 
-    /// Stands before all keys of lives of this number and later ones, and after those of earlier ones.
+    /// Sorts before all keys of this and later incarnations, and after those of earlier ones.
     pub fn lives_from(cluster: ClusterId, counter: IncarnationCounter) -> String {
         format!("{FOLDER}/{cluster}-{:08x}", counter.0)
     }

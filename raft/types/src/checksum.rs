@@ -1,4 +1,4 @@
-//! Checksums: of blobs as they are stored, and those that S3 clients choose.
+//! Checksums of stored blobs, and checksums requested by S3 clients.
 
 use std::fmt;
 

@@ -1,19 +1,19 @@
-//! Feature levels: what every node of a cluster has to know before one of them does it.
+//! Feature levels: new behaviour is enabled only once every node supports it.
 //!
-//! What changes the outcome of a command, or writes a row or command that an earlier release cannot read, is a
-//! [`Feature`] and switched on by a level. The level stands in the state ([`Identity`](crate::records::Identity)).
-//! It never falls, and nobody but an operator raises it (`holdfast admin upgrade finalize`), so that until then
-//! every node can go back to the release before.
+//! Anything that changes the outcome of a command, or writes a row or command that an earlier release cannot read, is
+//! a [`Feature`] gated by a level. The level is stored in the state ([`Identity`](crate::records::Identity)). It
+//! never decreases and only an operator raises it (`holdfast admin upgrade finalize`). Until then, every node can be
+//! downgraded to the previous release.
 //!
-//! | level | what it switches on |
+//! | level | features enabled |
 //! |---|---|
 //! | 1 | nothing: the first data directories |
 //! | 2 | [`Feature::NodeAddresses`] |
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
 //!
-//! To add one: a variant of [`Feature`] with the next level, [`FeatureLevel::NEWEST`], this table, and that of
-//! `docs/guides/upgrade.md`. What a level has switched on stays as it is: logs are applied anew.
+//! To add a level, add a [`Feature`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
+//! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
 
 use std::fmt;
 
@@ -28,8 +28,8 @@ pub struct FeatureLevel(pub u32);
 pub enum Feature {
     /// Nodes note in the table of nodes where they are reached.
     NodeAddresses,
-    /// The end of a quarantine covers all that its life has written, also where the restored state has never heard
-    /// of it.
+    /// The end of a quarantine covers all that its incarnation has written, also where the restored state has never
+    /// heard of it.
     WholeLifeSweeps,
     /// The settings may ask for several copies, name failure domains, and spread objects over backends.
     Copies,
@@ -50,15 +50,15 @@ pub enum Feature {
 pub enum UnknownLevel {
     /// It was raised beyond what this release knows.
     #[error(
-        "the cluster is at feature level {0}, and this release knows none above {newest}: run the release that the \
-         other nodes run, or a later one",
+        "the cluster is at feature level {0}, but this release supports at most {newest}: run the release \
+         that the other nodes run, or a later one",
         newest = FeatureLevel::NEWEST
     )]
     Above(FeatureLevel),
     /// It was not raised before this release was installed.
     #[error(
-        "the cluster is at feature level {0}, and this release knows none below {oldest}: run the release from before, \
-         raise the level with `holdfast admin upgrade finalize`, and install this one again",
+        "the cluster is at feature level {0}, but this release requires at least {oldest}: run the previous \
+         release, raise the level with `holdfast admin upgrade finalize`, and install this release again",
         oldest = FeatureLevel::OLDEST
     )]
     Below(FeatureLevel),
@@ -124,14 +124,14 @@ impl Feature {
     pub const fn summary(self) -> &'static str {
         match self {
             Self::NodeAddresses => {
-                "nodes tell the cluster where they are reached, each from its next start on"
+                "nodes register their address with the cluster, each from its next start on"
             }
             Self::WholeLifeSweeps => "`holdfast admin quarantine end`",
-            Self::Rebuild => "`holdfast admin rebuild`; a rebuild raises the level by itself",
+            Self::Rebuild => "`holdfast admin rebuild`; a rebuild raises the level automatically",
             Self::Quotas => "`quota_bytes`",
             Self::Drains => "`holdfast admin backends attach`, `drain` and `remove`",
             Self::JobControl => "`holdfast admin jobs pause` and `run`",
-            Self::Copies => "several copies, failure domains and `routing_strategy: spread`",
+            Self::Copies => "multiple replicas, failure domains and `routing_strategy: spread`",
             Self::S3Backends => "backends of type `s3`",
         }
     }

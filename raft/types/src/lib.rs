@@ -1,15 +1,15 @@
-//! Vocabulary of the replicated metadata: ids, names, records, commands, outcomes, key layouts.
+//! Types of the replicated metadata: ids, names, records, commands, outcomes, key layouts.
 //!
-//! Passive data without IO, shared by everything that speaks about the state. What the values mean to each
-//! other, and how commands change them, stands in `raft-machine`.
+//! Plain data without IO, shared by all code that uses the state. `raft-machine` implements the relationships between
+//! the values and the effects of commands.
 //!
-//! - [`ids`], [`names`], [`address`]: who and where things are;
-//! - [`records`]: what rows hold; [`keys`]: where they stand;
-//! - [`Command`] in its [`Envelope`]: what can be done; [`Outcome`], [`Rejection`]: what became of it;
-//! - [`feature_level`]: what of all this is switched on;
-//! - [`codec`]: how all of them are encoded; [`limits`]: bounds that are part of the format.
+//! - [`ids`], [`names`], [`address`]: identifiers and locations;
+//! - [`records`]: row values; [`keys`]: row keys;
+//! - [`Command`] in its [`Envelope`]: changes to the state; [`Outcome`], [`Rejection`]: their results;
+//! - [`feature_level`]: which features are enabled;
+//! - [`codec`]: the encoding; [`limits`]: limits that are part of the format.
 //!
-//! Nothing here reads a clock, draws a random number, or knows a configuration.
+//! This crate does not read clocks or configuration, or generate random numbers.
 
 pub mod address;
 pub mod checksum;

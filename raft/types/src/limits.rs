@@ -1,4 +1,4 @@
-//! Bounds that belong to the format of the state. They are the same on every node of every version.
+//! Limits that are part of the state format. They are the same on every node and in every release.
 
 /// Rows that one command may write. A long apply stops all later commands on every node.
 pub const ROWS_WRITTEN: usize = 1_000;
@@ -69,7 +69,7 @@ pub const INCIDENTS: u32 = 1_000;
 /// Findings of a rebuild that one command forgets: well within the bound of rows.
 pub const FINDINGS_FORGOTTEN: usize = 500;
 
-/// Nodes of a cluster, learners included: a new life takes all of an earlier one out in one command.
+/// Maximum nodes in a cluster, including learners: a new incarnation removes all previous nodes in one command.
 pub const NODES: usize = 200;
 
 /// What is left of a quota is cut into so many portions for each node, and a reservation gets one of them to spare

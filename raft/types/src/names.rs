@@ -1,4 +1,4 @@
-//! Names that people give: checked once, then carried as types of their own.
+//! User-supplied names, validated once and then passed around as distinct types.
 
 use std::fmt;
 use std::str::FromStr;
@@ -121,25 +121,25 @@ fn is_bucket_byte(byte: u8) -> bool {
 fn check_bucket(name: &str) -> Result<(), &'static str> {
     let bytes = name.as_bytes();
     if !(3..=63).contains(&bytes.len()) {
-        return Err("it has 3 to 63 characters");
+        return Err("it must have 3 to 63 characters");
     }
     if !bytes
         .iter()
         .all(|&byte| is_bucket_byte(byte) || byte == b'.' || byte == b'-')
     {
-        return Err("it consists of lower-case letters, digits, dots and hyphens");
+        return Err("it must contain only lower-case letters, digits, dots and hyphens");
     }
     let ends_well = |byte: Option<&u8>| byte.is_some_and(|&byte| is_bucket_byte(byte));
     if !ends_well(bytes.first()) || !ends_well(bytes.last()) {
-        return Err("it begins and ends with a letter or digit");
+        return Err("it must begin and end with a letter or digit");
     }
     if name.contains("..") {
-        return Err("two dots do not stand side by side");
+        return Err("it must not contain two adjacent dots");
     }
     // Four groups of digits, also those that no address can have (`999.1.1.1`).
     let is_number = |group: &str| !group.is_empty() && group.bytes().all(|byte| byte.is_ascii_digit());
     if name.split('.').count() == 4 && name.split('.').all(is_number) {
-        return Err("it is not formatted as an IP address");
+        return Err("it must not be formatted as an IP address");
     }
     if ["xn--", "sthree-", "amzn-s3-demo-"]
         .iter()
@@ -158,24 +158,24 @@ fn check_bucket(name: &str) -> Result<(), &'static str> {
 
 fn check_label(name: &str) -> Result<(), &'static str> {
     if !(1..=63).contains(&name.len()) {
-        return Err("it has 1 to 63 characters");
+        return Err("it must have 1 to 63 characters");
     }
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
     if !name.bytes().all(allowed) {
-        return Err("it consists of letters, digits, dots, hyphens and underscores");
+        return Err("it must contain only letters, digits, dots, hyphens and underscores");
     }
     if !name.as_bytes().first().is_some_and(u8::is_ascii_alphanumeric) {
-        return Err("it begins with a letter or digit");
+        return Err("it must begin with a letter or digit");
     }
     Ok(())
 }
 
 fn check_principal(name: &str) -> Result<(), &'static str> {
     if !(1..=128).contains(&name.len()) {
-        return Err("it has 1 to 128 bytes");
+        return Err("it must have 1 to 128 bytes");
     }
     if name.chars().any(char::is_control) {
-        return Err("it has no control characters");
+        return Err("it must not contain control characters");
     }
     Ok(())
 }
@@ -206,10 +206,10 @@ impl ObjectKey {
 
     fn check(key: &[u8]) -> Result<(), &'static str> {
         if !(1..=Self::MAX_LENGTH).contains(&key.len()) {
-            return Err("it has 1 to 1,024 bytes");
+            return Err("it must have 1 to 1,024 bytes");
         }
         if std::str::from_utf8(key).is_err() {
-            return Err("it is UTF-8");
+            return Err("it must be valid UTF-8");
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! What an instance shows to join a cluster.
+//! The token that a node presents to join a cluster.
 
 use std::fmt;
 use std::str::FromStr;
@@ -29,7 +29,7 @@ impl JoinToken {
         }
     }
 
-    /// What is kept of the secret: nobody finds 256 random bits from it.
+    /// The stored hash of the secret. The secret has 256 random bits, so it cannot be recovered from the hash.
     pub fn digest(&self) -> Digest {
         let mut hash = Sha256::new();
         hash.update(b"holdfast/join-token/1");
@@ -52,7 +52,7 @@ impl fmt::Debug for JoinToken {
 
 /// A text that is no token. Does not repeat it: it may be a secret all the same.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-#[error("it is not a token to join a cluster with: these look like hfjoin-DIGITS-DIGITS")]
+#[error("invalid join token: expected the format hfjoin-DIGITS-DIGITS")]
 pub struct InvalidToken;
 
 impl FromStr for JoinToken {

@@ -16,13 +16,13 @@ pub struct DecodeError {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum Problem {
     /// The bytes end within a field, or a length points beyond the end.
-    #[error("the bytes end within the field")]
+    #[error("the field is truncated")]
     Truncated,
     /// The key of a field is not one that protobuf allows here.
     #[error("wire type {0} is not used by this format")]
     WireType(u64),
     /// The field has another wire type than its declaration.
-    #[error("the wire type does not fit the declaration")]
+    #[error("the wire type does not match the declaration")]
     Mismatch,
     /// No field of this number is declared.
     #[error("field number {0} is unknown")]
@@ -40,7 +40,7 @@ pub enum Problem {
     #[error("{0}")]
     Invalid(String),
     /// A field that may stand once stands twice.
-    #[error("the field stands twice")]
+    #[error("the field occurs twice")]
     Repeated,
     /// A field without a default is missing.
     #[error("the field is missing")]

@@ -1,14 +1,13 @@
-//! The encoding of records and commands: protobuf on the wire, typed Rust values in memory.
+//! Encoding of records and commands: protobuf on the wire, typed Rust values in memory.
 //!
-//! Generated protobuf structs hold bare integers and byte vectors; records made of typed ids would then have
-//! to be converted at every read and write. So the few rules that the state needs are stated here once, as
-//! two traits and three macros, on the wire primitives of `prost`:
+//! Generated protobuf structs hold bare integers and byte vectors, so records with typed ids would need a conversion
+//! on every read and write. Instead, two traits and three macros implement these rules on `prost`'s wire primitives:
 //!
-//! - fields are written in the order of the declaration, so that equal values have equal bytes on every node;
+//! - fields are written in declaration order, so equal values have equal encodings on every node;
 //! - scalars equal to their default are omitted, as in proto3; there are no maps and no floating point;
-//! - decoding is strict: an unknown field, an unknown enum number, a repeated singular field or a missing
-//!   required field is an error. A node that does not understand all of a row or command must not go on
-//!   with the rest of it; new fields appear only under a raised feature level.
+//! - decoding is strict: an unknown field, an unknown enum number, a repeated singular field or a missing required
+//!   field is an error. A node must not act on a row or command that it only partly understands; new fields appear
+//!   only at a higher feature level.
 
 mod error;
 mod macros;

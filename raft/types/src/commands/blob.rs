@@ -61,7 +61,7 @@ record! {
     pub struct NewReplica {
         /// The backend.
         1 => backend: BackendId,
-        /// The life of the cluster; that of the epoch.
+        /// The incarnation of the cluster; that of the epoch.
         2 => incarnation: IncarnationCounter,
         /// The epoch, opened by the session that sends the command and not sealed.
         3 => epoch: EpochId,

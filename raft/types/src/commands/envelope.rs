@@ -44,9 +44,9 @@ choice! {
         2 => OpenSession(OpenSession),
         /// Everything else. A repetition is known by its number.
         3 => Numbered(Numbered),
-        /// Somebody joins or has left. A repetition is known by the node.
+        /// A node joins or has left. A duplicate is recognised by the node that it names.
         4 => Member(MemberChange),
-        /// Begins a new life on a restored or recovered state. A repetition finds it begun.
+        /// Starts a new incarnation on a restored or recovered state. Idempotent.
         5 => BeginLife(BeginLife),
         /// A step of a rebuild. Applied offline, and so never repeated.
         6 => Adopt(Adopt),

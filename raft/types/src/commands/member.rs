@@ -1,4 +1,4 @@
-//! Who belongs to the cluster, and who has a vote.
+//! Commands for cluster membership and voters.
 
 use crate::codec::{choice, record};
 use crate::digest::Digest;
@@ -20,8 +20,8 @@ record! {
 }
 
 record! {
-    /// Lets a node leave. The leader takes it out of the membership and then removes its row. There is no
-    /// way back: whoever has left joins anew.
+    /// Marks a node as leaving. The leader removes it from the membership and then deletes its row. Irreversible: the
+    /// node can only join again as a new member.
     #[derive(Copy)]
     pub struct RetireNode {
         /// The node.

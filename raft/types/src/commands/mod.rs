@@ -1,8 +1,8 @@
-//! What can be done to the state.
+//! The commands that change the state.
 //!
-//! A command is proposed in an [`Envelope`], encoded, and applied by every node in the order of the log.
-//! All ids of new rows that must not collide across retries are either drawn by the proposer (blobs,
-//! uploads) or counted in apply (everything else).
+//! A command is proposed in an [`Envelope`], encoded, and applied by every node in log order. Ids of new rows must
+//! not collide across retries, so they are either generated randomly by the proposer (blobs, uploads) or allocated
+//! from a counter in apply (everything else).
 
 mod backend;
 mod backup;
@@ -154,7 +154,7 @@ choice! {
         /// Notes where the keyring was written.
         73 => RecordKeyring(RecordKeyring),
 
-        /// Lets the epochs of an earlier life be swept.
+        /// Lets the epochs of an earlier incarnation be swept.
         80 => EndQuarantine(EndQuarantine),
         /// Announces a backup.
         81 => BeginBackup(BeginBackup),

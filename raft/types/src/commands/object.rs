@@ -49,7 +49,7 @@ record! {
     /// When a request began: after everything that was applied up to this index.
     #[derive(Copy)]
     pub struct OrderStamp {
-        /// The life of the cluster.
+        /// The incarnation of the cluster.
         1 => incarnation: IncarnationCounter,
         /// Read index of the request's barrier.
         2 => read_index: u64,

@@ -8,14 +8,14 @@ use crate::records::{FindingKind, FindingRecord, Versioning};
 choice! {
     /// One step by which a rebuild enters what it has found on the backends. Applied offline, never from a log.
     ///
-    /// The only command that may name attempts of an earlier life, and it names no others. A step that is rejected
-    /// hands nothing over for deletion.
+    /// The only command that may name attempts of an earlier incarnation, and it names no others. A step that is
+    /// rejected hands nothing over for deletion.
     pub enum Adopt {
         /// Forgets some findings of an earlier rebuild that the backup holds, and that rebuild with the last.
         1 => Forget,
         /// Begins a rebuild. The steps below need one that is not accepted yet.
         2 => Begin(BeginRebuild),
-        /// An earlier life, by which replicas can be addressed from now on.
+        /// An earlier incarnation, by which replicas can be addressed from now on.
         3 => Life(Incarnation),
         /// A backend, as its identity describes it.
         4 => Backend(AdoptBackend),
@@ -43,7 +43,7 @@ record! {
     pub struct BeginRebuild {
         /// The cluster, as its backends name it.
         1 => cluster: ClusterId,
-        /// The newest life that they tell of. Taken only where there is no state.
+        /// The newest incarnation that they mention. Used only if there is no state.
         2 => incarnation: Incarnation,
         /// Salt of the key derivation. Likewise.
         3 => domain: EncryptionDomain,

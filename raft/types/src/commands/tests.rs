@@ -1,4 +1,4 @@
-//! The wire format of commands: read back as written, complete, and pinned.
+//! The wire format of commands: round trips, completeness and pinned encodings.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
 use std::collections::BTreeSet;
@@ -440,7 +440,7 @@ fn a_digest_of_parts_tells_numbers_blobs_and_their_order_apart() {
     assert_eq!(digest(&[(1, &[a]), (2, &[b])]), all[7]);
 }
 
-/// The budget of issue 2: under 400 bytes of state per object, with keys of 40 bytes, two copies and
+/// Size budget: under 400 bytes of state per object, with keys of 40 bytes, two replicas and
 /// encryption. The store adds about 16 bytes per row and takes some away by compression.
 #[test]
 fn an_object_of_two_copies_costs_less_than_400_bytes_of_rows() {

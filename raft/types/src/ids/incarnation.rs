@@ -5,15 +5,15 @@ use super::{IncarnationCounter, InvalidId, parse_hex};
 use crate::codec::record;
 
 impl IncarnationCounter {
-    /// The life that bootstrap begins.
+    /// The incarnation that bootstrap begins.
     pub const FIRST: Self = IncarnationCounter(1);
 }
 
 record! {
-    /// One life of a cluster. The counter orders, the tag tells two restores of one backup apart.
+    /// One incarnation of a cluster. The counter orders, the tag tells two restores of one backup apart.
     #[derive(Copy, Hash)]
     pub struct Incarnation {
-        /// The number of this life, from 1.
+        /// The number of this incarnation, from 1.
         1 => counter: IncarnationCounter,
         /// Drawn together with it.
         2 => tag: u64,

@@ -1,4 +1,4 @@
-//! Typed identities. None is ever used twice, and every one has a key encoding that keeps its order.
+//! Typed ids. Ids are never reused, and each has an order-preserving key encoding.
 
 mod drawn;
 mod incarnation;

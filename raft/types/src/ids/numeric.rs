@@ -84,7 +84,7 @@ numeric_id! {
     Attempt(u32)
 }
 numeric_id! {
-    /// Counts the lives of a cluster: each restore or forced recovery raises it by one.
+    /// Counts the incarnations of a cluster: each restore or forced recovery raises it by one.
     IncarnationCounter(u32)
 }
 numeric_id! {

@@ -11,7 +11,7 @@ use crate::keys::{KeyError, KeyPart, KeyReader};
 /// digits of the same 16 bytes that sort in keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VersionId {
-    /// The life of the cluster in which the entry was applied.
+    /// The incarnation in which the entry was applied.
     pub incarnation: IncarnationCounter,
     /// Index of the entry.
     pub index: u64,

@@ -1,9 +1,9 @@
-//! Where each row stands: the key layouts of all tables.
+//! The key layouts of all tables.
 //!
-//! One ordered key space holds everything: `[table: u8][components]`. Numbers are big-endian, drawn ids are
-//! their 16 bytes, so the order of keys is the order of the values. An object key or a name that ends a key
-//! stands raw; where something follows it, `0x00` is written as `0x00 0xff` and `0x00 0x01` ends it, which
-//! keeps its order too. A version stands inverted: the newest comes first.
+//! One ordered key space holds everything: `[table: u8][components]`. Numbers are big-endian and random ids are their
+//! 16 bytes, so keys sort like their values. An object key or name at the end of a key is stored raw. If another
+//! component follows, `0x00` is escaped as `0x00 0xff` and `0x00 0x01` terminates it, which also preserves order.
+//! Versions are inverted so that the newest sorts first.
 //!
 //! | table | key | value |
 //! |---|---|---|

@@ -7,10 +7,10 @@ pub enum KeyError {
     #[error("the key belongs to another table")]
     Table,
     /// The key ends within a component.
-    #[error("the key ends within a component")]
+    #[error("the key is truncated")]
     Truncated,
     /// Something follows the last component.
-    #[error("{0} bytes follow the last component")]
+    #[error("{0} trailing bytes after the last component")]
     Trailing(usize),
     /// An escape sequence that is never written.
     #[error("byte {0:#04x} cannot follow a zero byte")]
@@ -19,7 +19,7 @@ pub enum KeyError {
     #[error("number {0} is out of range")]
     Range(u64),
     /// A name or object key that breaks the rules of its kind.
-    #[error("a name in the key breaks the rules of its kind")]
+    #[error("the key contains an invalid name")]
     Name,
 }
 

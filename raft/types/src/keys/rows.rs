@@ -203,7 +203,7 @@ row_key! {
     holds WorkRecord
 }
 row_key! {
-    /// An attempt to delete. Backend first, so that one dead backend blocks nobody.
+    /// An attempt to delete. Keyed by backend first, so that one unavailable backend does not block the others.
     GarbageKey in Garbage {
         /// Where it lies.
         backend: BackendId,
@@ -299,7 +299,7 @@ row_key! {
     holds EpochRecord
 }
 row_key! {
-    /// A life of the cluster.
+    /// An incarnation of the cluster.
     IncarnationKey in Incarnations {
         /// Its number.
         counter: IncarnationCounter,

@@ -6,7 +6,7 @@ use crate::names::BackendName;
 use crate::time::MillisUtc;
 
 numbered! {
-    /// Where a backend stands in its life.
+    /// The state of a backend.
     pub enum BackendState {
         /// Its identity is being written and read by all nodes.
         1 => Attaching,
@@ -39,7 +39,7 @@ record! {
         4 => prefix: String,
         /// Stands in its identity object too.
         5 => nonce: BackendNonce,
-        /// Where it stands in its life.
+        /// Its state.
         6 => state: BackendState,
         /// Index of the entry that attached it.
         7 => attached_index: u64,
@@ -98,7 +98,7 @@ numbered! {
 }
 
 record! {
-    /// A drain under way. Progress is measured against it, whoever leads.
+    /// A drain in progress. The baseline for progress, which survives leader changes.
     #[derive(Copy)]
     pub struct Drain {
         /// Where it leads.

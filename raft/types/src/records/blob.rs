@@ -116,7 +116,7 @@ record! {
     pub struct Replica {
         /// The backend.
         1 => backend: BackendId,
-        /// The life of the cluster in which it was written.
+        /// The incarnation in which it was written.
         2 => incarnation: IncarnationCounter,
         /// The epoch under whose prefix it lies.
         3 => epoch: EpochId,

@@ -8,7 +8,7 @@ record! {
     pub struct Identity {
         /// Drawn at bootstrap, kept for ever.
         1 => cluster: ClusterId,
-        /// The present life.
+        /// The current incarnation.
         2 => incarnation: Incarnation,
         /// Salt of the key derivation.
         3 => domain: EncryptionDomain,
@@ -57,7 +57,7 @@ record! {
 }
 
 record! {
-    /// A life of the cluster. Never deleted: replicas name lives by their counter.
+    /// An incarnation of the cluster. Never deleted: replicas name incarnations by their counter.
     pub struct IncarnationRecord {
         /// Drawn with it; part of the physical keys of its epochs.
         1 => tag: u64,
@@ -65,7 +65,7 @@ record! {
         2 => index: u64,
         /// When it began.
         3 => began: MillisUtc,
-        /// When an operator ended the quarantine of its epochs; absent before, and in the present life.
+        /// When an operator ended the quarantine of its epochs; absent before, and in the current incarnation.
         4 => quarantine_ended: Option<MillisUtc>,
     }
 }

@@ -5,7 +5,7 @@ use crate::ids::{BackendId, SessionId};
 use crate::time::MillisUtc;
 
 numbered! {
-    /// Where a bucket key version stands in its life.
+    /// The state of a bucket key version.
     pub enum KeyState {
         /// Wraps nothing yet: not every node has proved that it can unwrap it.
         1 => Pending,
@@ -23,7 +23,7 @@ record! {
         1 => wrapped: Bytes,
         /// Which master key wraps it.
         2 => master: String,
-        /// Where it stands in its life.
+        /// Its state.
         3 => state: KeyState,
         /// Sessions that have proved that they can unwrap it.
         4 => proved: Vec<SessionId>,

@@ -1,4 +1,4 @@
-//! What the rows hold. Passive data: what changes them, and when, stands in `raft-machine`.
+//! Row values. These are plain data; `raft-machine` has the logic that changes them.
 
 mod backend;
 mod blob;

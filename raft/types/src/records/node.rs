@@ -35,7 +35,7 @@ record! {
         6 => session: Option<SessionId>,
         /// Fingerprint of the cluster part of its file, as last shown.
         7 => seen: Option<Digest>,
-        /// Where its peers reach it, `host:port`; empty where nobody has said it.
+        /// Its peer address, `host:port`; empty if unknown.
         8 => address: String,
         /// Whether it is to have a vote.
         9 => vote: VoteWish,

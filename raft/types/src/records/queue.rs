@@ -68,7 +68,7 @@ numbered! {
 record! {
     /// An attempt to delete. Where it lies is in the key.
     pub struct GarbageRecord {
-        /// The life of the cluster in which it was written.
+        /// The incarnation in which it was written.
         1 => incarnation: IncarnationCounter,
         /// Bytes that it may occupy.
         2 => stored: u64,

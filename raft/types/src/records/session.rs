@@ -58,7 +58,7 @@ record! {
     pub struct EpochRecord {
         /// The session that opened it. Its seal is this epoch's seal too.
         1 => session: SessionId,
-        /// The life of the cluster in which it was opened; part of its prefix.
+        /// The incarnation in which it was opened; part of its prefix.
         2 => incarnation: IncarnationCounter,
         /// Index of the entry that opened it.
         3 => opened_index: u64,
@@ -70,8 +70,8 @@ record! {
         6 => seal: Option<Seal>,
         /// What was swept so far.
         7 => sweeps: Vec<Sweep>,
-        /// Stands for all that its life has written, also in epochs that the state has never heard of. Opened and
-        /// sealed at once by the end of that life's quarantine.
+        /// Represents all writes of its incarnation, including those in epochs unknown to the state. Created already
+        /// fenced when that incarnation's quarantine ends.
         9 => whole_life: bool,
     }
 }
