@@ -1,4 +1,4 @@
-//! Tables that count what is read from them, for tests of what things cost.
+//! A table wrapper that counts reads, for cost tests.
 
 use std::cell::{Cell, RefCell};
 

@@ -11,7 +11,7 @@ pub enum Fault {
     #[error(transparent)]
     Storage(#[from] StorageFault),
     /// A row is not what its table holds: the state is damaged, or of a later version.
-    #[error("damaged row in {}", table.name())]
+    #[error("corrupt row in table {}", table.name())]
     Row {
         /// The table.
         table: Table,
@@ -19,7 +19,7 @@ pub enum Fault {
         source: DecodeError,
     },
     /// A key does not have the layout of its table.
-    #[error("damaged key in {}", table.name())]
+    #[error("corrupt key in table {}", table.name())]
     Key {
         /// The table.
         table: Table,
@@ -27,7 +27,7 @@ pub enum Fault {
         source: KeyError,
     },
     /// A row refers to another one that does not stand.
-    #[error("no row {id} in {}", table.name())]
+    #[error("row {id} not found in table {}", table.name())]
     Dangling {
         /// The table in which a row is missing.
         table: Table,
@@ -38,7 +38,7 @@ pub enum Fault {
     #[error(transparent)]
     Level(#[from] UnknownLevel),
     /// A sequence of ids is exhausted.
-    #[error("no {0} id is left")]
+    #[error("{0} ids are exhausted")]
     Exhausted(&'static str),
 }
 
@@ -46,10 +46,10 @@ pub enum Fault {
 #[derive(Debug, Error)]
 pub enum Halt {
     /// The entry was written by a later version of this program.
-    #[error("the envelope has version {0}, which this program does not know")]
+    #[error("unsupported command envelope version {0}")]
     UnknownVersion(u32),
     /// The entry holds something that this version of the program does not know.
-    #[error("the command cannot be read")]
+    #[error("cannot decode the command")]
     Undecodable(#[source] DecodeError),
     /// The state could not be read.
     #[error(transparent)]

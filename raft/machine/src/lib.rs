@@ -1,15 +1,15 @@
 //! The state machine: applies commands to tables and answers queries over them.
 //!
-//! Pure, synchronous, deterministic. [`apply()`] changes the tables through a [`Transaction`]; [`queries`]
-//! read them. Both see the tables only through the port [`ReadTables`], so that one code runs over
-//! [`MemoryTables`] in tests and over the durable store.
+//! Pure, synchronous and deterministic. [`apply()`] changes the tables through a [`Transaction`]; [`queries`] read
+//! them. Both access the tables only through the [`ReadTables`] trait, so the same code runs on [`MemoryTables`] in
+//! tests and on the durable store.
 //!
-//! Nothing here reads a clock, draws a random number, knows a configuration, iterates over a hash map, or
-//! does IO. A command that may not happen is a [`Rejection`](raft_types::Rejection), an answer like any
-//! other; only what makes a state untellable is an error ([`Halt`]), and then the node stops.
+//! This crate does not read clocks or configuration, generate random numbers, iterate over hash maps, or do IO. A
+//! command that is not allowed yields a [`Rejection`](raft_types::Rejection), which is a normal outcome. An error
+//! ([`Halt`]) means that the next state cannot be determined, and stops the node.
 //!
-//! A command is bounded: [`limits`](raft_types::limits) says how many rows it may write and scan. What is
-//! larger stays as a row that a job walks in batches.
+//! Commands are bounded: [`limits`](raft_types::limits) defines how many rows one may write and scan. Larger work is
+//! queued as a row that a job processes in batches.
 
 pub mod apply;
 pub mod invariants;

@@ -1,5 +1,5 @@
-//! The set of listed parts of a manifest: one bit per part number from 1, the lowest bit of a byte first.
-//! It ends with the byte of the last listed part, so that equal sets have equal bytes.
+//! Bitmap of the parts that a manifest lists: one bit per part number starting at 1, least significant bit first. It
+//! has no trailing zero bytes, so equal sets have equal encodings.
 
 use bytes::Bytes;
 use raft_types::PartNumber;

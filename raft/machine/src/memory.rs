@@ -1,4 +1,4 @@
-//! Tables in memory: for tests, and the double of the durable store for other crates' tests.
+//! In-memory tables: the test double of the durable store, for this crate and others.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -1,11 +1,11 @@
-//! What the state machine needs from a store: ordered keys, point lookups, and cursors over ranges.
+//! The storage interface of the state machine: ordered keys, point lookups and range cursors.
 
 use std::error::Error as StdError;
 
 use bytes::Bytes;
 use thiserror::Error;
 
-/// A store failed. The node that meets this stops: its state can no longer be told.
+/// A storage failure. The node stops, because its state is unknown.
 #[derive(Debug, Error)]
 #[error("storage fault: {operation}")]
 pub struct StorageFault {

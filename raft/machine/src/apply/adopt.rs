@@ -1,7 +1,7 @@
-//! What a rebuild has found on the backends becomes rows.
+//! Inserts rows for the data that a rebuild found on the backends.
 //!
-//! Objects, parts and replicas go through the handlers that took them the first time, so counters, references and
-//! work rows follow as always. Those ask [`Context::adopts`] where the rules differ.
+//! Objects, parts and replicas go through the normal write handlers, so counters, references and work rows are
+//! maintained as usual. The handlers check [`Context::adopts`] where the rules differ.
 
 use raft_types::commands::{Adopt, AdoptBackend, AdoptBucket, NewReplica, PutBucketKey};
 use raft_types::keys::{
@@ -44,7 +44,7 @@ pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: Adopt
     }
 }
 
-/// An adopted replica lies in a known, earlier life, on a backend that is in use.
+/// An adopted replica must belong to a known, earlier incarnation and be stored on a backend that is in use.
 pub(super) fn check_replica<T: ReadTables>(
     context: &Context<'_, '_, T>,
     replica: &NewReplica,
@@ -81,7 +81,7 @@ fn raise<T: ReadTables>(
     Ok(())
 }
 
-/// Writes the row of a life of which nothing but its name is known.
+/// Writes the row of an incarnation of which only the id is known.
 pub(super) fn enter_life<T: ReadTables>(context: &mut Context<'_, '_, T>, life: Incarnation) {
     let record = IncarnationRecord {
         tag: life.tag,

@@ -1,4 +1,4 @@
-//! Attempts: from a replica of a blob into `garbage`, and out of it.
+//! Moves attempts from a blob's replica list into the `garbage` table, and removes them from it.
 
 use raft_types::keys::{BackendKey, BlobKey, EpochKey, GarbageKey, WorkKey};
 use raft_types::records::{
@@ -26,8 +26,8 @@ pub(super) enum Discarded {
 
 /// Hands an attempt over for deletion.
 ///
-/// Only attempts of epochs of `session` are taken: those of forgotten epochs were swept, and nobody speaks
-/// for the attempts of others.
+/// Accepts only attempts from epochs of `session`: those of forgotten epochs were swept, and a session cannot discard
+/// another session's attempts.
 pub(super) fn discard<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     session: SessionId,
@@ -223,7 +223,7 @@ pub(super) fn end_work<T: ReadTables>(
     }
 }
 
-/// A live blob is about to get a copy, or to die: if it was lost, it is not any more.
+/// Clears the lost mark of a live blob that is about to gain a replica or become unreferenced.
 pub(super) fn end_loss<T: ReadTables>(context: &mut Context<'_, '_, T>, blob: BlobId, record: &BlobRecord) {
     if !record.has_copy() {
         context.delete(&WorkKey {

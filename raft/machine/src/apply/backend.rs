@@ -1,4 +1,4 @@
-//! The life of a backend.
+//! Backend commands: attach, change state, remove.
 
 use raft_types::commands::{ActivateBackend, AttachBackend, SetBackendState};
 use raft_types::keys::{BackendKey, BackendNameKey, CountersKey, Table};
@@ -13,7 +13,7 @@ use crate::fault::Fault;
 use crate::port::ReadTables;
 use crate::queries::{self, EpochState};
 
-/// Enters a backend. Its identity is written and read by everyone before it takes anything (C2).
+/// Registers a backend. It accepts no replicas until its identity object is written and every node has read it.
 pub(super) fn attach<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: AttachBackend,
@@ -124,9 +124,9 @@ pub(super) fn set_state<T: ReadTables>(
     Ok(Outcome::Done)
 }
 
-/// Nothing may refer to a backend that goes (C7): no replica, no garbage, no epoch that may have begun
-/// attempts there and is not swept there. An epoch opened since the drain began cannot have, but for one that stands
-/// for an earlier life.
+/// A backend can be removed only if nothing refers to it: no replica, no garbage, and no epoch that may have
+/// started attempts there and is not swept there. An epoch opened after the drain began cannot have started any,
+/// unless it represents an earlier incarnation.
 ///
 /// Of more epochs than a command may look at, some have to be forgotten first: they are, a day after their end.
 fn check_unused<T: ReadTables>(

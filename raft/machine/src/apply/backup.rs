@@ -1,4 +1,4 @@
-//! What is known of backups: what died after them is kept a while, so that they can be restored whole (C3).
+//! Backup records. Data deleted after a backup is retained for a while, so that the backup can be fully restored.
 
 use raft_types::Outcome;
 use raft_types::commands::CompleteBackup;
@@ -53,8 +53,8 @@ pub(super) fn complete<T: ReadTables>(
     Ok(Outcome::Done)
 }
 
-/// Lets the backups that were under way end with the life of the cluster. A state that comes from a backup knows
-/// that one as begun: it is there, and may be restored once more.
+/// Ends the backups that were in progress when the incarnation ended. A restored state records its own backup as
+/// started; that backup exists and may be restored again.
 pub(super) fn end_life<T: ReadTables>(context: &mut Context<'_, '_, T>) -> Result<(), Stop> {
     let mut backups = queries::backups(&*context.tx)?;
     let Some(newest) = backups.begun.pop() else {

@@ -1,4 +1,4 @@
-//! Replicas of blobs, and attempts that are to be deleted.
+//! Commands for blob replicas and for attempts awaiting deletion.
 
 use raft_types::commands::{
     AddReplica, ClearSuspect, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts, MarkSuspect,

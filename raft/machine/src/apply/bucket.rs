@@ -20,7 +20,7 @@ use crate::{queries, rows};
 const KEYS_AT_ONCE: usize = 256;
 
 /// The bucket of a command. A bucket is named by its id, so that a command never lands in a later bucket of
-/// the same name (M7).
+/// the same name.
 pub(super) fn open<T: ReadTables>(
     context: &Context<'_, '_, T>,
     bucket: BucketId,

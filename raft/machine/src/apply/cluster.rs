@@ -99,7 +99,7 @@ pub(super) fn note_address<T: ReadTables>(
     Ok(())
 }
 
-/// Nobody else has ever called a node by its name while it is alone.
+/// Renaming is safe while the node is alone, because no other node has used its name.
 fn rename_if_alone<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     name: &NodeName,
@@ -186,7 +186,7 @@ pub(super) fn remove_node<T: ReadTables>(
     Ok(Outcome::Done)
 }
 
-/// Offers or replaces the settings (H8): an old file never wins over newer settings.
+/// Offers or replaces the settings. A stale configuration file never overwrites newer settings.
 pub(super) fn propose_settings<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: ProposeSettings,

@@ -46,7 +46,7 @@ pub(super) fn commit_object<T: ReadTables>(
     Ok(Outcome::Committed(committed(&record, bucket.versioning)))
 }
 
-/// A request began in this life of the cluster, and before its commit.
+/// Checks that the request started in the current incarnation and before its commit.
 fn check_order<T: ReadTables>(context: &Context<'_, '_, T>, order: OrderStamp) -> Result<(), Stop> {
     if order.incarnation != context.incarnation || order.read_index >= context.index {
         return Err(Stop::malformed(

@@ -1,4 +1,4 @@
-//! Conditions of requests, decided where the command is applied (L2).
+//! Request preconditions, evaluated at apply time so that the check and the write are atomic.
 
 use raft_types::commands::{Conditions, ETagCondition};
 use raft_types::{ETag, MillisUtc, Rejection};

@@ -26,7 +26,7 @@ pub(super) struct Context<'c, 't, T> {
     pub(super) term: u64,
     /// Index of the entry.
     pub(super) index: u64,
-    /// The life of the cluster.
+    /// The incarnation of the cluster.
     pub(super) incarnation: IncarnationCounter,
     /// The replicated time.
     pub(super) now: MillisUtc,
@@ -73,7 +73,7 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
         }
     }
 
-    /// Whether the blobs of this command were found by a rebuild: nobody else names any without a session.
+    /// Whether this command's blobs were found by a rebuild. Only a rebuild names blobs without a session.
     pub(super) fn adopts(&self) -> bool {
         self.session == SessionId(0)
     }

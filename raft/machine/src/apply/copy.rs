@@ -1,4 +1,4 @@
-//! Copying by reference within one bucket (H3).
+//! CopyObject by reference within one bucket.
 
 use raft_types::commands::CopyReference;
 use raft_types::keys::VersionKey;

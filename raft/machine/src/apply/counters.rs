@@ -1,4 +1,4 @@
-//! Derived counters. Handlers note row transitions; the sums are written once, at the end of a command.
+//! Derived counters. Handlers record row transitions; the totals are written once, at the end of a command.
 
 use raft_types::keys::{BackendCountersKey, BucketCountersKey, BucketKey, WrapKey};
 use raft_types::records::{IncidentKind, Replica, WrapRecord};

@@ -1,4 +1,4 @@
-//! Drains, and copies that are given up with their backend (C7).
+//! Draining a backend, and abandoning a backend with its replicas.
 
 use raft_types::commands::{AbandonReplicas, DrainBackend};
 use raft_types::keys::{BackendKey, BlobKey, Table, WorkKey};

@@ -1,4 +1,4 @@
-//! Bucket keys (H9): a version wraps nothing before everyone can unwrap it and the keyring holds it.
+//! Bucket keys. A key version wraps no data keys until every node can unwrap it and it is stored in the keyring.
 
 use raft_types::commands::{ActivateKey, ProveKey, PutBucketKey, RecordKeyring};
 use raft_types::keys::{BackendKey, BucketKey, KeyVersionKey, KeyringKey, Table};
@@ -45,7 +45,7 @@ pub(super) fn put<T: ReadTables>(
     Ok(Outcome::Done)
 }
 
-/// Notes that the session's node can unwrap a version. Once that is active, nobody asks any more.
+/// Records that the session's node can unwrap a key version. Not needed once the version is active.
 pub(super) fn prove<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: &ProveKey,

@@ -1,8 +1,8 @@
-//! Lives of the cluster: a restore or a forced recovery begins another one (C3).
+//! Cluster incarnations. A restore or a forced recovery starts a new one.
 //!
-//! What the new life knows of the earlier one may be less than what that one did. So nothing of it can speak
-//! any more, and what no row refers to in its epochs stays until an operator says otherwise. No epoch is
-//! touched for that: one of an earlier life lies in quarantine by that alone, however many there are.
+//! The new incarnation's state may lack some of the previous one's writes. So the previous incarnation is fenced, and
+//! unreferenced data in its epochs is kept until an operator ends the quarantine. No epoch row is updated for this:
+//! belonging to an earlier incarnation is what quarantines an epoch, so the cost is independent of their number.
 
 use raft_types::commands::{BeginLife, EndQuarantine};
 use raft_types::keys::{IdentityKey, IncarnationKey, NodeKey, NodeNameKey, Table};
@@ -16,7 +16,7 @@ use super::{backup, cluster, session};
 use crate::port::ReadTables;
 use crate::queries;
 
-/// Begins a new life with one node. A repetition of the same entry finds itself.
+/// Starts a new incarnation with one node. Idempotent.
 pub(super) fn begin<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: BeginLife,
@@ -63,8 +63,8 @@ pub(super) fn begin<T: ReadTables>(
     cluster::enter_node(context, node.name, node.disk, "").map(Outcome::NodeRegistered)
 }
 
-/// Lets what an earlier life has written be swept. The state may know fewer epochs than that life had, so one more
-/// is entered that stands for all of them.
+/// Allows an earlier incarnation's data to be swept. The state may not know all its epochs, so one more epoch is
+/// added that represents all of them.
 pub(super) fn end_quarantine<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: EndQuarantine,

@@ -1,6 +1,6 @@
-//! Who belongs to the cluster: what operators wish, and how instances join.
+//! Desired cluster membership: operator requests and node joins.
 //!
-//! Nothing here changes who votes: the leader compares these rows with the membership and follows them.
+//! These commands do not change the Raft voters. The leader reconciles the Raft membership with these rows.
 
 use raft_types::commands::{
     IssueToken, JoinCluster, MemberChange, ReplaceNode, RetireNode, RevokeToken, SetNodeVote,
@@ -94,7 +94,7 @@ fn write<T: ReadTables>(
     Ok(())
 }
 
-/// A wish that leaves nobody with a vote is none.
+/// Rejects a change that would leave no node eligible to vote.
 fn somebody_may_vote<T: ReadTables>(context: &Context<'_, '_, T>) -> Result<Outcome, Stop> {
     let nodes = queries::nodes(&*context.tx)?;
     let may_vote = |record: &NodeRecord| !record.leaving && record.vote != VoteWish::Learner;
@@ -148,8 +148,8 @@ pub(super) fn revoke_token<T: ReadTables>(
     Ok(Outcome::Done)
 }
 
-/// Lets an instance in. Whoever is known needs no token any more: the answer may have been lost, or the instance is
-/// somewhere else by now and nobody finds it.
+/// Admits a node. A node that is already registered needs no token: the response may have been lost, or the node may
+/// have moved to an address that its peers do not know.
 fn join<T: ReadTables>(context: &mut Context<'_, '_, T>, command: JoinCluster) -> Result<Outcome, Stop> {
     if let Some((node, record)) = queries::node_by_name(&*context.tx, &command.name)? {
         if record.disk != command.disk {
@@ -170,7 +170,7 @@ fn join<T: ReadTables>(context: &mut Context<'_, '_, T>, command: JoinCluster) -
     if let Some(name) = token.name.as_ref().filter(|name| **name != command.name) {
         return Err(Rejection::TokenOfAnother(name.clone()).into());
     }
-    // The row stays, so that whoever comes too late is told why.
+    // Keep the row, so that a late caller learns that the token is used up.
     token.uses = token.uses.checked_sub(1).ok_or(Rejection::TokenUsedUp)?;
     context.put(&key, &token);
     cluster::enter_node(context, command.name, command.disk, &command.address).map(Outcome::NodeRegistered)

@@ -1,8 +1,8 @@
-//! How commands change the tables.
+//! Applies commands to the tables.
 //!
-//! One file per family of commands. A handler reads and writes through a `Context` and
-//! returns an outcome, or stops: then everything that it wrote is taken back. Reference counts and derived
-//! counters are gathered and written once, at the end of the command.
+//! One file per command family. A handler reads and writes through a `Context` and either returns an outcome or
+//! stops, in which case its writes are rolled back. Reference counts and derived counters are accumulated and written
+//! once, at the end of the command.
 
 mod adopt;
 mod attempts;

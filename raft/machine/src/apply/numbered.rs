@@ -1,4 +1,4 @@
-//! Commands that are applied at most once (C4).
+//! At-most-once application of commands, deduplicated by session and sequence number.
 
 use raft_types::commands::{Command, Numbered, Settle};
 use raft_types::keys::{OutcomeKey, SessionKey};

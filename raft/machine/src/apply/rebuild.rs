@@ -1,4 +1,4 @@
-//! A rebuild from its beginning until it is forgotten, and what may not happen before it is accepted.
+//! The rebuild record from creation to removal, and the restrictions that apply until the rebuild is accepted.
 
 use raft_types::commands::{BeginRebuild, NewFinding};
 use raft_types::keys::{FindingKey, IdentityKey, KeyRange, RebuildKey, Table};

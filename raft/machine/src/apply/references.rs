@@ -1,5 +1,5 @@
-//! Reference counts of contents. A command notes what it refers to and what it lets go; only the net of it
-//! is applied, at its end, so that a content never dies in between (H3).
+//! Content reference counts. A command records the references that it adds and drops. Only the net change is applied,
+//! at the end, so content never becomes unreferenced in the middle of a command.
 
 use raft_types::keys::{BlobKey, ManifestKey, ReleaseKey};
 use raft_types::records::{

@@ -1,4 +1,4 @@
-//! Walking over dead content in batches (C5).
+//! Reclaims the rows of unreferenced content in bounded batches.
 
 use bytes::Bytes;
 use raft_types::commands::Release;

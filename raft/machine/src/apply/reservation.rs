@@ -1,4 +1,4 @@
-//! Reservations: bytes count against a quota before they are sent (H1).
+//! Quota reservations: bytes count against a quota before they are sent.
 
 use raft_types::commands::{Reserve, TrimReservation};
 use raft_types::keys::{BackendKey, EpochKey, ReservationKey};

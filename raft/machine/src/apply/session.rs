@@ -132,7 +132,7 @@ pub(super) fn open_epoch<T: ReadTables>(context: &mut Context<'_, '_, T>) -> Res
     Ok(Outcome::EpochOpened(epoch))
 }
 
-/// Enters a sealed epoch that stands for all that an earlier life has written, unless there is nothing to sweep.
+/// Adds a fenced epoch that represents all writes of an earlier incarnation, unless there is nothing to sweep.
 pub(super) fn enter_whole_life<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     incarnation: IncarnationCounter,

@@ -63,7 +63,7 @@ pub(super) fn create<T: ReadTables>(
 }
 
 /// Makes written blobs a part, in the place of an earlier one of that number. After Complete or Abort there
-/// is no such upload, and the attempts become garbage with the rejection (M16).
+/// is no such upload, and the attempts become garbage with the rejection.
 pub(super) fn commit_part<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: CommitPart,

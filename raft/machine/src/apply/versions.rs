@@ -1,8 +1,8 @@
-//! The versions of one key: what a write displaces, what a deletion promotes (H6).
+//! The versions of one key: which version a write replaces and which one a delete promotes.
 //!
-//! `current` holds the newest entry of a key if that has content. `versions` holds everything else, newest
-//! first: so where a key has no current row, its newest entry in `versions`, if any, is a delete marker.
-//! `null_versions` points to the null version where that stands in `versions`.
+//! `current` holds the newest entry of a key if it has content. `versions` holds all other entries, newest first. So
+//! if a key has no current row, its newest entry in `versions`, if any, is a delete marker. `null_versions` points to
+//! the null version when it is stored in `versions`.
 
 use raft_types::keys::{CurrentKey, NullVersionKey, VersionKey};
 use raft_types::records::{

@@ -1,4 +1,4 @@
-//! What a request has written: checked against epochs, backends and keys, then made rows.
+//! Validates the blobs that a request wrote against epochs, backends and keys, then inserts their rows.
 
 use raft_types::commands::{NewBlob, NewReplica, Written};
 use raft_types::keys::{BackendKey, BlobKey, EpochKey, KeyVersionKey, WorkKey};
@@ -162,9 +162,9 @@ fn check_frame<T: ReadTables>(
     }
 }
 
-/// A replica may be added by the session that opened its epoch, while that is not sealed, on a backend that
-/// takes replicas (C7). A draining one takes only those of epochs older than the drain: when these are
-/// swept, nothing can follow.
+/// A replica may be added by the session that opened its epoch, while the epoch is not fenced, on a backend that
+/// accepts replicas. A draining backend accepts them only from epochs older than the drain, so once those are
+/// swept no new replica can appear.
 pub(super) fn check_replica<T: ReadTables>(
     context: &Context<'_, '_, T>,
     replica: &NewReplica,

@@ -55,7 +55,7 @@ pub(super) fn i1_references_equal_rows(world: &World) -> Vec<String> {
         let rows = blobs.get(&key.blob).copied().unwrap_or(0);
         if rows != u64::from(record.references) {
             found.push(format!(
-                "blob {} counts {} and {rows} rows refer to it",
+                "blob {} has reference count {}, but {rows} rows refer to it",
                 key.blob, record.references
             ));
         }
@@ -63,14 +63,14 @@ pub(super) fn i1_references_equal_rows(world: &World) -> Vec<String> {
     let dangling = blobs
         .keys()
         .filter(|&&blob| !world.blobs.contains_key(&BlobKey { blob }));
-    found.extend(dangling.map(|blob| format!("blob {blob} is referred to and has no row")));
+    found.extend(dangling.map(|blob| format!("blob {blob} is referenced but has no row")));
     let manifests = manifest_references(world);
     for (key, record) in &world.manifests {
         let rows = manifests.get(&key.manifest).copied().unwrap_or(0);
         if rows != u64::from(record.references) {
             let counted = record.references;
             found.push(format!(
-                "manifest {} counts {counted} and {rows} rows refer to it",
+                "manifest {} has reference count {counted}, but {rows} rows refer to it",
                 key.manifest
             ));
         }
@@ -80,7 +80,7 @@ pub(super) fn i1_references_equal_rows(world: &World) -> Vec<String> {
         };
         if record.references == 0 && !is_released() {
             found.push(format!(
-                "manifest {} is dead and not being released",
+                "manifest {} is unreferenced but not queued for reclamation",
                 key.manifest
             ));
         }
@@ -88,7 +88,7 @@ pub(super) fn i1_references_equal_rows(world: &World) -> Vec<String> {
     let dangling = manifests
         .keys()
         .filter(|&&manifest| !world.manifests.contains_key(&ManifestKey { manifest }));
-    found.extend(dangling.map(|manifest| format!("manifest {manifest} is referred to and has no row")));
+    found.extend(dangling.map(|manifest| format!("manifest {manifest} is referenced but has no row")));
     found
 }
 
@@ -142,14 +142,14 @@ pub(super) fn i3_counters_equal_rows(world: &World) -> Vec<String> {
         let rows = buckets.get(&key).cloned().unwrap_or_default();
         if counted != rows {
             found.push(format!(
-                "bucket {} counts {counted:?}, its rows are {rows:?}",
+                "bucket {} has counters {counted:?}, but its rows sum to {rows:?}",
                 bucket.bucket
             ));
         }
     }
     for key in world.bucket_counters.keys() {
         if !world.buckets.contains_key(&BucketKey { bucket: key.bucket }) {
-            found.push(format!("counters of bucket {}, which does not stand", key.bucket));
+            found.push(format!("counters exist for missing bucket {}", key.bucket));
         }
     }
     let backends = count_backends(world);
@@ -161,14 +161,17 @@ pub(super) fn i3_counters_equal_rows(world: &World) -> Vec<String> {
         let rows = backends.get(&key).cloned().unwrap_or_default();
         if counted != rows {
             found.push(format!(
-                "backend {} counts {counted:?}, its rows are {rows:?}",
+                "backend {} has counters {counted:?}, but its rows sum to {rows:?}",
                 backend.backend
             ));
         }
     }
     let wraps = count_wraps(world);
     if world.wraps != wraps {
-        found.push(format!("wraps counts {:?}, its rows are {wraps:?}", world.wraps));
+        found.push(format!(
+            "the wraps table counts {:?}, but the blob rows sum to {wraps:?}",
+            world.wraps
+        ));
     }
     found
 }
@@ -270,29 +273,29 @@ pub(super) fn i10_work_rows(world: &World) -> Vec<String> {
             .any(|replica| replica.state == ReplicaState::Suspect);
         if record.short != has(WorkKind::Missing) {
             found.push(format!(
-                "blob {blob}: short is {} and its row says otherwise",
+                "blob {blob}: the under-replicated flag is {}, but the work table disagrees",
                 record.short
             ));
         }
         if is_suspected != has(WorkKind::Suspect) {
             found.push(format!(
-                "blob {blob}: suspected is {is_suspected} and its row says otherwise"
+                "blob {blob}: suspect is {is_suspected}, but the work table disagrees"
             ));
         }
         if !record.is_live() && (record.short || is_suspected) {
-            found.push(format!("blob {blob} is dead and has work"));
+            found.push(format!("blob {blob} is unreferenced but has a work row"));
         }
         if let Some(work) = world.work.get(&WorkKey {
             kind: WorkKind::Missing,
             blob,
         }) && record.present() >= work.wanted as usize
         {
-            found.push(format!("blob {blob} has all copies that are wanted, and work"));
+            found.push(format!("blob {blob} is fully replicated but has a work row"));
         }
     }
     for key in world.work.keys() {
         if !world.blobs.contains_key(&BlobKey { blob: key.blob }) {
-            found.push(format!("work on blob {}, which has no row", key.blob));
+            found.push(format!("a work row exists for missing blob {}", key.blob));
         }
     }
     found
@@ -314,7 +317,7 @@ pub(super) fn i14_replicas(world: &World) -> Vec<String> {
                 ));
             }
             if !addresses.insert(replica.address()) {
-                found.push(format!("blob {blob}: {} stands twice", replica.address()));
+                found.push(format!("blob {blob}: {} is listed twice", replica.address()));
             }
         }
         let is_lost = world.work.contains_key(&WorkKey {
@@ -323,7 +326,7 @@ pub(super) fn i14_replicas(world: &World) -> Vec<String> {
         });
         if is_lost && (live > 0 || !record.is_live()) {
             found.push(format!(
-                "blob {blob} is noted as lost, and is dead or has a replica"
+                "blob {blob} is marked lost, but is unreferenced or has a replica"
             ));
         }
         if record.is_live() && live == 0 && !is_lost {
@@ -331,7 +334,7 @@ pub(super) fn i14_replicas(world: &World) -> Vec<String> {
         }
         if !record.is_live() && (live > 0 || record.replicas.is_empty()) {
             found.push(format!(
-                "blob {blob} is dead, with {live} of {} replicas live",
+                "blob {blob} is unreferenced, but {live} of {} replicas are live",
                 record.replicas.len()
             ));
         }

@@ -1,8 +1,8 @@
-//! What holds of every state, between any two commands.
+//! Invariants that hold for every state between two commands.
 //!
-//! Each invariant has an id, a sentence and a check over all rows. The checks read everything, so they are
-//! for tests and for looking at a state offline; `apply` never runs them. Where `apply` itself meets a
-//! broken invariant it rejects the command and leaves an incident row.
+//! Each invariant has an id, a description and a check over all rows. The checks scan the whole state, so they are
+//! meant for tests and offline inspection; `apply` never runs them. If `apply` itself encounters a violation, it
+//! rejects the command and records an incident row.
 
 mod blobs;
 mod names;
@@ -38,17 +38,17 @@ pub struct Violation {
 pub const ALL: &[Invariant] = &[
     Invariant {
         id: "I1",
-        sentence: "the reference count of a blob or manifest equals the rows that refer to it",
+        sentence: "the reference count of a blob or manifest equals the number of rows that refer to it",
         check: blobs::i1_references_equal_rows,
     },
     Invariant {
         id: "I2",
-        sentence: "an attempt is in garbage exactly if its blob's row holds it as removing",
+        sentence: "an attempt is in the garbage table if and only if its blob's row lists it as removing",
         check: blobs::i2_garbage_equals_removing,
     },
     Invariant {
         id: "I3",
-        sentence: "derived counters equal the rows that they count",
+        sentence: "derived counters match the rows that they count",
         check: blobs::i3_counters_equal_rows,
     },
     Invariant {
@@ -59,12 +59,12 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         id: "I5",
-        sentence: "a key has at most one null version, and a pointer leads to it exactly if it is noncurrent",
+        sentence: "a key has at most one null version, which has a pointer if and only if it is noncurrent",
         check: objects::i5_null_versions,
     },
     Invariant {
         id: "I6",
-        sentence: "outcomes stand only for numbers of a known session that are within its window",
+        sentence: "outcomes exist only for sequence numbers within the window of a known session",
         check: sessions::i6_outcomes_are_unsettled,
     },
     Invariant {
@@ -74,22 +74,22 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         id: "I8",
-        sentence: "a live manifest lists exactly parts that stand and that add up to it",
+        sentence: "a live manifest lists only existing parts, and they add up to its length",
         check: objects::i8_manifests_and_parts,
     },
     Invariant {
         id: "I9",
-        sentence: "every part belongs to an open upload, to a manifest, or to a release",
+        sentence: "every part belongs to an open upload, to a manifest, or to a pending reclamation",
         check: objects::i9_parts_have_owners,
     },
     Invariant {
         id: "I10",
-        sentence: "work rows stand exactly for live blobs that are short or suspected",
+        sentence: "a blob has work rows if and only if it is live and is under-replicated or has a suspect replica",
         check: blobs::i10_work_rows,
     },
     Invariant {
         id: "I11",
-        sentence: "names and ids lead to each other, and no id is above its counter",
+        sentence: "names and ids map to each other, and no id exceeds its counter",
         check: names::i11_names_and_ids,
     },
     Invariant {
@@ -99,17 +99,17 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         id: "I13",
-        sentence: "rows of a bucket stand only while it does, or while they are being released",
+        sentence: "rows of a bucket exist only while the bucket exists or while they are being reclaimed",
         check: objects::i13_buckets_of_rows,
     },
     Invariant {
         id: "I14",
-        sentence: "a live blob has a replica unless it is noted as lost, and at most one present replica per backend",
+        sentence: "a live blob has a replica unless it is marked lost, and at most one present replica per backend",
         check: blobs::i14_replicas,
     },
     Invariant {
         id: "I15",
-        sentence: "a blob is sealed by a key version that its bucket has, and that counts it",
+        sentence: "an encrypted blob uses an existing key version of its bucket, and is counted by that version",
         check: blobs::i15_sealing,
     },
     Invariant {
@@ -124,12 +124,12 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         id: "I18",
-        sentence: "the present life is the newest that has a row, and nothing of an earlier one is open",
+        sentence: "the current incarnation is the newest with a row, and nothing of an earlier one is open",
         check: sessions::i18_earlier_lives_are_over,
     },
     Invariant {
         id: "I19",
-        sentence: "epochs are numbered as they are opened, each while its session is open",
+        sentence: "epochs are numbered in the order of opening, and each was opened while its session was open",
         check: sessions::i19_epochs_are_in_order,
     },
     Invariant {
@@ -139,7 +139,7 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         id: "I21",
-        sentence: "findings stand only beside their rebuild, and until that is accepted exactly those that it counts",
+        sentence: "rebuild report entries exist only with their rebuild, and match its counts until it is accepted",
         check: names::i21_findings,
     },
 ];

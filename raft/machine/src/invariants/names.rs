@@ -13,7 +13,10 @@ pub(super) fn i11_names_and_ids(world: &World) -> Vec<String> {
             name: record.name.clone(),
         });
         if name.map(|row| row.bucket) != Some(key.bucket) || key.bucket > counters.bucket {
-            found.push(format!("bucket {} and its name {}", key.bucket, record.name));
+            found.push(format!(
+                "bucket {} ({}): name index mismatch, or id above its counter",
+                key.bucket, record.name
+            ));
         }
     }
     for (key, record) in &world.nodes {
@@ -21,7 +24,10 @@ pub(super) fn i11_names_and_ids(world: &World) -> Vec<String> {
             name: record.name.clone(),
         });
         if name.map(|row| row.node) != Some(key.node) || key.node > counters.node {
-            found.push(format!("node {} and its name {}", key.node, record.name));
+            found.push(format!(
+                "node {} ({}): name index mismatch, or id above its counter",
+                key.node, record.name
+            ));
         }
         let disk = record.disk;
         if world
@@ -36,7 +42,10 @@ pub(super) fn i11_names_and_ids(world: &World) -> Vec<String> {
         if let Some(successor) = record.replaced_by
             && (!record.leaving || successor > counters.node)
         {
-            found.push(format!("node {} stays and is replaced by {successor}", key.node));
+            found.push(format!(
+                "node {} has successor {successor}, but is not leaving or the successor is unknown",
+                key.node
+            ));
         }
     }
     let mut named = 0;
@@ -53,7 +62,10 @@ pub(super) fn i11_names_and_ids(world: &World) -> Vec<String> {
         let is_named = name.map(|row| row.backend) == Some(key.backend);
         named += usize::from(is_named);
         if is_named == (record.state == BackendState::Removed) || key.backend > counters.backend {
-            found.push(format!("backend {} and its name {}", key.backend, record.name));
+            found.push(format!(
+                "backend {} ({}): name index mismatch, or id above its counter",
+                key.backend, record.name
+            ));
         }
     }
     let counts = [
@@ -69,11 +81,11 @@ pub(super) fn i11_names_and_ids(world: &World) -> Vec<String> {
     let session_is_counted = world.sessions.keys().all(|key| key.session <= counters.session);
     let epoch_is_counted = world.epochs.keys().all(|key| key.epoch <= counters.epoch);
     if !session_is_counted || !epoch_is_counted {
-        found.push("a session or epoch is above its counter".to_owned());
+        found.push("a session or epoch id exceeds its counter".to_owned());
     }
     if counters.incidents as usize != world.incidents.len() {
         found.push(format!(
-            "{} incidents are counted, {} stand",
+            "the incident counter is {}, but {} incident rows exist",
             counters.incidents,
             world.incidents.len()
         ));
@@ -92,7 +104,7 @@ pub(super) fn i16_removed_backends(world: &World) -> Vec<String> {
                 .backend_counters
                 .get(&BackendCountersKey { backend: key.backend })?;
             let holds = counters.replicas > 0 || counters.garbage > 0;
-            holds.then(|| format!("backend {} is removed and holds {counters:?}", key.backend))
+            holds.then(|| format!("backend {} is removed but still holds {counters:?}", key.backend))
         })
         .collect()
 }
@@ -101,7 +113,10 @@ pub(super) fn i17_time(world: &World) -> Vec<String> {
     let mut found = Vec::new();
     let mut check = |time: raft_types::MillisUtc, what: &str| {
         if time > world.now {
-            found.push(format!("{what} of {time} lies after {}", world.now));
+            found.push(format!(
+                "{what} has timestamp {time}, later than cluster time {}",
+                world.now
+            ));
         }
     };
     world
@@ -131,7 +146,12 @@ pub(super) fn i21_findings(world: &World) -> Vec<String> {
             Some(rebuild) if rebuild.accepted.is_some() => rows <= rebuild.count(kind),
             Some(rebuild) => rows == rebuild.count(kind),
         };
-        (!fits).then(|| format!("{rows} findings of kind {kind:?} beside {:?}", world.rebuild))
+        (!fits).then(|| {
+            format!(
+                "{rows} report entries of kind {kind:?} do not match the rebuild record {:?}",
+                world.rebuild
+            )
+        })
     };
     FindingKind::ALL.iter().filter_map(differs).collect()
 }

@@ -32,7 +32,7 @@ pub(super) fn i4_current_is_newest(world: &World) -> Vec<String> {
         for (version, entry) in &entries {
             if entry.version() != *version {
                 found.push(format!(
-                    "{place}: version {} stands under {version}",
+                    "{place}: version {} is stored under {version}",
                     entry.version()
                 ));
             }
@@ -64,9 +64,7 @@ pub(super) fn i4_current_is_newest(world: &World) -> Vec<String> {
             .get(&BucketKey { bucket })
             .map(|bucket| bucket.versioning);
         if versioning == Some(Versioning::Off) {
-            found.push(format!(
-                "{place}: noncurrent versions in a bucket that keeps none"
-            ));
+            found.push(format!("{place}: noncurrent versions in an unversioned bucket"));
         }
     }
     found
@@ -95,7 +93,7 @@ pub(super) fn i5_null_versions(world: &World) -> Vec<String> {
         if noncurrent.contains_key(&place) {
             let version = current.version;
             found.push(format!(
-                "bucket {}, key {}: {version} and another are null",
+                "bucket {}, key {}: {version} is one of several null versions",
                 key.bucket, key.key
             ));
         }
@@ -106,7 +104,9 @@ pub(super) fn i5_null_versions(world: &World) -> Vec<String> {
         .map(|(key, pointer)| (key.clone(), pointer.version))
         .collect();
     if pointers != noncurrent {
-        found.push(format!("pointers {pointers:?} and null versions {noncurrent:?}"));
+        found.push(format!(
+            "pointers {pointers:?} do not match noncurrent null versions {noncurrent:?}"
+        ));
     }
     found
 }
@@ -122,9 +122,7 @@ pub(super) fn i8_manifests_and_parts(world: &World) -> Vec<String> {
         let (mut count, mut size, mut offsets) = (0_usize, 0_u64, Vec::new());
         while let Some(number) = listed::nth(&manifest.listed, count) {
             let Some(part) = world.parts.get(&PartKey { upload, number }) else {
-                found.push(format!(
-                    "manifest {upload} lists part {number}, which does not stand"
-                ));
+                found.push(format!("manifest {upload} lists missing part {number}"));
                 break;
             };
             if count.is_multiple_of(PARTS_PER_OFFSET) {
@@ -136,7 +134,7 @@ pub(super) fn i8_manifests_and_parts(world: &World) -> Vec<String> {
         let parts = manifest.parts as usize;
         if (count, size, &offsets) != (parts, manifest.size, &manifest.offsets) {
             found.push(format!(
-                "manifest {upload} does not describe its parts: {manifest:?}"
+                "manifest {upload} does not match its parts: {manifest:?}"
             ));
         }
     }
@@ -146,7 +144,7 @@ pub(super) fn i8_manifests_and_parts(world: &World) -> Vec<String> {
             && record.size != object.size
         {
             found.push(format!(
-                "manifest {manifest} has {} bytes, its object {}",
+                "manifest {manifest} has {} bytes, but its object has {}",
                 record.size, object.size
             ));
         }
@@ -182,7 +180,7 @@ pub(super) fn i9_parts_have_owners(world: &World) -> Vec<String> {
     }
     for upload in uploads {
         if world.manifests.contains_key(&ManifestKey { manifest: upload }) {
-            found.push(format!("upload {upload} is open and completed"));
+            found.push(format!("upload {upload} is both open and completed"));
         }
     }
     found
@@ -216,7 +214,7 @@ pub(super) fn i13_buckets_of_rows(world: &World) -> Vec<String> {
     let mut found = Vec::new();
     let mut check = |bucket: BucketId, what: String| {
         if !world.buckets.contains_key(&BucketKey { bucket }) {
-            found.push(format!("{what} of bucket {bucket}, which does not stand"));
+            found.push(format!("{what} belongs to missing bucket {bucket}"));
         }
     };
     world

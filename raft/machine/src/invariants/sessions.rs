@@ -11,9 +11,7 @@ pub(super) fn i6_outcomes_are_unsettled(world: &World) -> Vec<String> {
     for key in world.outcomes.keys() {
         let (session, seq) = (key.session, key.seq);
         let Some(record) = world.sessions.get(&SessionKey { session }) else {
-            found.push(format!(
-                "outcome {seq} of session {session}, which does not stand"
-            ));
+            found.push(format!("outcome {seq} belongs to missing session {session}"));
             continue;
         };
         if seq < record.trimmed || seq > record.floor.saturating_add(SEQ_WINDOW) {
@@ -28,7 +26,7 @@ pub(super) fn i6_outcomes_are_unsettled(world: &World) -> Vec<String> {
         };
         if record.seal.is_some() && !is_released() {
             found.push(format!(
-                "outcome {seq} of the sealed session {session} is not being released"
+                "outcome {seq} of fenced session {session} is not queued for reclamation"
             ));
         }
     }
@@ -65,7 +63,7 @@ pub(super) fn i7_epochs_of_replicas(world: &World) -> Vec<String> {
             session: epoch.session,
         }) {
             found.push(format!(
-                "epoch {} of session {}, which does not stand",
+                "epoch {} belongs to missing session {}",
                 key.epoch, epoch.session
             ));
         }
@@ -82,19 +80,24 @@ pub(super) fn i18_earlier_lives_are_over(world: &World) -> Vec<String> {
     let counter = present.counter;
     let newest = world.incarnations.last_key_value();
     let Some((_, life)) = newest.filter(|(key, _)| key.counter == counter) else {
-        return vec![format!("the newest row of a life is not that of {present}")];
+        return vec![format!("the newest incarnation row is not that of {present}")];
     };
     if life.tag != present.tag || life.quarantine_ended.is_some() {
-        found.push(format!("the row of the present life {present} is another's"));
+        found.push(format!(
+            "the row of the current incarnation {present} has another tag or an ended quarantine"
+        ));
     }
     for (key, record) in &world.sessions {
         if record.seal.is_none() && record.opened_index < life.index {
-            found.push(format!("session {} is open and of an earlier life", key.session));
+            found.push(format!(
+                "session {} is open but belongs to an earlier incarnation",
+                key.session
+            ));
         }
     }
     for (key, epoch) in &world.epochs {
         if epoch.incarnation > counter {
-            found.push(format!("epoch {} is of a life that has not begun", key.epoch));
+            found.push(format!("epoch {} belongs to a future incarnation", key.epoch));
         }
     }
     found
@@ -106,7 +109,7 @@ pub(super) fn i19_epochs_are_in_order(world: &World) -> Vec<String> {
     for (key, epoch) in &world.epochs {
         let opened = epoch.opened_index;
         if opened < earlier {
-            found.push(format!("epoch {} was opened before the one before it", key.epoch));
+            found.push(format!("epoch {} was opened before its predecessor", key.epoch));
         }
         earlier = opened;
         let session = epoch.session;
@@ -129,12 +132,12 @@ pub(super) fn i20_reservations(world: &World) -> Vec<String> {
         let (backend, epoch) = (key.backend, key.epoch);
         if !world.epochs.contains_key(&EpochKey { epoch }) {
             found.push(format!(
-                "backend {backend}: reserved by epoch {epoch}, which does not stand"
+                "backend {backend}: reservation held by missing epoch {epoch}"
             ));
         }
         if row.claimed.max(row.spent) > row.granted {
             found.push(format!(
-                "backend {backend}: epoch {epoch} is beyond its grant: {row:?}"
+                "backend {backend}: epoch {epoch} exceeds its reservation: {row:?}"
             ));
         }
     }

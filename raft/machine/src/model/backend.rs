@@ -1,4 +1,4 @@
-//! The life of a backend, and what it holds.
+//! Backend states and counters.
 
 use raft_types::commands::{ActivateBackend, AttachBackend, SetBackendState};
 use raft_types::records::{BackendCounters, BackendRecord, BackendState, EpochRecord};

@@ -1,4 +1,4 @@
-//! What is known of backups.
+//! Backup records.
 
 use raft_types::Outcome;
 use raft_types::commands::CompleteBackup;

@@ -1,4 +1,4 @@
-//! What a blob is: content, replicas, and the urgent work on it.
+//! Blobs: content, replicas and pending repair work.
 
 use raft_types::commands::NewReplica;
 use raft_types::records::{

@@ -1,4 +1,4 @@
-//! Buckets, and what they hold.
+//! Buckets and their counters.
 
 use raft_types::commands::{CreateBucket, DeleteBucket, SetVersioning};
 use raft_types::records::{

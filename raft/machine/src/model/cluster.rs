@@ -109,7 +109,7 @@ impl Model {
         Ok(Outcome::Done)
     }
 
-    /// A file speaks for the settings only if they still are what it said before (H8).
+    /// A configuration file may update the settings only if they still match its previous contents.
     pub(super) fn propose_settings(&mut self, command: &ProposeSettings) -> Result<Outcome, No> {
         if command.content.len() > limits::SETTINGS_SIZE {
             return malformed("the settings are too long");

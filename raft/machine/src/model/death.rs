@@ -1,4 +1,4 @@
-//! What refers to what, and what becomes of content that nothing refers to any more.
+//! References to content, and reclamation of unreferenced content.
 
 use std::collections::BTreeMap;
 
@@ -58,8 +58,8 @@ impl Model {
             .count()
     }
 
-    /// What a command has let go and not taken anew dies if nothing else refers to it (H3): at once where
-    /// that is one blob with few replicas and no work on it, else in a release.
+    /// Reclaims content that the command dropped and that has no other reference: immediately if it is one blob
+    /// with few replicas and no pending work, otherwise through the release queue.
     pub(super) fn bury_lost(&mut self) {
         let mut lost = std::mem::take(&mut self.moment.lost);
         for taken in std::mem::take(&mut self.moment.taken) {

@@ -1,4 +1,4 @@
-//! Backends that are emptied or given up.
+//! Draining and abandoning backends.
 
 use raft_types::commands::{AbandonReplicas, DrainBackend};
 use raft_types::records::{BackendState, Drain, DrainGoal, WorkRecord};

@@ -1,4 +1,4 @@
-//! What is kept of background jobs.
+//! Persistent state of background jobs.
 
 use raft_types::commands::{ControlJob, JobChange};
 use raft_types::records::JobRecord;

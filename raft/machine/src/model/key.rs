@@ -1,4 +1,4 @@
-//! Bucket keys: none wraps anything before everyone can unwrap it and the keyring holds it (H9).
+//! Bucket keys. A key wraps no data keys until every node can unwrap it and it is stored in the keyring.
 
 use raft_types::commands::{ActivateKey, ProveKey, PutBucketKey, RecordKeyring};
 use raft_types::keys::{KeyVersionKey, Table};

@@ -1,4 +1,4 @@
-//! Lives of the cluster.
+//! Cluster incarnations.
 
 use raft_types::commands::{BeginLife, EndQuarantine};
 use raft_types::records::{IncarnationRecord, SealCause};

@@ -1,4 +1,4 @@
-//! Pages of listings: everything is looked at, most of it is thrown away, and the rest is rolled up.
+//! Listing pages, computed naively: scan everything, filter, and roll up common prefixes.
 
 use bytes::Bytes;
 use raft_types::ObjectKey;

@@ -1,4 +1,4 @@
-//! Who joins, who leaves, who is to vote.
+//! Joins, removals and voter selection.
 
 use raft_types::commands::{
     IssueToken, JoinCluster, MemberChange, ReplaceNode, RetireNode, RevokeToken, SetNodeVote,

@@ -1,20 +1,18 @@
-//! A naive model of the state machine: what a history of commands comes to, said in the simplest way.
+//! A naive reference model of the state machine.
 //!
-//! It takes the commands that [`apply`](crate::apply()) takes, at the same places in history, and gives the
-//! outcomes and answers that are expected of it. Tests compare the two after every command, and tests of
-//! other crates use it where they need a state.
+//! It takes the same commands as [`apply`](crate::apply()), at the same log positions, and returns the expected
+//! outcomes and query results. Tests compare the two after every command. Tests of other crates use it when they need
+//! a state.
 //!
-//! Written from the design and not from `apply`, with which it shares the vocabulary of `raft-types` and the
-//! types of questions and answers, but no logic. There are no rows, indices, pointers or counters: the
-//! versions of a key are one list, who refers to a blob is found by looking at everything, what a bucket
-//! holds is summed up when somebody asks, and a command that does not happen gives way to a copy of the state
-//! that was made before it. So it is slow, and can be read in one sitting. Here stands what all commands have
-//! in common; each family has a file, which also answers the questions about what it keeps.
+//! The model is written independently of `apply`. It shares the types of `raft-types` and the query and result types,
+//! but no logic. It has no rows, indexes, pointers or counters: the versions of a key are one list, references to a
+//! blob are found by a full scan, bucket totals are computed on demand, and a rejected command is rolled back by
+//! restoring a clone of the state. It is slow but easy to read. This file has the logic common to all commands; each
+//! command family has its own file, which also answers the related queries.
 //!
-//! Left out on purpose: effects, which are hints; the texts of malformed commands and of incidents; and all
-//! that follows from the bound of rows per command: a step of a release goes as far as its limit says, and
-//! the keys of a bucket are destroyed with it however many there are. Where several reasons speak against a
-//! command, the first in the order of the checks is the answer.
+//! Deliberately not modelled: effects, which are only hints; the texts of malformed-command rejections and incidents;
+//! and the row limit per command (a reclaim step runs up to its own limit, and all keys of a bucket are destroyed
+//! with it). If several rejections apply, the first in check order is returned.
 
 mod backend;
 mod backup;

@@ -144,7 +144,7 @@ impl Model {
         Ok(committed)
     }
 
-    /// An entry that is the null version takes the place of the one that was, wherever that stands (H6).
+    /// A new null version replaces the existing one, whether that is current or noncurrent.
     fn add_entry(&mut self, bucket: BucketId, key: &ObjectKey, entry: VersionEntry) {
         if entry.is_null() {
             self.remove_entry(bucket, key, VersionName::Null);

@@ -1,4 +1,4 @@
-//! Answers about blobs, and about what is to be done: garbage, work, releases.
+//! Queries about blobs and the garbage, work and release queues.
 
 use raft_types::keys::GarbageKey;
 use raft_types::records::{BlobRecord, GarbageRecord, ReleaseRecord, WorkKind, WorkRecord};

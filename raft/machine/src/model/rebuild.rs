@@ -1,4 +1,4 @@
-//! A rebuild: what it adopts, what it has found, and what waits until it is accepted.
+//! Rebuilds: adopted data, report entries, and operations that are blocked until the rebuild is accepted.
 
 use raft_types::commands::{Adopt, AdoptBackend, AdoptBucket, BeginRebuild, NewReplica, PutBucketKey};
 use raft_types::records::{

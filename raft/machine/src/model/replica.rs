@@ -1,4 +1,4 @@
-//! Replicas that come and go, and attempts that are given up.
+//! Adding and removing replicas, and abandoning attempts.
 
 use raft_types::commands::{
     AddReplica, ClearSuspect, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts, MarkSuspect,

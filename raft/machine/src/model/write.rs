@@ -1,4 +1,4 @@
-//! What a request has written: held against epochs, backends and keys.
+//! Validates the blobs that a request wrote against epochs, backends and keys.
 
 use std::collections::BTreeSet;
 
@@ -91,8 +91,8 @@ impl Model {
         })
     }
 
-    /// A replica is added under an epoch that is not sealed, by the session that opened it (C1), on a backend
-    /// that is active, or that drains since after the epoch was opened (C7).
+    /// A replica is added under an epoch that is not fenced, by the session that opened it, on a backend
+    /// that is active or whose drain began after the epoch was opened.
     pub(super) fn check_replica(&self, replica: &NewReplica) -> Result<(), No> {
         if self.adopts() {
             return self.check_adopted(replica);

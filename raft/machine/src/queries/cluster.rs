@@ -1,4 +1,4 @@
-//! Who the cluster and its nodes are, and what they have agreed on beside data.
+//! Cluster identity, nodes and other cluster-wide records.
 
 use raft_types::keys::{
     BackupsKey, ClockKey, CountersKey, IdentityKey, IncarnationKey, IncidentKey, KeyRange, NodeKey,
@@ -34,7 +34,7 @@ pub fn backups(tables: &impl ReadTables) -> Result<BackupsRecord, Fault> {
     Ok(rows::get(tables, &BackupsKey)?.unwrap_or_default())
 }
 
-/// A life of the cluster.
+/// An incarnation of the cluster.
 pub fn incarnation(
     tables: &impl ReadTables,
     counter: IncarnationCounter,
@@ -42,7 +42,7 @@ pub fn incarnation(
     rows::get(tables, &IncarnationKey { counter })
 }
 
-/// All lives that the state has heard of, the present one last. There may have been others between them.
+/// All incarnations known to the state, the current one last. There may have been others between them.
 pub fn incarnations(tables: &impl ReadTables) -> Result<Vec<(IncarnationCounter, IncarnationRecord)>, Fault> {
     let range = KeyRange::of_table(Table::Incarnations);
     let rows = rows::page::<IncarnationKey>(tables, &range, None, usize::MAX)?;

@@ -1,4 +1,4 @@
-//! Which blobs hold a range of an object.
+//! Maps a byte range of an object to blobs.
 
 use std::ops::Range;
 

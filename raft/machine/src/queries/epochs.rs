@@ -1,4 +1,4 @@
-//! Epochs: what may be written under them, and what is to be swept.
+//! Epochs: which accept writes, and which are due for a sweep.
 
 use raft_types::keys::{EpochKey, KeyRange, Table, TableKey};
 use raft_types::limits::ROWS_SCANNED;
@@ -10,7 +10,7 @@ use crate::fault::Fault;
 use crate::port::ReadTables;
 use crate::rows;
 
-/// Where an epoch stands in its life.
+/// The state of an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EpochState {
     /// Takes new attempts.
@@ -19,8 +19,8 @@ pub enum EpochState {
     Closing,
     /// Nothing in it becomes referenced any more. To be swept.
     Sealed(Seal),
-    /// Of an earlier life of the cluster, which may have done more in it than is known: nothing in it is
-    /// deleted without an operator, except what dies by a later command.
+    /// Belongs to an earlier incarnation, whose writes may be only partly known. Nothing in it is deleted without an
+    /// operator, except data that a later command makes unreferenced.
     Quarantined,
 }
 
@@ -29,7 +29,7 @@ pub fn epoch(tables: &impl ReadTables, epoch: EpochId) -> Result<Option<EpochRec
     rows::get(tables, &EpochKey { epoch })
 }
 
-/// Where an epoch stands in its life. The seal of its session is its own.
+/// The state of an epoch. Fencing a session also fences its epochs.
 pub fn epoch_state(tables: &impl ReadTables, record: &EpochRecord) -> Result<EpochState, Fault> {
     if is_quarantined(tables, record)? {
         return Ok(EpochState::Quarantined);
@@ -45,14 +45,14 @@ pub fn epoch_state(tables: &impl ReadTables, record: &EpochRecord) -> Result<Epo
     })
 }
 
-/// Whether a later life has begun and no operator has ended the quarantine of this one.
+/// Whether a later incarnation has begun and no operator has ended the quarantine of this one.
 fn is_quarantined(tables: &impl ReadTables, record: &EpochRecord) -> Result<bool, Fault> {
     let counter = record.incarnation;
     let is_present = identity(tables)?.is_none_or(|identity| identity.incarnation.counter <= counter);
     Ok(!is_present && incarnation(tables, counter)?.is_none_or(|life| life.quarantine_ended.is_none()))
 }
 
-/// The earlier lives whose quarantine has not ended. The state may know no epoch of them, as after a rebuild.
+/// The earlier incarnations whose quarantine has not ended. The state may know no epoch of them, as after a rebuild.
 pub fn quarantined_lives(tables: &impl ReadTables) -> Result<Vec<IncarnationCounter>, Fault> {
     let present = identity(tables)?.map(|identity| identity.incarnation.counter);
     Ok(incarnations(tables)?
@@ -90,7 +90,7 @@ pub fn has_epochs(tables: &impl ReadTables, id: SessionId, session: &SessionReco
     Ok(true)
 }
 
-/// The epochs that stand for earlier lives of the cluster whose quarantine has ended.
+/// The epochs that represent earlier incarnations whose quarantine has ended.
 ///
 /// Each was entered at that moment, by which it is found among all others.
 pub(crate) fn whole_life_epochs(tables: &impl ReadTables) -> Result<Vec<EpochRecord>, Fault> {

@@ -1,4 +1,4 @@
-//! One part of a complete object, and which results of uploads are due.
+//! Single parts of a completed multipart object, and upload completion records that are due to expire.
 
 use raft_types::keys::{CompletionDueKey, KeyRange, PartKey, Table, TableKey};
 use raft_types::limits::PARTS_PER_OFFSET;

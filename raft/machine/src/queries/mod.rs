@@ -1,8 +1,8 @@
-//! Questions to the state: pure functions over a view of the tables.
+//! Queries: pure functions over a view of the tables.
 //!
-//! The view decides the moment: a query over a snapshot taken after a read barrier is linearizable, and the
-//! answers of several queries over one view fit together. No query reads more rows than it returns, but for
-//! a constant number and, in listings, one seek per common prefix.
+//! A query over a snapshot taken after a read barrier is linearizable, and queries over the same view are mutually
+//! consistent. A query reads only the rows that it returns, plus a constant number and, in listings, one seek per
+//! common prefix.
 
 mod backends;
 mod blobs;

@@ -1,4 +1,4 @@
-//! What is to be done: work, garbage, release, and the jobs that do it.
+//! The work, garbage and release queues, and the jobs that process them.
 
 use raft_types::keys::{GarbageKey, JobKey, KeyPart, KeyRange, ReleaseKey, Table, WorkKey};
 use raft_types::records::{GarbageRecord, JobRecord, ReleaseRecord, WorkKind, WorkRecord};

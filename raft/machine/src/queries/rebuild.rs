@@ -1,4 +1,4 @@
-//! The last rebuild, and what it has found.
+//! The last rebuild and its report entries.
 
 use raft_types::keys::{FindingKey, KeyRange, RebuildKey, Table};
 use raft_types::records::{FindingKind, FindingRecord, RebuildRecord};
@@ -12,8 +12,8 @@ pub fn rebuild(tables: &impl ReadTables) -> Result<Option<RebuildRecord>, Fault>
     rows::get(tables, &RebuildKey)
 }
 
-/// Whether a rebuild waits to be accepted: then clients write nothing and jobs delete nothing. Once false, it stays
-/// so for the life of the cluster.
+/// Whether a rebuild awaits acceptance; until then clients cannot write and jobs delete nothing. Once false, it stays
+/// false for this incarnation.
 pub fn rebuild_pending(tables: &impl ReadTables) -> Result<bool, Fault> {
     Ok(rebuild(tables)?.is_some_and(|rebuild| rebuild.accepted.is_none()))
 }

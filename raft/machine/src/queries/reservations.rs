@@ -1,4 +1,4 @@
-//! What counts against the quota of a backend.
+//! Quota usage of a backend.
 
 use raft_types::keys::{KeyRange, ReservationKey, Table};
 use raft_types::records::ReservationRecord;
@@ -9,7 +9,7 @@ use crate::fault::Fault;
 use crate::port::ReadTables;
 use crate::rows;
 
-/// What lies on a backend, or may come to lie there without anybody asking again.
+/// Bytes that are stored on a backend, or may be written there without a further reservation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Occupancy {
     /// Bytes of replicas and of garbage.

@@ -1,4 +1,4 @@
-//! Writes of many commands over a view of the tables, performed at once when all are applied.
+//! Buffers the writes of many commands over a view of the tables, to be committed as one batch.
 
 mod cursor;
 

@@ -1,4 +1,4 @@
-//! The life of a backend (C2, C7).
+//! Backend state transitions, from attach to removal.
 
 use bytes::Bytes;
 use raft_types::commands::{

@@ -1,4 +1,4 @@
-//! What is known of backups.
+//! Backup records.
 
 use raft_types::Command;
 use raft_types::commands::{BeginBackup, CompleteBackup};

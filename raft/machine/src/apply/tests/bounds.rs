@@ -1,4 +1,4 @@
-//! Every command is bounded (C5).
+//! Every command touches a bounded number of rows.
 
 use raft_types::commands::{
     CommitPart, ConfirmDeleted, DeleteObjects, DeleteTarget, GiveUpAttempts, OpenEpoch, RecordSweep,

@@ -1,4 +1,4 @@
-//! Buckets (M7).
+//! Buckets.
 
 use raft_types::commands::{CreateBucket, DeleteBucket};
 use raft_types::records::{VersionName, Versioning};

@@ -1,4 +1,4 @@
-//! Binding, nodes, settings (H8), incidents.
+//! Binding, nodes, settings, incidents.
 
 use bytes::Bytes;
 use raft_types::commands::{

@@ -1,4 +1,4 @@
-//! Copies by reference (H3).
+//! CopyObject by reference.
 
 use raft_types::commands::CopyReference;
 use raft_types::records::{MetadataPair, Versioning};

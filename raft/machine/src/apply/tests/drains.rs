@@ -1,4 +1,4 @@
-//! Drains, and backends that are given up.
+//! Draining and abandoning backends.
 
 use bytes::Bytes;
 use raft_types::commands::{

@@ -1,4 +1,4 @@
-//! Sessions and epochs (H2).
+//! Sessions and epochs.
 
 use raft_types::commands::{
     CloseEpoch, CloseSession, OpenSession, RecordSweep, SealEpoch, SealSession, SweepMark,

@@ -1,4 +1,4 @@
-//! A bound cluster of two nodes over tables in memory, and short ways to speak to it.
+//! Test fixture: a bootstrapped two-node cluster on in-memory tables, with helpers to send commands.
 
 use bytes::Bytes;
 use raft_types::checksum::{ChecksumScope, Crc64};

@@ -1,4 +1,4 @@
-//! Bucket keys (H9).
+//! Bucket keys.
 
 use bytes::Bytes;
 use raft_types::commands::{ActivateKey, ProveKey, PutBucketKey, RecordKeyring, RegisterNode, Written};
@@ -253,7 +253,7 @@ fn c5_a_bucket_of_many_key_versions_is_deleted_and_the_rest_of_them_released() {
     );
 }
 
-/// What nodes cache of the keys is valid at an equal revision (H11), and it includes which key is active.
+/// A node's key cache is valid while the revision is unchanged, and it includes which key is active.
 #[test]
 fn h11_the_revision_of_the_keys_moves_with_every_change_of_one() {
     let mut machine = Machine::ready();

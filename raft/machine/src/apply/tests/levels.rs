@@ -1,4 +1,4 @@
-//! Feature levels: raised by an operator alone, and only once every node knows them.
+//! Feature levels: raised only by an operator, and only once every node supports the new level.
 
 use raft_types::commands::{BindCluster, EndQuarantine, RaiseFeatureLevel};
 use raft_types::{

@@ -1,4 +1,4 @@
-//! A new life after a restore or a forced recovery (C3).
+//! New incarnations after a restore or a forced recovery.
 
 use raft_types::commands::{
     BeginLife, BoundNode, CloseEpoch, EndQuarantine, RecordSweep, RegisterNode, SetBackendState, SweepMark,

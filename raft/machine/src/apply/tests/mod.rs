@@ -1,4 +1,4 @@
-//! What commands do, by the scenarios of the design. After every command all invariants are checked.
+//! Scenario tests of the commands. All invariants are checked after every command.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,4 +1,4 @@
-//! Random histories: whatever comes in which order, the invariants hold, and in the end nothing is left.
+//! Random histories: the invariants hold for any command order, and no rows are leaked at the end.
 
 use proptest::prelude::*;
 use raft_types::commands::{

@@ -1,4 +1,4 @@
-//! Quotas by reservation (H1).
+//! Quota reservations.
 
 use raft_types::commands::{BindCluster, GiveUpAttempts, RecordSweep, Reserve, SweepMark, TrimReservation};
 use raft_types::records::SweepPass;

@@ -1,4 +1,4 @@
-//! Multipart uploads (M16, C5).
+//! Multipart uploads.
 
 use raft_types::commands::{AbortUpload, CompleteUpload, Conditions, ETagCondition, ExpireCompletions};
 use raft_types::limits::COMPLETION_KEPT_MILLIS;

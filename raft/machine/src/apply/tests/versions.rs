@@ -1,4 +1,4 @@
-//! Versions, null versions, delete markers (H6).
+//! Versions, null versions, delete markers.
 
 use raft_types::records::{VersionName, Versioning};
 use raft_types::{BlobId, Command, DeleteResult, Rejection, VersionId};

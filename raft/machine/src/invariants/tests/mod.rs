@@ -1,4 +1,4 @@
-//! Every invariant can be broken, and is found by its check and no other way of looking.
+//! Violates each invariant in turn and verifies that its check detects the violation.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
 mod sound;

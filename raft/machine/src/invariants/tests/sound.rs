@@ -1,4 +1,4 @@
-//! A small state in which everything holds.
+//! A small state that satisfies all invariants.
 
 use bytes::Bytes;
 use raft_types::Record;

@@ -1,4 +1,4 @@
-//! What happens next in a random history.
+//! The next action in a random history.
 
 use raft_types::commands::{Command, EndQuarantine, OpenEpoch};
 use raft_types::limits::{COMPLETION_KEPT_MILLIS, SEQ_WINDOW};

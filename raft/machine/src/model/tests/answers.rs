@@ -1,4 +1,4 @@
-//! Every query of the machine against the model's answer, with arguments that matter and random ones.
+//! Compares every query of the state machine with the model, using both targeted and random arguments.
 
 use std::ops::Range;
 

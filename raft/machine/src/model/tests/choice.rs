@@ -1,4 +1,4 @@
-//! Choices among what there is, and now and then something that is not there.
+//! Picks existing entities at random, and occasionally a nonexistent one.
 
 use bytes::Bytes;
 use raft_types::commands::{Conditions, ETagCondition, ETags, UploadTarget};

@@ -1,4 +1,4 @@
-//! What is put together of several commands.
+//! Actions that consist of several commands.
 
 use bytes::Bytes;
 use raft_types::commands::{

@@ -1,4 +1,4 @@
-//! Copies, epochs, and what is to be deleted.
+//! Replicas, epochs and garbage.
 
 use raft_types::commands::{
     AddReplica, ClearSuspect, CloseEpoch, Command, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts,

@@ -1,4 +1,4 @@
-//! Whether random histories come by everything that can happen. A comparison of what never happens is none.
+//! Checks that the random histories reach every case, so that the comparison with the model is not vacuous.
 
 use std::collections::BTreeSet;
 

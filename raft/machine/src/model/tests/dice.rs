@@ -1,4 +1,4 @@
-//! Choices drawn from a few numbers, so that a failing history shrinks towards the first choice everywhere.
+//! Derives choices from a few numbers, so that a failing history shrinks towards the first option of each choice.
 
 /// How many numbers one action has for its choices.
 pub(super) const WORDS: usize = 10;

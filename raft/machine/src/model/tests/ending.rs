@@ -1,4 +1,4 @@
-//! How a history ends: everything is deleted, released, collected and swept, and nothing is left.
+//! The end of a history: everything is deleted, reclaimed, collected and swept, and nothing may remain.
 
 use raft_types::commands::{
     AbortUpload, Command, ConfirmDeleted, DeleteBucket, DeleteObjects, DeleteTarget, EndQuarantine,

@@ -1,4 +1,4 @@
-//! One history, lived through by the machine and by the model.
+//! Runs one history on both the state machine and the model.
 
 use bytes::Bytes;
 use raft_types::commands::{

@@ -1,5 +1,5 @@
-//! Random histories that go on after a backend was given up with all its copies. Chance alone seldom loses a last
-//! copy.
+//! Random histories that continue after a backend is abandoned with all its replicas. Purely random histories rarely
+//! lose the last replica of a blob.
 
 use proptest::prelude::*;
 use raft_types::commands::{AbandonReplicas, Command, DrainBackend};

@@ -1,4 +1,4 @@
-//! The machine against the model, in random histories and in some that were thought out.
+//! Compares the state machine with the model on random and scripted histories.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
 mod action;

@@ -1,4 +1,4 @@
-//! What operators do to backends and jobs.
+//! Operator actions on backends and jobs.
 
 use bytes::Bytes;
 use raft_types::commands::{

@@ -1,4 +1,5 @@
-//! Random histories with a rebuild in their middle. They stand apart: until it is accepted little else happens.
+//! Random histories that include a rebuild. They are separate because a rebuild blocks most commands until it is
+//! accepted.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Random histories in which sessions reserve and give back between all that happens otherwise.
+//! Random histories in which sessions take and return reservations between other commands.
 
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;

@@ -1,4 +1,4 @@
-//! What requests have written, and what they say of it.
+//! Generates the written blobs and metadata that write commands carry.
 
 use bytes::Bytes;
 use raft_types::checksum::{Checksum, ChecksumAlgorithm, ChecksumScope, Crc64};

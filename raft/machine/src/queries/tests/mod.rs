@@ -1,4 +1,4 @@
-//! Listings against a naive one that reads everything.
+//! Compares listings with a naive full-scan implementation.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
 mod objects;

@@ -1,4 +1,4 @@
-//! A listing costs what it returns.
+//! The cost of a listing is proportional to its result.
 
 use raft_types::keys::CurrentKey;
 use raft_types::records::{Content, ObjectRecord};
