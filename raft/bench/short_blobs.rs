@@ -1,4 +1,4 @@
-//! How long it takes to find the next thousand blobs that lack a copy.
+//! Benchmark: time to find the next thousand under-replicated blobs.
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,6 @@
-//! How many bytes of compacted state an object takes: distinct keys of 40 bytes, every blob sealed and
-//! with two copies, written as a node writes them. Then how fast those that lack a copy are found among them.
-//! Prints one line of JSON.
+//! Benchmark: bytes of compacted state per object, then the speed of finding under-replicated blobs among them.
+//! Objects have distinct 40-byte keys and encrypted blobs with two replicas, written as a node writes them. Prints
+//! one line of JSON.
 //!
 //! `cargo run --release -p raft --bin raft-state-size [OBJECTS] [DIRECTORY]`
 

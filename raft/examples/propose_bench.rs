@@ -1,5 +1,4 @@
-//! How many commands per second one voter commits, durably, with 64 proposers; and how many read
-//! barriers it answers.
+//! Benchmark: durable commits per second on a single voter with 64 proposers, and read barrier throughput.
 //!
 //! `cargo run --release -p raft --example propose_bench [SECONDS] [DIRECTORY]`
 

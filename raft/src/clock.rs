@@ -1,8 +1,8 @@
-//! The clock that stamps entries.
+//! The clock that timestamps log entries.
 //!
-//! The state machine knows no clock: each entry carries the time at which its leader appended it, and
-//! apply uses the largest seen so far. So one wrong clock on a leader could move the whole cluster
-//! into the future for good. Before a node stamps, its clock is compared with those of its peers and backends; see
+//! The state machine has no clock. Each entry carries the time at which the leader appended it, and apply uses the
+//! maximum seen so far. One skewed leader clock could therefore move cluster time into the future permanently. So
+//! before a node timestamps an entry, its clock is compared with those of its peers and backends; see
 //! [`ClockVerdict`].
 
 mod comparison;
@@ -120,7 +120,7 @@ impl Last {
             let expected = i128::from(seen.0) + to_millis(monotonic.saturating_duration_since(at));
             let jump = i128::from(now.0) - expected;
             if jump.unsigned_abs() > TOLERANCE.as_millis() {
-                tracing::warn!(milliseconds = %jump, "this node's clock has jumped");
+                tracing::warn!(milliseconds = %jump, "local clock jumped");
             }
         }
         self.seen = Some((now, monotonic));

@@ -1,13 +1,13 @@
-//! When a snapshot is built, and how much of the log is kept.
+//! Log compaction policy: when to build a snapshot and how much of the log to keep.
 //!
-//! openraft's own policy is off: it counts entries, not bytes, and it would purge what a follower
-//! that is catching up still needs, so that one that fell behind once falls behind for ever.
+//! openraft's own policy is disabled. It counts entries instead of bytes, and it would purge entries that a lagging
+//! follower still needs, so that the follower might never catch up.
 
 use std::time::Duration;
 
 use raft_types::NodeId;
 
-/// Limits of the log. The defaults are those of the design; tests shrink them.
+/// Limits of the log. Tests use smaller values than the defaults.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CompactionLimits {
     /// Entries applied since the last snapshot after which another one is built.

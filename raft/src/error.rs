@@ -1,7 +1,7 @@
-//! What can go wrong while a data directory is opened or a node started.
+//! Errors from opening a data directory or starting a node.
 //!
-//! Every message of a directory that is refused says what to do: the reader is an operator at a bad
-//! moment. Nothing is ever initialised anew because something is missing.
+//! Every message that rejects a directory tells the operator what to do. Missing data is never reinitialised
+//! automatically.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,13 +11,14 @@ use std::path::{Path, PathBuf};
 #[non_exhaustive]
 pub enum Error {
     /// Another process has the directory open.
-    #[error("{} is in use by another process; stop that one first (each node needs a data directory of its own)", path.display())]
+    #[error("{} is in use by another process; stop that process first (each node needs its own data directory)", path.display())]
     InUse {
         /// The data directory.
         path: PathBuf,
     },
     /// The directory is written in a format that this release does not know.
-    #[error("{} has format {found}, this release reads up to {supported}; start the release that wrote it, or a later one", path.display())]
+    #[error("{} has format {found}, but this release supports up to {supported}; start the release that \
+             wrote it, or a later one", path.display())]
     NewerFormat {
         /// The file or database.
         path: PathBuf,
@@ -38,7 +39,9 @@ pub enum Error {
         damage: Damage,
     },
     /// The parts of the directory do not belong together.
-    #[error("{} does not belong to this data directory: {what} is {found} there and {expected} in IDENTITY; put back the folders that belong together, or give the node an empty data directory and let it join again under a new identity", path.display())]
+    #[error("{} does not belong to this data directory: {what} is {found} there and {expected} in IDENTITY; \
+             restore the matching directories, or give the node an empty data directory and rejoin under a \
+             new identity", path.display())]
     Foreign {
         /// The database or file.
         path: PathBuf,
@@ -60,13 +63,14 @@ pub enum Error {
         configured: String,
     },
     /// The directory belongs to no cluster, but a running node was asked for.
-    #[error("{} belongs to no cluster yet; bootstrap one or join one", path.display())]
+    #[error("{} does not belong to a cluster yet; bootstrap or join one", path.display())]
     NotAMember {
         /// The data directory.
         path: PathBuf,
     },
     /// The directory belongs to a cluster, so that it cannot start another one.
-    #[error("{} belongs to cluster {cluster} already and is not bootstrapped again; a new cluster needs an empty data directory", path.display())]
+    #[error("{} already belongs to cluster {cluster} and cannot be bootstrapped again; a new cluster needs \
+             an empty data directory", path.display())]
     AlreadyMember {
         /// The data directory.
         path: PathBuf,
@@ -74,7 +78,7 @@ pub enum Error {
         cluster: String,
     },
     /// The node cannot become a part of a cluster by itself.
-    #[error("cannot enter a cluster: {0}")]
+    #[error("cannot form or join a cluster: {0}")]
     Formation(String),
     /// An operation on the file system failed.
     #[error("cannot {action} {}: {source}", path.display())]
@@ -114,7 +118,7 @@ pub enum Error {
         what: String,
     },
     /// The directory holds a node, so no backup is restored into it.
-    #[error("{} holds a node already; a restore or a rebuild needs an empty data directory", path.display())]
+    #[error("{} already contains a node's data; a restore or a rebuild needs an empty data directory", path.display())]
     NotEmpty {
         /// The data directory.
         path: PathBuf,
@@ -122,11 +126,11 @@ pub enum Error {
     /// What was to be restored is not whole.
     #[error(transparent)]
     Copy(#[from] crate::copy::CopyError),
-    /// A new life of the cluster could not begin.
-    #[error("a new life of the cluster cannot begin: {0}")]
+    /// A new incarnation of the cluster could not begin.
+    #[error("cannot start a new cluster incarnation: {0}")]
     NewLife(String),
     /// The operating system gave no random numbers.
-    #[error("the operating system gave no random numbers: {0}")]
+    #[error("cannot get random numbers from the operating system: {0}")]
     Random(String),
 }
 
@@ -166,7 +170,7 @@ pub enum Damage {
         problem: String,
     },
     /// Log records are missing between two that exist.
-    #[error("the log has a gap: after {before} comes {after}")]
+    #[error("the log has a gap: {before} is followed by {after}")]
     Gap {
         /// The last index before the gap, or what stands for it.
         before: String,
@@ -184,7 +188,7 @@ pub enum Damage {
         problem: String,
     },
     /// A published snapshot is not what its manifest says.
-    #[error("the snapshot {name} is not whole: {problem}")]
+    #[error("snapshot {name} is incomplete or corrupt: {problem}")]
     Snapshot {
         /// Its folder.
         name: String,
@@ -196,9 +200,9 @@ pub enum Damage {
 impl Damage {
     /// What an operator can do. The same for every kind: a damaged replica is replaced, not mended.
     fn advice(&self) -> &'static str {
-        "keep the folder as it is for a look, and either put back a copy of the whole data directory made while the node was stopped, \
-         or start the node with an empty one: a member of a larger cluster joins again under a new identity, \
-         a cluster of one is restored from its metadata backup"
+        "keep the directory unchanged for inspection, and either restore a copy of the whole data directory \
+         taken while the node was stopped, or start the node with an empty one: a member of a larger \
+         cluster rejoins under a new identity, a single-node cluster is restored from its metadata backup"
     }
 }
 

@@ -1,10 +1,11 @@
-//! Places at which a test holds a process, to strike it there (`docs/reference/crash-points.md`).
+//! Failpoints: places where a test pauses the process to inject a fault (`docs/reference/crash-points.md`).
 //!
-//! A point is armed while a Unix socket of its name lies in the [`folder`]. Whoever comes to it connects, which tells
-//! the test, and waits until the test hangs up. Several points may lie at one place: they differ in what else the test
-//! lets happen meanwhile.
+//! A failpoint is armed while a Unix socket with its name exists in the [`folder`]. A task that reaches it connects,
+//! which notifies the test, and waits until the test disconnects. Several failpoints may share one location; they
+//! differ in what the test does during the pause.
 //!
-//! Only builds with debug assertions have points. In all others [`folder`] is constantly `None`, and the rest is dead code.
+//! Failpoints exist only in builds with debug assertions. In other builds [`folder`] is always `None` and the rest is
+//! dead code.
 
 use std::io::Read;
 use std::os::unix::net::UnixStream;
@@ -53,7 +54,7 @@ pub(crate) fn reach_blocking(points: Points) -> Verdict {
     armed(points).map_or(Verdict::Pass, |socket| wait_at(&socket))
 }
 
-/// The points before a command is sent, and those between its outcome and whoever waits for that.
+/// The failpoints before a command is sent, and those before its outcome is returned to the caller.
 #[inline]
 pub(crate) fn around(command: &Command) -> (Points, Points) {
     if folder().is_none() {

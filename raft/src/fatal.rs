@@ -1,10 +1,9 @@
-//! The one way in which this crate ends a process.
+//! Fatal errors: the only path by which this crate terminates the process.
 //!
-//! Some failures leave no honest way to go on: after a failed `fsync` nobody knows which of the
-//! preceding writes reached the disk (and a second `fsync` may report success for pages that the
-//! kernel has already dropped), and a Raft core that has stopped never heals. A process that lives
-//! on would serve stale reads and accept writes that nobody applies. All of these end here, and the
-//! supervisor (systemd, Nomad, Kubernetes) starts the process again from what is on the disk.
+//! Some failures are unrecoverable. After a failed `fsync` it is unknown which writes reached the disk (a second
+//! `fsync` may report success for pages that the kernel has dropped), and a stopped Raft core never restarts. A
+//! process that kept running would serve stale reads and accept writes that are never applied. So it exits, and the
+//! supervisor (systemd, Nomad, Kubernetes) restarts it from the data on disk.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-/// What RocksDB says, in the place of the system's error, to whoever uses a WAL on which another thread has just failed
+/// The messages that RocksDB returns, instead of the OS error, for a WAL on which another thread has just failed
 /// (`file/writable_file_writer.h`, `db/log_writer.cc`).
 const ECHOES: [&str; 2] = ["Writer has previous error", "Seen error. Skip writing buffer"];
 /// How long an echo waits for the thread that has the error itself. That one needs nothing but a processor.
@@ -35,20 +34,20 @@ pub enum FatalCause {
     #[error("applying the log failed: {0}")]
     Apply(String),
     /// A snapshot could not be built or installed.
-    #[error("handling a snapshot failed: {0}")]
+    #[error("snapshot operation failed: {0}")]
     Snapshot(String),
     /// The cluster has taken this node out.
     #[error(
-        "this node was removed from the cluster; to let it join again, empty its data directory and give it a new token"
+        "this node was removed from the cluster; to rejoin, empty its data directory and give it a new token"
     )]
     Removed,
-    /// The Raft core has stopped although nobody asked it to.
+    /// The Raft core stopped unexpectedly.
     #[error("the Raft core has stopped: {0}")]
     CoreStopped(String),
 }
 
 impl FatalCause {
-    /// Whether it says no more than that somebody else has failed.
+    /// Whether this cause only reports another thread's failure.
     fn is_echo(&self) -> bool {
         let text = self.to_string();
         ECHOES.iter().any(|echo| text.contains(echo))
@@ -98,7 +97,7 @@ impl Fatal {
     }
 
     fn trigger_within(&self, cause: &FatalCause, echo_wait: Duration) {
-        tracing::error!(%cause, "cannot go on, the process ends");
+        tracing::error!(%cause, "fatal error, terminating the process");
         let mut triggered = self.inner.triggered.lock();
         if cause.is_echo() {
             self.inner

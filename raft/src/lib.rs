@@ -1,18 +1,18 @@
-//! Consensus and durable metadata: what the cluster agrees on, and how it survives.
+//! Raft consensus and durable storage for the cluster metadata.
 //!
-//! The only user of openraft and RocksDB. Neither appears in a public signature, on the disk or on
-//! the wire.
+//! This is the only crate that uses openraft and RocksDB. Their types appear in no public signature, on-disk record
+//! or wire message.
 //!
 //! # Entry points
 //!
-//! 1. [`Store::open`] opens, locks and verifies a data directory, and refuses what is damaged.
-//! 2. [`Store::bootstrap`] founds a cluster, [`Store::start`] starts a member: a [`Node`] runs.
-//! 3. [`MetadataHandle`] reads: [`MetadataHandle::read`] is linearizable on any node and gives a [`View`], over
-//!    which the queries of `raft_machine` run.
-//! 4. [`Session::execute`] writes: a command, applied at most once, with its outcome.
-//! 5. [`MetadataHandle::copy_state`] gives a backup what it holds; [`Store::restore`] and [`Store::recover`]
-//!    begin a new life of the cluster, offline.
-//! 6. [`Node::shutdown`] ends in order. Whatever leaves no honest way to go on ends the process: [`Fatal`].
+//! 1. [`Store::open`] opens, locks and verifies a data directory, and rejects a damaged one.
+//! 2. [`Store::bootstrap`] creates a cluster and [`Store::start`] starts a member. Both give a running [`Node`].
+//! 3. [`MetadataHandle`] serves reads: [`MetadataHandle::read`] is linearizable on any node and returns a [`View`]
+//!    for the queries of `raft_machine`.
+//! 4. [`Session::execute`] applies a command at most once and returns its outcome.
+//! 5. [`MetadataHandle::copy_state`] exports the state for a backup. [`Store::restore`] and [`Store::recover`] start
+//!    a new cluster incarnation, offline.
+//! 6. [`Node::shutdown`] stops the node gracefully. Unrecoverable errors terminate the process through [`Fatal`].
 //!
 //! # Map
 //!
@@ -23,14 +23,14 @@
 //!            state::View ◄──────── state (apply, tables) ◄── log  snapshot
 //!                                        │                    │     │
 //!                                        └──── directory: files, identity, lock
-//!                                               unsynced_end: what a power cut leaves
+//!                                               unsynced_end: torn-tail recovery
 //! ```
 //!
-//! # What is not here
+//! # Out of scope
 //!
-//! No policy and no S3: what a command does stands in `raft_machine`, what a request means in `api` and
-//! `node`. No fsync is hidden: each one is listed in the documentation of `directory`, `log`, `state` or
-//! `snapshot`, and a failed one is never tried again.
+//! This crate has no policy and no S3 logic: commands are implemented in `raft_machine`, requests in `api` and
+//! `node`. Every fsync is listed in the documentation of `directory`, `log`, `state` or `snapshot`, and a failed
+//! fsync is never retried.
 
 pub mod failpoint;
 

@@ -1,18 +1,19 @@
-//! Who is to be a member, and who is to have a vote: the next step from what is to what the table says.
+//! Membership planner: computes the next change that moves the Raft membership towards the `nodes` table.
 //!
-//! The `nodes` table decides, the membership of the Raft group follows, one change at a time. Here is only
-//! the decision, without IO; [`crate::node`] looks at the facts and takes the step. A step that was cut off
-//! is found again: nothing is remembered between two decisions.
+//! The `nodes` table is the desired state, and the Raft membership follows it one change at a time. This module only
+//! decides and does no IO; [`crate::node`] gathers the inputs and executes the step. The planner is stateless, so an
+//! interrupted step is simply planned again.
 //!
 //! # Rules
 //!
-//! - Whoever is in the table gets the log, as a learner first.
-//! - Only a node that is heard from and has caught up gets a vote: by wish, or by itself while there are fewer
-//!   voters than configured, and then so that their number is odd. Two voters bear no more failures than one.
-//! - Nobody loses a vote by itself: fewer voters would mean fewer copies of what is acknowledged.
-//! - Of the voters after a change a majority is alive and has caught up.
-//! - Whoever leaves is taken out of the voters, then out of the membership, then out of the table. A leader
-//!   hands over first.
+//! - Every node in the table receives the log, initially as a learner.
+//! - Only a reachable node that has caught up becomes a voter: on request, or automatically while there are fewer
+//!   voters than configured. Automatic promotion keeps the number odd, since two voters tolerate no more failures
+//!   than one.
+//! - Voters are never demoted automatically: fewer voters would mean fewer copies of acknowledged writes.
+//! - After a change, a majority of the voters must be alive and caught up.
+//! - A leaving node is removed from the voters, then from the membership, then from the table. A leader transfers
+//!   leadership first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,11 +49,11 @@ pub(crate) struct Seat {
 pub(crate) enum Step {
     /// These get the log from now on, or are called or reached otherwise than the membership says.
     Seat(BTreeMap<NodeId, Peer>),
-    /// These vote from now on, and nobody else.
+    /// Makes exactly these nodes the voters.
     Vote(BTreeSet<NodeId>),
     /// This one is to lead.
     HandOver(NodeId),
-    /// These get the log no longer.
+    /// Stops replicating to these nodes.
     Dismiss(BTreeSet<NodeId>),
     /// The row of this one goes.
     Forget(NodeId),
@@ -68,7 +69,7 @@ pub(crate) struct Plan {
 
 /// Decides. Pure.
 pub(crate) fn plan(facts: &Facts) -> Plan {
-    // Before the first entry there is nobody to compare with.
+    // Before the first entry there is no table to compare with.
     if facts.nodes.is_empty() {
         return Plan::default();
     }
@@ -96,7 +97,7 @@ impl Facts {
             let seated = self.seats.get(node).map(|seat| &seat.peer);
             let peer = Peer {
                 name: row.name.to_string(),
-                // Where nobody has said an address, the one with which the cluster began holds.
+                // If no address is registered, keep the one from bootstrap.
                 address: match seated {
                     Some(seated) if row.address.is_empty() => seated.address.clone(),
                     _ => row.address.clone(),
@@ -128,13 +129,18 @@ impl Facts {
         }
         if wished == now {
             let leaves = self.row(self.own).is_none();
-            let waits = || format!("node {} leads and leaves once another can lead", self.own);
+            let waits = || {
+                format!(
+                    "node {} is the leader and will leave once another node can take over",
+                    self.own
+                )
+            };
             return (None, held.or_else(|| leaves.then(waits)));
         }
         let ready = wished.intersection(&self.ready).count();
         if ready <= wished.len() / 2 {
             held = Some(format!(
-                "the voters would be nodes {}, of which a majority is not there or has not caught up",
+                "the voters would be nodes {}, but a majority of them is unreachable or has not caught up",
                 list(&wished)
             ));
             return (None, held);
@@ -157,7 +163,7 @@ impl Facts {
                         // The vote does not go before another comes.
                         Some(successor) => {
                             held = Some(format!(
-                                "node {successor} takes the place of node {voter} once it has caught up"
+                                "node {successor} will replace node {voter} once it has caught up"
                             ));
                             wished.insert(voter);
                         }

@@ -1,4 +1,4 @@
-//! openraft's own tests of a storage, over the real stores.
+//! Runs openraft's storage test suite against the real stores.
 
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};

@@ -1,7 +1,7 @@
-//! What this crate measures, by name.
+//! The metrics of this crate.
 //!
-//! The handles are registered when a database or node is opened, so the process installs its
-//! recorder before. Durations are in seconds, sizes in bytes.
+//! Handles are registered when a database or node is opened, so the process must install its recorder first.
+//! Durations are in seconds, sizes in bytes.
 
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 

@@ -1,7 +1,7 @@
-//! The peer protocol's code is what its definition says.
+//! Checks that the generated peer protocol code matches its definition.
 //!
-//! It is generated here and not by a build script: whoever builds needs neither the generator nor its
-//! dependencies, and a change of either is seen in review. `UPDATE_GENERATED=1` writes it.
+//! The code is generated here instead of in a build script, so that builds need neither the generator nor its
+//! dependencies, and changes show up in review. `UPDATE_GENERATED=1` rewrites it.
 
 #![allow(
     clippy::unwrap_used,

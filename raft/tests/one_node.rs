@@ -1,4 +1,4 @@
-//! A cluster of one, through the public interface only.
+//! A single-node cluster, tested through the public interface.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 

@@ -1,8 +1,8 @@
-//! This node's clock among those of its peers and backends.
+//! Compares the local clock with the clocks of peers and backends.
 //!
-//! What a peer has said is kept with the moment of the monotonic clock at which it was said, so that it can
-//! be told at any time what the peer's clock shows now. A jump of the own clock is therefore seen before the
-//! next entry is stamped, and a peer that went away still counts for a while.
+//! Each peer's reported time is stored with the local monotonic time of the report, so the peer's current time can be
+//! extrapolated. A jump of the local clock is therefore detected before the next entry is timestamped, and an
+//! unreachable peer still counts for a while.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
-//! Protobuf forms of votes, log ids and memberships, for our databases and later the wire.
+//! Protobuf encoding of votes, log ids and memberships, for the databases and the wire.
 //!
-//! Fields are only ever added; there are no maps, so that equal values have equal bytes.
+//! Fields are only ever added. There are no maps, so equal values have equal encodings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -101,7 +101,7 @@ pub(crate) struct StoredMembershipRow {
 
 /// A membership that names voters without saying who they are, or none at all in a config.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the membership does not hold together: {0}")]
+#[error("invalid membership: {0}")]
 pub(crate) struct InvalidMembership(String);
 
 impl StoredMembershipRow {

@@ -1,7 +1,7 @@
-//! The types that openraft is told to use, and their encoding.
+//! The openraft type configuration and its encoding.
 //!
-//! None of them leaves this crate: public signatures, the disk and the wire know only our own
-//! types and messages. openraft's serde support is off.
+//! These types are private to this crate: public signatures, the disk and the wire use only Holdfast's own types and
+//! messages. openraft's serde support is disabled.
 
 mod codec;
 mod types;

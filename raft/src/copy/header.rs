@@ -1,4 +1,4 @@
-//! The beginning of a copy: whose state it is, and which files follow.
+//! The header of a state export: the cluster that it belongs to and the files that follow.
 
 use prost::Message;
 use raft_types::records::Identity;
@@ -19,7 +19,7 @@ const MAXIMUM_LENGTH: u32 = MANIFEST_BYTES as u32 + 1024;
 pub struct CopyAbout {
     /// The cluster.
     pub cluster: ClusterId,
-    /// Its life when the copy was made.
+    /// Its incarnation when the copy was made.
     pub incarnation: Incarnation,
     /// Which behaviour was switched on.
     pub feature_level: FeatureLevel,
@@ -29,8 +29,8 @@ pub struct CopyAbout {
     pub index: u64,
     /// Length of all files together in bytes.
     pub bytes: u64,
-    /// The members of the cluster, and where their peers reached them; empty where nobody had said it. Whoever
-    /// begins another life with the copy asks them first whether they live.
+    /// The cluster members and their addresses (empty if unknown). A restore contacts them first, to check whether
+    /// any is still running.
     pub members: Vec<(NodeName, String)>,
 }
 
@@ -71,7 +71,7 @@ impl Header {
             manifest: manifest.encode_file(),
         };
         let body = header.encode_to_vec();
-        // Below 2^32: a longer manifest is read by nobody.
+        // Below 2^32: readers reject a longer manifest.
         let mut bytes = u32::try_from(body.len())
             .unwrap_or(u32::MAX)
             .to_le_bytes()
@@ -84,7 +84,9 @@ impl Header {
     pub(super) fn length(bytes: [u8; 4]) -> Result<usize, CopyError> {
         match u32::from_le_bytes(bytes) {
             length if length <= MAXIMUM_LENGTH => Ok(length as usize),
-            length => Err(CopyError::Header(format!("it would be {length} bytes long"))),
+            length => Err(CopyError::Header(format!(
+                "length of {length} bytes exceeds the limit"
+            ))),
         }
     }
 }
@@ -102,14 +104,14 @@ impl Known {
         let feature_level = FeatureLevel(header.feature_level).known()?;
         let manifest = Manifest::decode_file(&header.manifest);
         let manifest = manifest.map_err(|error| CopyError::Header(error.to_string()))?;
-        let last = manifest.last().ok_or_else(|| wrong("it covers no entry"))?;
+        let last = manifest.last().ok_or_else(|| wrong("no last log entry"))?;
         let cluster = <[u8; 16]>::try_from(header.cluster.as_slice());
-        let cluster = cluster.map_err(|_| wrong("its cluster id is not 16 bytes long"))?;
+        let cluster = cluster.map_err(|_| wrong("cluster id is not 16 bytes long"))?;
         let mut bytes = 0_u64;
         for file in &manifest.files {
             bytes = bytes
                 .checked_add(file.size)
-                .ok_or_else(|| wrong("it is too long"))?;
+                .ok_or_else(|| wrong("header is too long"))?;
         }
         let membership = manifest.membership();
         let membership = membership.map_err(|error| CopyError::Header(error.to_string()))?;
@@ -141,7 +143,7 @@ impl Known {
         );
         if applied != Some(self.last) || cluster != Some(self.about.cluster.0) {
             return Err(CopyError::Header(
-                "the files hold another state than it says".into(),
+                "the state in the files does not match the header".into(),
             ));
         }
         Ok(())

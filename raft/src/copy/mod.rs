@@ -1,13 +1,13 @@
-//! The whole state as one stream of bytes: what a backup of the metadata holds before it is sealed.
+//! State export: the whole state as one byte stream. This is the content of a metadata backup before encryption.
 //!
 //! ```text
 //! length of the header (u32 LE) · header (protobuf) · the files, one after the other
 //! ```
-//! The header says whose state it is and holds the manifest of the snapshot ([`crate::snapshot`]): name, length
-//! and CRC-32C of every file, in their order. So nothing but the bytes of the files follows it, and a reader
-//! knows where each one ends.
 //!
-//! Lives here: that format. May not: encryption, where the stream goes, how often it is made.
+//! The header identifies the cluster and holds the snapshot manifest ([`crate::snapshot`]): the name, length and
+//! CRC-32C of every file, in order. The file contents follow without further framing.
+//!
+//! This module defines only the format. Encryption, destination and scheduling belong to the caller.
 
 mod header;
 mod receive;

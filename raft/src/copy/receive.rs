@@ -1,4 +1,4 @@
-//! Reading a copy, into a folder or only to see that it is whole.
+//! Reads a state export, either into a directory or only to verify it.
 
 use std::fs::OpenOptions;
 use std::io::{self, Read, Write};
@@ -24,7 +24,8 @@ pub enum CopyError {
     Io(#[from] io::Error),
     /// A later release wrote it.
     #[error(
-        "the copy of the state has format {found}, this release reads up to {supported}; use the release that wrote it, or a later one"
+        "the state export has format {found}, but this release supports up to {supported}; use the release \
+         that wrote it, or a later one"
     )]
     Newer {
         /// Its format.
@@ -36,13 +37,13 @@ pub enum CopyError {
     #[error(transparent)]
     Level(#[from] raft_types::UnknownLevel),
     /// Its beginning makes no sense.
-    #[error("the beginning of the copy of the state cannot be used: {0}")]
+    #[error("invalid state export header: {0}")]
     Header(String),
     /// A file is not what the beginning says.
-    #[error("the file {0} in the copy of the state is not what it was when the copy was made")]
+    #[error("file {0} in the state export is corrupt")]
     File(String),
     /// It goes on after its last file.
-    #[error("the copy of the state goes on after its end")]
+    #[error("the state export has trailing data")]
     Trailing,
 }
 

@@ -1,4 +1,4 @@
-//! Making a copy while the node goes on.
+//! Exports the state while the node is running.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -15,8 +15,8 @@ use crate::state::Generation;
 
 /// A copy of the whole state at one moment, to be read as one stream of bytes. Reading blocks on the disk.
 ///
-/// It consists of links to files that the node writes no more, so it takes room only for what is rewritten
-/// meanwhile, and holds up nobody. Dropped, or left behind by a crash, it is removed.
+/// It consists of hard links to immutable files, so it uses space only for files that are rewritten in the meantime,
+/// and blocks nothing. It is removed when dropped, or after a crash.
 pub struct StateCopy {
     about: CopyAbout,
     snapshot: SnapshotHandle,
@@ -32,7 +32,7 @@ impl MetadataHandle {
     /// Copies the state. Everything that was acknowledged before this call, by any node, is in it.
     ///
     /// # Errors
-    /// Nobody leads, or the disk is full or fails.
+    /// There is no leader, or the disk is full or failing.
     pub async fn copy_state(&self) -> Result<StateCopy, Error> {
         let failed = Error::Core;
         let index = self.barrier().await.map_err(|error| failed(error.to_string()))?;
@@ -57,7 +57,7 @@ impl StateCopy {
         let identity = identity
             .map_err(|damage| damaged(damage.to_string()))?
             .map_err(|fault| damaged(fault.to_string()))?
-            .ok_or_else(|| damaged("it belongs to no cluster yet".into()))?;
+            .ok_or_else(|| damaged("the node does not belong to a cluster yet".into()))?;
         let header = Header::written(&identity, snapshot.manifest());
         let known = Known::decode(header.get(4..).unwrap_or_default());
         Ok(Self {
@@ -101,7 +101,7 @@ impl Read for StateCopy {
                 if file.limit() > 0 {
                     return Err(io::Error::new(
                         io::ErrorKind::UnexpectedEof,
-                        "a file of the copy is shorter than it was",
+                        "a file of the state export is shorter than expected",
                     ));
                 }
             }

@@ -1,8 +1,7 @@
-//! Files and folders that survive a power cut.
+//! Crash-safe file and directory operations.
 //!
-//! A file is durable after `fsync` of the file *and* of the folder that names it. Each helper here
-//! does both where it creates, renames or removes a name; nothing in this crate outside this module
-//! creates a file by itself, except RocksDB.
+//! A file is durable after an `fsync` of the file *and* of its parent directory. Each helper does both when it
+//! creates, renames or removes a name. Apart from RocksDB, this crate creates files only through this module.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -36,10 +35,10 @@ pub(crate) fn create_directory_all(path: &Path) -> io::Result<()> {
     create_directory(path)
 }
 
-/// Takes the rights of everybody but the owner away.
+/// Removes all permissions except the owner's.
 ///
-/// The root of a mounted volume may belong to somebody else (Kubernetes' `fsGroup`); what we create
-/// inside is private in any case, so that is only reported.
+/// The root of a mounted volume may be owned by another user (Kubernetes' `fsGroup`). Everything created inside is
+/// private regardless, so this is only logged.
 pub(crate) fn make_private(path: &Path) -> io::Result<()> {
     let mode = fs::metadata(path)?.permissions().mode();
     if mode & 0o077 == 0 {
@@ -47,7 +46,7 @@ pub(crate) fn make_private(path: &Path) -> io::Result<()> {
     }
     match fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o7700)) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            tracing::warn!(path = %path.display(), mode = format!("{:o}", mode & 0o7777), "data directory is open to other users and belongs to somebody else");
+            tracing::warn!(path = %path.display(), mode = format!("{:o}", mode & 0o7777), "data directory is accessible to other users and owned by another user");
             Ok(())
         }
         result => result,

@@ -1,8 +1,7 @@
-//! The identity file: who this data directory belongs to.
+//! The identity file, which records the node and cluster that own the data directory.
 //!
-//! `<data>/IDENTITY` = magic (8 bytes), format (u32 LE), CRC-32C of the format and the protobuf (u32 LE),
-//! protobuf. The format is looked at before the checksum, so that a newer file is told apart from a
-//! damaged one.
+//! `<data>/IDENTITY` = magic (8 bytes), format (u32 LE), CRC-32C of the format and the protobuf (u32 LE), protobuf.
+//! The format is checked before the checksum, to distinguish a newer file from a corrupt one.
 
 use std::path::Path;
 
@@ -23,7 +22,7 @@ const HEADER: usize = 16;
 /// Room for some hundred founders, each with a name and an address.
 const MAXIMUM_LENGTH: u64 = 64 << 10;
 
-/// How far a data directory has come. The order is that of a life.
+/// The phase of a data directory, in the order in which phases are reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum Phase {
@@ -35,7 +34,7 @@ pub(crate) enum Phase {
     Bootstrapping = 2,
     /// Belongs to a cluster.
     Member = 3,
-    /// Belongs to a cluster whose new life stands complete in `new-life` and is not in its place yet.
+    /// A new incarnation is fully staged in `new-life` but not yet moved into place.
     Renewing = 4,
 }
 
@@ -59,8 +58,8 @@ pub(crate) struct Identity {
     /// The node's number in the Raft group; 0 before it has one.
     #[prost(uint64, tag = "6")]
     pub(crate) raft_id: u64,
-    /// The life of the cluster when the directory became a part of it; 0 in directories of before there
-    /// were several nodes, whose state says it.
+    /// The cluster incarnation when the directory entered the cluster; 0 in directories from single-node releases,
+    /// where only the state records it.
     #[prost(uint32, tag = "7")]
     incarnation: u32,
     #[prost(fixed64, tag = "8")]
@@ -174,37 +173,34 @@ impl Identity {
     fn decode_file(bytes: &[u8]) -> Result<Self, FileProblem> {
         let (magic, rest) = bytes
             .split_first_chunk::<8>()
-            .ok_or(FileProblem::damaged("it is cut short"))?;
+            .ok_or(FileProblem::damaged("file is truncated"))?;
         let (format, rest) = rest
             .split_first_chunk::<4>()
-            .ok_or(FileProblem::damaged("it is cut short"))?;
+            .ok_or(FileProblem::damaged("file is truncated"))?;
         let (expected, body) = rest
             .split_first_chunk::<4>()
-            .ok_or(FileProblem::damaged("it is cut short"))?;
+            .ok_or(FileProblem::damaged("file is truncated"))?;
         if magic != MAGIC {
-            return Err(FileProblem::damaged(
-                "it does not begin with the mark of an identity file",
-            ));
+            return Err(FileProblem::damaged("invalid magic number"));
         }
         let format = u32::from_le_bytes(*format);
         if format > FORMAT {
             return Err(FileProblem::Newer { found: format });
         }
         if checksum(format, body) != u32::from_le_bytes(*expected) {
-            return Err(FileProblem::damaged("its checksum is wrong"));
+            return Err(FileProblem::damaged("checksum mismatch"));
         }
         let identity = Self::decode(body).map_err(|error| FileProblem::Damaged(error.to_string()))?;
-        let phase =
-            Phase::try_from(identity.phase).map_err(|_| FileProblem::damaged("its phase is unknown"))?;
+        let phase = Phase::try_from(identity.phase).map_err(|_| FileProblem::damaged("unknown phase"))?;
         if identity.disk_id.len() != 16 {
-            return Err(FileProblem::damaged("its disk id is not 16 bytes long"));
+            return Err(FileProblem::damaged("disk id is not 16 bytes long"));
         }
         let length = if phase >= Phase::Bootstrapping { 16 } else { 0 };
         if identity.cluster_id.len() != length {
-            return Err(FileProblem::damaged("its cluster id does not fit its phase"));
+            return Err(FileProblem::damaged("cluster id is inconsistent with the phase"));
         }
         if identity.incarnation != 0 && identity.membership().is_none() {
-            return Err(FileProblem::damaged("its cluster is not described in full"));
+            return Err(FileProblem::damaged("incomplete cluster description"));
         }
         Ok(identity)
     }

@@ -1,4 +1,4 @@
-//! One process per data directory.
+//! The lock file that limits a data directory to one process.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::os::unix::fs::OpenOptionsExt;

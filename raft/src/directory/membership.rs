@@ -1,4 +1,4 @@
-//! The cluster that a data directory belongs to, as it was when the directory became a part of it.
+//! The cluster that a data directory belongs to, as recorded when the node bootstrapped or joined.
 
 use raft_types::{ClusterId, DiskId, EncryptionDomain, Incarnation, NodeName};
 
@@ -7,7 +7,7 @@ use raft_types::{ClusterId, DiskId, EncryptionDomain, Incarnation, NodeName};
 pub(crate) struct Membership {
     /// Drawn when the cluster was founded.
     pub(crate) cluster: ClusterId,
-    /// Its present life.
+    /// Its current incarnation.
     pub(crate) incarnation: Incarnation,
     /// Salt of the key derivation, drawn with the cluster id.
     pub(crate) domain: EncryptionDomain,

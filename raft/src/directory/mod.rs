@@ -1,4 +1,4 @@
-//! The data directory: what belongs to it, and how it is created, opened and refused.
+//! The data directory: its layout, creation and validation.
 //!
 //! ```text
 //! <data>/            mode 0700
@@ -8,28 +8,28 @@
 //!   state/CURRENT    names the generation     (crate::state)
 //!   state/00000001/  the state
 //!   snapshots/       the published snapshot   (crate::snapshot)
-//!   incoming/        what has arrived of a snapshot (crate::snapshot)
-//!   new-life/        what a restore or a recovery prepares (crate::life)
+//!   incoming/        a partially received snapshot (crate::snapshot)
+//!   new-life/        staging area of a restore or a recovery (crate::life)
 //! ```
 //!
-//! Folders have mode 0700 and our own files 0600. RocksDB creates its files under the process's umask:
-//! the folders above them keep others out whatever that is.
+//! Directories have mode 0700 and Holdfast's own files 0600. RocksDB creates its files under the process umask; the
+//! parent directories keep other users out regardless.
 //!
 //! # Creation and bootstrap, step by step
 //!
-//! Each step is durable before the next one begins, so a crash leaves one of the states below; the
-//! phase in `IDENTITY` says which.
+//! Each step is durable before the next one starts, so a crash leaves one of the states below. The phase in
+//! `IDENTITY` identifies which.
 //!
 //! | phase | steps of the phase | after a crash |
 //! |---|---|---|
-//! | (no file) | folder, `LOCK` | created as if nothing had been |
-//! | creating | `IDENTITY` → log → state → snapshots | what stands beside `IDENTITY` is thrown away and created again: nothing was ever stored in it |
+//! | (no file) | folder, `LOCK` | created from scratch |
+//! | creating | `IDENTITY` → log → state → snapshots | everything except `IDENTITY` is discarded and recreated; it never held data |
 //! | pristine | `IDENTITY` | opens; may bootstrap or join |
 //! | bootstrapping | cluster id in `IDENTITY` → in the log → first membership → first entry committed | is bootstrapped again, under the same cluster id |
 //! | member | `IDENTITY` | opens |
-//! | renewing | see [`crate::life`] | the new life is put in its place, then opens |
+//! | renewing | see [`crate::life`] | the new incarnation is moved into place, then opens |
 //!
-//! From *pristine* on nothing is ever created again: whatever is missing or does not fit is refused.
+//! From *pristine* on, nothing is ever recreated: a missing or inconsistent part is an error.
 
 pub(crate) mod files;
 pub(crate) mod identity;

@@ -47,7 +47,7 @@ pub struct Store {
     pub(crate) log: LogStore,
     pub(crate) state: Arc<StateStore>,
     pub(crate) snapshots: Arc<SnapshotStore>,
-    /// Whether this opening has completed a new life that was cut off.
+    /// Whether this open completed an interrupted switch to a new incarnation.
     pub(crate) renewed: bool,
     /// Both databases hold it too.
     pub(crate) lock: Arc<DirectoryLock>,
@@ -102,7 +102,7 @@ impl Store {
         }
         let renewed = identity.life_phase() == Phase::Renewing;
         if renewed {
-            tracing::info!("completing a new life of the cluster that was cut off");
+            tracing::info!("completing an interrupted switch to a new cluster incarnation");
             life::put_in_place(&path, &mut identity, &mut |_| Ok(()))?;
         }
         require_folders(&path)?;
@@ -175,7 +175,7 @@ impl Store {
     /// The cluster that the directory belongs to, or is about to.
     pub(crate) fn membership(&self) -> Option<Membership> {
         let entered = self.identity.membership();
-        // The state knows the present life; a file of before there were several nodes knows none.
+        // The state has the current incarnation; an identity file from a single-node release has none.
         let Ok(Some(bound)) = queries::identity(&self.state.view()) else {
             return entered;
         };
@@ -335,7 +335,7 @@ fn compare_identities(
     }
     if found.raft_id != expected.raft_id {
         let (found, expected) = (found.raft_id.to_string(), expected.raft_id.to_string());
-        return Err(foreign(log::FOLDER, "the node's number", found, expected));
+        return Err(foreign(log::FOLDER, "the node id", found, expected));
     }
     let bound = state
         .generation()

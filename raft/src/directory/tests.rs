@@ -269,12 +269,7 @@ async fn a_refusal_says_what_to_do() {
     drop(member(folder.path()));
     fs::remove_file(folder.path().join("data/state/CURRENT")).unwrap();
     let message = error(folder.path()).to_string();
-    for part in [
-        "state/CURRENT is missing",
-        "put back a copy",
-        "joins again",
-        "backup",
-    ] {
+    for part in ["state/CURRENT is missing", "restore a copy", "rejoins", "backup"] {
         assert!(message.contains(part), "{message}");
     }
 }

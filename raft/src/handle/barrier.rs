@@ -1,11 +1,10 @@
-//! The read barrier: ReadIndex, one round for all who wait.
+//! The read barrier: Raft ReadIndex, batched across waiting readers.
 //!
-//! The leader confirms that it still leads by hearing from a majority, and names the index up to which
-//! a reader must have applied. Everybody who waits when a round begins shares it. Whoever comes
-//! while it runs waits for the next one: the index was taken before they asked, so something
-//! acknowledged in between could be missing.
+//! The leader confirms its leadership with a majority and returns the index that a reader must have applied. All
+//! readers that are waiting when a round starts share that round. A reader that arrives during a round waits for the
+//! next one: the index was taken before it arrived and could miss a write acknowledged in between.
 //!
-//! A leader that has nobody to ask answers at once: see [`SoleLeader`].
+//! A leader that is the only voter responds immediately; see [`SoleLeader`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,10 +53,10 @@ pub enum BarrierError {
         waited: Duration,
     },
     /// Too many readers wait.
-    #[error("too many readers wait for a barrier")]
+    #[error("too many reads are waiting for a read barrier")]
     Overloaded,
     /// The node is being shut down.
-    #[error("the node is being shut down")]
+    #[error("the node is shutting down")]
     Shutdown,
 }
 
@@ -72,7 +71,7 @@ pub(crate) trait ReadIndexSource: Send + Sync + 'static {
 /// Why a round failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RoundError {
-    /// Nobody confirmed leadership; there may be a leader soon.
+    /// Leadership was not confirmed; there may be a leader soon.
     NoLeader,
     /// There will be no further round.
     Stopped,
@@ -127,7 +126,7 @@ impl Barrier {
         self.sole.is_current().then(|| ReadIndex(*self.applied.borrow()))
     }
 
-    /// How long whoever asks waits while nobody leads.
+    /// How long a caller waits while there is no leader.
     pub(crate) fn leader_wait(&self) -> Duration {
         self.leader_wait
     }
@@ -196,7 +195,7 @@ impl<S: ReadIndexSource> Rounds<S> {
         }
     }
 
-    /// Sends away whoever has waited long enough, then waits for a change.
+    /// Fails the readers that have timed out, then waits for a change.
     async fn keep_waiting(&mut self, waiting: &mut Vec<Reader>) {
         let now = Instant::now();
         let gone = waiting.extract_if(.., |reader| reader.deadline <= now || reader.answer.is_closed());
@@ -218,7 +217,7 @@ impl<S: ReadIndexSource> Rounds<S> {
 
 fn answer(readers: impl Iterator<Item = Reader>, answer: &Answer) {
     for reader in readers {
-        // Whoever asked may have stopped waiting.
+        // The caller may have stopped waiting.
         let _ = reader.answer.send(answer.clone());
     }
 }

@@ -1,8 +1,7 @@
-//! Commands for a leader that is another node.
+//! Forwards commands to a remote leader.
 //!
-//! One call to the leader stays open; commands go out in batches and answers come back in any order. A
-//! command that was handed to the network and got no answer has an unknown outcome; one that was not is
-//! certain not to be in any log.
+//! One stream to the leader stays open. Commands are sent in batches and responses arrive in any order. A command
+//! that was sent and got no response has an unknown outcome; one that was not sent is certain to be in no log.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,8 +23,8 @@ const BATCHES_AHEAD: usize = 4;
 const COMMANDS_PER_BATCH: usize = 64;
 /// How long opening the call may take, connecting included.
 const OPEN_LIMIT: Duration = Duration::from_secs(2);
-/// How long a leader may answer nothing at all while commands are on their way. It has lost its majority, or
-/// its disk hangs: whoever waits is better served by asking who leads now.
+/// How long the leader may stay silent while commands are in flight. After that it has probably lost its majority or
+/// its disk hangs, and callers should look for the current leader.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// A command on its way to a leader.
@@ -36,7 +35,7 @@ struct Forwarded {
     share: Share,
 }
 
-/// Sends commands to whoever leads.
+/// Forwards commands to the current leader.
 pub(crate) struct Forwarder {
     queue: mpsc::UnboundedSender<(NodeId, Forwarded)>,
 }
@@ -107,13 +106,13 @@ struct Call {
 enum Event {
     /// Answers have come.
     Reply(wire::ProposeReply),
-    /// Commands are to go out; none if nobody sends any more.
+    /// Commands to send; empty once all senders are gone.
     Batch(mpsc::OwnedPermit<wire::ProposeRequest>, Vec<Forwarded>),
 }
 
 /// Why a call ends.
 enum End {
-    /// Nobody sends commands to this leader any more, and all are answered.
+    /// All senders for this leader are gone, and every command has its response.
     Done,
     /// The leader ended it, or cannot be reached.
     Broken(String),
@@ -142,7 +141,7 @@ impl Call {
                 call.serve().await;
             }
             Err(error) => {
-                tracing::debug!(%error, "the leader takes no commands");
+                tracing::debug!(%error, "cannot forward commands to the leader");
                 refuse_all(&mut queued);
             }
         }
@@ -155,7 +154,7 @@ impl Call {
             }
         };
         if let End::Broken(why) = end {
-            tracing::debug!(%why, in_flight = self.on_their_way.len(), "the call to the leader has ended");
+            tracing::debug!(%why, in_flight = self.on_their_way.len(), "the forwarding stream to the leader ended");
         }
         for (_, forwarded) in self.on_their_way.drain() {
             forwarded.finish(Err(ProposeError::Unknown));
@@ -212,7 +211,7 @@ impl Call {
         let next_batch = async {
             // A place first: what is taken from the queue is sent.
             let Ok(place) = batches.clone().reserve_owned().await else {
-                return Err(End::Broken("it takes no more".to_owned()));
+                return Err(End::Broken("the request stream is closed".to_owned()));
             };
             let mut batch = Vec::new();
             queued.recv_many(&mut batch, COMMANDS_PER_BATCH).await;
@@ -221,12 +220,12 @@ impl Call {
         tokio::select! {
             reply = replies.message() => match reply {
                 Ok(Some(reply)) => Ok(Event::Reply(reply)),
-                Ok(None) => Err(End::Broken("the leader has ended it".to_owned())),
+                Ok(None) => Err(End::Broken("closed by the leader".to_owned())),
                 Err(status) => Err(End::Broken(status.to_string())),
             },
             batch = next_batch, if !*nobody_sends => batch,
             () = tokio::time::sleep_until(*heard + ANSWER_LIMIT), if !on_their_way.is_empty() => {
-                Err(End::Broken(format!("no answer within {} s", ANSWER_LIMIT.as_secs())))
+                Err(End::Broken(format!("no response within {} s", ANSWER_LIMIT.as_secs())))
             }
         }
     }
@@ -234,9 +233,9 @@ impl Call {
 
 impl Forwarded {
     fn finish(self, answer: Answer) {
-        // Given back first, so that whoever is answered finds room.
+        // Release the in-flight budget first, so that the caller can propose again as soon as it has the response.
         drop(self.share);
-        // Whoever asked may have stopped waiting.
+        // The caller may have stopped waiting.
         let _ = self.answer.send(answer);
     }
 }
@@ -259,7 +258,7 @@ fn read(result: Option<wire::answer::Result>) -> Answer {
                 outcome,
             }),
             Err(error) => {
-                tracing::error!(%error, "the leader's answer cannot be read");
+                tracing::error!(%error, "cannot decode the leader's response");
                 Err(ProposeError::Unknown)
             }
         },

@@ -1,4 +1,4 @@
-//! Giving leadership to another node: before this one stops, when it should not lead, or by wish.
+//! Leadership transfer: before shutdown, when this node is unfit to lead, or on request.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::network::{wire, within};
 
 /// How long one node may take to be elected: it stands for election at once, and its log is all but whole.
 const ELECTION_LIMIT: Duration = Duration::from_secs(2);
-/// A voter of which the leader has not heard for so long is not asked: while it is waited for, nobody can write.
+/// A voter that has been silent for this long is not chosen as the target, because writes block during the transfer.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
 /// Pause before it is looked again whether a silent voter is there.
 const GLANCE: Duration = Duration::from_millis(50);
@@ -24,23 +24,23 @@ const ANSWER_MARGIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransferError {
-    /// Nobody is known to lead, so nobody can hand over.
+    /// No leader is known.
     #[error("no leader is known")]
     NoLeader,
     /// The node that was named has no vote.
-    #[error("node {0} has no vote, so it cannot lead")]
+    #[error("node {0} is not a voter, so it cannot become leader")]
     NoVoter(NodeId),
     /// The leader has not heard of the node that was named for a while, so that cannot take over.
-    #[error("the leader has not heard of node {0} for a while")]
+    #[error("the leader has had no recent contact with node {0}")]
     Silent(NodeId),
     /// Another node leads than the one that was named: an election came between.
-    #[error("node {0} leads now: an election came between")]
+    #[error("node {0} became leader in an intervening election")]
     Another(NodeId),
-    /// Nobody has taken over in time; the leader leads on.
-    #[error("nobody has taken the leadership over in time")]
+    /// The transfer timed out; the leader is unchanged.
+    #[error("leadership transfer timed out")]
     Declined,
     /// The leader did not say how it went.
-    #[error("the leader, node {leader}, did not answer: {why}")]
+    #[error("the leader, node {leader}, did not respond: {why}")]
     NoAnswer {
         /// Who was asked.
         leader: NodeId,
@@ -50,14 +50,14 @@ pub enum TransferError {
 }
 
 impl MetadataHandle {
-    /// Lets another voter lead, those first whose logs are the most complete. True once this node does not
-    /// lead; false if it still does after `limit`, or nobody else has a vote.
+    /// Transfers leadership to another voter, preferring the most up-to-date log. Returns true once this node is not
+    /// the leader; false if it still is after `limit`, or if there is no other voter.
     pub async fn hand_over(&self, limit: Duration) -> bool {
         self.leadership().borrow().role != Role::Leader || self.hand_over_to(None, limit).await.is_ok()
     }
 
-    /// Lets `to` lead, or whoever has the most of the log where it is absent, by asking the leader; from any
-    /// node. Returns who leads then.
+    /// Asks the leader to transfer leadership to `to`, or by default to the voter with the most up-to-date log. Works
+    /// on any node. Returns the new leader.
     ///
     /// # Errors
     /// [`TransferError`] where leadership has not moved as wished.
@@ -105,7 +105,7 @@ impl MetadataHandle {
         limit: Duration,
     ) -> Result<NodeId, TransferError> {
         let deadline = Instant::now() + limit;
-        // A leader that was elected just now has not heard of anybody yet.
+        // A newly elected leader has had no responses yet.
         let patience = deadline.min(Instant::now() + SILENT_AFTER);
         let own = self.identity().node;
         loop {
@@ -142,7 +142,7 @@ impl MetadataHandle {
                 let moved = leadership.wait_for(|now| now.leader.is_some_and(|leader| leader != own));
                 if let Ok(Ok(now)) = tokio::time::timeout_at(until, moved).await {
                     let leader = now.leader.unwrap_or(heir);
-                    tracing::info!(%leader, "handed leadership over");
+                    tracing::info!(%leader, "transferred leadership");
                     return as_wished(leader, to);
                 }
                 if Instant::now() >= deadline {

@@ -1,4 +1,4 @@
-//! Who leads, and whether the Raft core is alive.
+//! Tracks the current leader and whether the Raft core is running.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What the rest of the process sees of the replicated state: propose, read, watch.
+//! The process's interface to the replicated state: propose, read, watch.
 
 mod barrier;
 mod forward;
@@ -190,8 +190,7 @@ impl MetadataHandle {
         self.shared.barrier.wait().await
     }
 
-    /// As [`barrier`](Self::barrier), where that needs nobody's answer: on a leader that is the only
-    /// voter.
+    /// Like [`barrier`](Self::barrier), if no round trip is needed: on a leader that is the only voter.
     #[must_use]
     pub fn barrier_now(&self) -> Option<ReadIndex> {
         self.shared.barrier.now()
@@ -254,12 +253,12 @@ impl MetadataHandle {
         self.shared.clock.verdict()
     }
 
-    /// How long a read waits on this node while nobody leads.
+    /// How long a read waits on this node while there is no leader.
     pub(crate) fn leader_wait(&self) -> Duration {
         self.shared.barrier.leader_wait()
     }
 
-    /// Tells whoever leads what this node says of itself. Bounded in time; to be repeated.
+    /// Sends this node's status report to the leader. Has a timeout; the caller repeats it periodically.
     ///
     /// # Errors
     /// [`ReportError`] where it was not taken.
@@ -308,8 +307,8 @@ impl MetadataHandle {
             .take(session, content, Instant::now(), applied);
     }
 
-    /// Hints of commands applied on this node from now on. A slow listener loses the oldest, and an
-    /// installed snapshot gives none: whoever depends on something looks at the state.
+    /// Subscribes to hints about commands applied on this node. A slow subscriber loses the oldest, and installing a
+    /// snapshot emits none, so correctness must depend on the state alone.
     #[must_use]
     pub fn effects(&self) -> broadcast::Receiver<Effect> {
         self.shared.state.effects()
@@ -327,7 +326,7 @@ impl MetadataHandle {
             }
         });
         counted.await.map_err(|error| Error::Start {
-            what: "a thread that counts a boot",
+            what: "the thread that increments the boot counter",
             source: std::io::Error::other(error),
         })?
     }
@@ -344,13 +343,15 @@ impl MetadataHandle {
 /// Refuses what this release cannot read.
 fn check_readable(envelope: &Bytes) -> Result<(), ProposeError> {
     match Envelope::decode(envelope.clone()) {
-        // Applied by a node that is stopped, and only by that; in a log it would end the life of everybody.
-        Ok(decoded) if matches!(decoded.proposal, Proposal::BeginLife(_) | Proposal::Adopt(_)) => Err(
-            ProposeError::Unreadable("a life does not begin in a log".to_owned()),
-        ),
+        // Only a stopped node applies these; in the log they would end the incarnation on every node.
+        Ok(decoded) if matches!(decoded.proposal, Proposal::BeginLife(_) | Proposal::Adopt(_)) => {
+            Err(ProposeError::Unreadable(
+                "incarnation and rebuild commands can only be applied offline".to_owned(),
+            ))
+        }
         Ok(decoded) if decoded.version == Envelope::VERSION => Ok(()),
         Ok(decoded) => Err(ProposeError::Unreadable(format!(
-            "it has version {}",
+            "unsupported envelope version {}",
             decoded.version
         ))),
         Err(error) => Err(ProposeError::Unreadable(error.to_string())),

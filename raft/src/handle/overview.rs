@@ -1,4 +1,4 @@
-//! The cluster as its leader sees it: who belongs to it, and how far each has come.
+//! The leader's view of the cluster: members and their replication progress.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub struct Member {
     pub node: NodeId,
     /// Its name; the state may know a newer one.
     pub name: String,
-    /// Where its peers reach it, `host:port`; empty where nobody has said it.
+    /// Its peer address, `host:port`; empty if unknown.
     pub address: String,
     /// Whether it has a vote.
     pub role: MemberRole,
@@ -65,8 +65,8 @@ impl MemberRole {
         self != Self::Learner
     }
 
-    /// Voters change in two steps. Those of after are needed as soon as the first is appended, those of before until the
-    /// second is committed: whoever switches either off meanwhile may leave nobody who can elect a leader.
+    /// Voters change by joint consensus. The new voters are needed once the first entry is appended, the old ones
+    /// until the second is committed. Stopping either set in between may make an election impossible.
     fn of(node: RaftId, committed: &Membership, effective: &Membership) -> Self {
         // A joint membership names the voters of before first.
         let before = committed.get_joint_config().first();
@@ -88,11 +88,11 @@ impl MemberRole {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OverviewError {
-    /// Nobody is known to lead.
+    /// No leader is known.
     #[error("no leader is known")]
     NoLeader,
     /// The leader did not answer.
-    #[error("the leader, node {leader}, did not answer: {why}")]
+    #[error("the leader, node {leader}, did not respond: {why}")]
     NoAnswer {
         /// Who was asked.
         leader: NodeId,
@@ -105,7 +105,7 @@ impl MetadataHandle {
     /// The cluster as its leader sees it, from any node. Bounded in time.
     ///
     /// # Errors
-    /// [`OverviewError`] where nobody leads, or the leader does not answer.
+    /// [`OverviewError`] if there is no leader, or the leader does not respond.
     pub async fn overview(&self) -> Result<Overview, OverviewError> {
         let leader = self.shared().leadership.borrow().leader;
         let leader = leader.ok_or(OverviewError::NoLeader)?;

@@ -1,4 +1,4 @@
-//! Proposing commands: bounded, batched, with an outcome that says what is certain.
+//! Proposes commands, with batching, an in-flight limit, and errors that distinguish not applied from unknown.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use crate::consensus::{Callback, Proposal, TypeConfig, WriteResult};
 use crate::log::batch::CommandBatch;
 use crate::telemetry::HandleMetrics;
 
-/// Commands in flight on one node. At some thousand commands per second this is a second of work:
-/// whoever comes on top is better told to come again.
+/// Limit of commands in flight on one node, about one second of work at a few thousand commands per second. Further
+/// callers are told to retry.
 const IN_FLIGHT_COMMANDS: usize = 4096;
 /// Bytes of commands in flight on one node.
 const IN_FLIGHT_BYTES: usize = 32 << 20;
@@ -32,15 +32,15 @@ const COMMAND_BYTES: usize = 1 << 20;
 const COMMANDS_PER_ENTRY: usize = 64;
 /// Bytes of commands in one log entry that holds more than one.
 const BYTES_PER_ENTRY: usize = 256 << 10;
-/// Entries of this node that may be on their way at once. While all are, commands gather for the
-/// next one; this is what makes batches under load, without anybody waiting for company.
+/// Limit of this node's entries in flight. At the limit, commands queue for the next entry, which batches them under
+/// load without a linger delay.
 const ENTRIES_IN_FLIGHT: usize = 8;
-/// How long commands gather while none of the entries on their way is answered. A leader without a majority keeps
-/// what it has accepted until it hears from the others, and refuses what comes once its lease is over: so it is
-/// asked again after that, or nobody would hear of the refusal.
+/// How long commands queue while no entry in flight completes. A leader without a majority holds accepted entries
+/// until it hears from the others, and rejects new ones once its lease expires. Proposing again after this time lets
+/// callers see that rejection.
 const SILENCE_LIMIT: Duration = Duration::from_secs(2);
-/// How long whoever proposes waits for an answer. The majority is lost, or the disk hangs: whoever waits is better
-/// served by hearing that nothing is known.
+/// How long a proposer waits for a response. After that the majority is probably lost or the disk hangs, and the
+/// outcome is reported as unknown.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// A command that was applied.
@@ -57,7 +57,7 @@ pub struct Applied {
 #[non_exhaustive]
 pub enum ProposeError {
     /// This node does not lead. The command was not taken into the log and will never be applied.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader {
         /// Who does, if known.
         leader: Option<NodeId>,
@@ -73,7 +73,7 @@ pub enum ProposeError {
         retry_after: Duration,
     },
     /// The command is too long. It was not taken.
-    #[error("the command is {length} bytes long, more than {limit}")]
+    #[error("the command is {length} bytes long, which exceeds the limit of {limit}")]
     TooLarge {
         /// Its length.
         length: usize,
@@ -81,10 +81,10 @@ pub enum ProposeError {
         limit: usize,
     },
     /// The command cannot be read by this release. It was not taken.
-    #[error("the command cannot be read: {0}")]
+    #[error("cannot decode the command: {0}")]
     Unreadable(String),
     /// The node is being shut down. The command was not taken.
-    #[error("the node is being shut down")]
+    #[error("the node is shutting down")]
     Shutdown,
 }
 
@@ -92,7 +92,7 @@ pub(super) type Answer = Result<Applied, ProposeError>;
 
 /// Where entries go. The Raft core; a double in tests.
 pub(crate) trait Append: Send + Sync + 'static {
-    /// Hands an entry over. `answer` is called once, or dropped if nobody will ever know.
+    /// Submits an entry. `answer` is called once, or dropped if the outcome is unknown.
     fn append(&self, proposal: Proposal, answer: Callback<WriteResult>) -> impl Future<Output = ()> + Send;
 }
 
@@ -100,7 +100,7 @@ impl Append for RaftCore {
     async fn append(&self, proposal: Proposal, answer: Callback<WriteResult>) {
         // A core that is gone drops the callback.
         if let Err(error) = self.client_write_ff(proposal, Some(answer)).await {
-            tracing::debug!(%error, "the Raft core takes no commands");
+            tracing::debug!(%error, "the Raft core is not accepting commands");
         }
     }
 }
@@ -130,7 +130,7 @@ pub(crate) struct Share {
 struct Queued {
     command: Bytes,
     answer: oneshot::Sender<Answer>,
-    /// Kept until the core answers, whether anybody still waits or not: what it holds is in flight.
+    /// Held until the core responds, even if the caller has stopped waiting, because the command is still in flight.
     share: Share,
 }
 
@@ -154,7 +154,7 @@ impl Proposer {
         }
     }
 
-    /// Refuses what is certain not to be taken, before anybody looks into it.
+    /// Rejects early a command that is certain not to be accepted.
     pub(crate) fn check(&self, command: &Bytes) -> Result<(), ProposeError> {
         if self.budget.stopping.load(Ordering::SeqCst) {
             return Err(ProposeError::Shutdown);
@@ -297,7 +297,7 @@ impl<A: Append> Packer<A> {
             now: self.stamper.stamp().0,
             commands: entry.iter().map(|queued| queued.command.clone()).collect(),
         };
-        // Dropped without a call it drops everybody's answer: unknown.
+        // If the callback is dropped uncalled, all its commands get an unknown outcome.
         let answer = Callback::new(move |result: WriteResult| {
             drop(slot);
             answer_all(entry, result);
@@ -350,9 +350,9 @@ fn answer_all(entry: Vec<Queued>, result: WriteResult) {
 
 impl Queued {
     fn finish(self, answer: Answer) {
-        // Given back first, so that whoever is answered finds room.
+        // Release the in-flight budget first, so that the caller can propose again as soon as it has the response.
         drop(self.share);
-        // Whoever asked may have stopped waiting.
+        // The caller may have stopped waiting.
         let _ = self.answer.send(answer);
     }
 }

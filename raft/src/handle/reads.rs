@@ -1,4 +1,4 @@
-//! Asking whoever leads for the index of a linearizable read.
+//! Requests the read index for a linearizable read from the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use super::barrier::{ReadIndex, ReadIndexSource, RoundError};
 use super::leadership::Leadership;
 use crate::network::{Reach, wire, within};
 
-/// How long the leader may take. It asks a majority of the peers, which takes as long as one answer of
-/// theirs; who has heard nothing by then asks again, whoever leads then.
+/// Timeout for the leader's response, which needs one round trip to a majority. After a timeout the caller retries
+/// with the current leader.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
 /// Asks this node's core while it leads, the leader otherwise.
@@ -43,7 +43,7 @@ impl RoutedReads {
         match tokio::time::timeout(ANSWER_LIMIT, asked).await {
             Ok(Ok(linearizer)) => Ok(ReadIndex(linearizer.read_log_id().index())),
             Ok(Err(RaftError::APIError(error))) => {
-                tracing::debug!(%error, "no leadership was confirmed");
+                tracing::debug!(%error, "could not confirm leadership");
                 Err(RoundError::NoLeader)
             }
             Ok(Err(RaftError::Fatal(_))) => Err(RoundError::Stopped),
@@ -67,7 +67,7 @@ impl RoutedReads {
             Ok(Some(wire::read_index_reply::Result::Index(index))) => Ok(ReadIndex(index)),
             Ok(Some(wire::read_index_reply::Result::NotLeader(_)) | None) => Err(RoundError::NoLeader),
             Err(error) => {
-                tracing::debug!(%error, %leader, "the leader did not answer");
+                tracing::debug!(%error, %leader, "the leader did not respond");
                 Err(RoundError::NoLeader)
             }
         }

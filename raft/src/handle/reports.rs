@@ -1,8 +1,8 @@
-//! What the nodes say of themselves to whoever leads.
+//! Status reports that nodes send to the leader.
 //!
-//! Not part of the state: a report is a hint for jobs, repeated all the time, and lost with the process
-//! that has taken it. What it says must stay true once it was (how far a node's reads have come, what it has
-//! seen), so an old one is as good as it was when it came.
+//! Reports are not replicated. They are hints for jobs, resent periodically, and lost when the receiving process
+//! exits. Their content must be monotonic (how far a node's reads have advanced, what it has seen), so that a stale
+//! report is still true.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -31,11 +31,11 @@ pub struct Report {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReportError {
-    /// Nobody is known to lead.
+    /// No leader is known.
     #[error("no leader is known")]
     NoLeader,
     /// The leader did not take it.
-    #[error("the leader did not take the report: {0}")]
+    #[error("the leader did not accept the report: {0}")]
     NotTaken(String),
 }
 

@@ -1,13 +1,11 @@
-//! The leader that has nobody to ask.
+//! Read fast path for a leader that is the only voter.
 //!
-//! A node that leads and is the only voter decides alone what is committed, so nobody else can have
-//! taken a write: everything acknowledged so far, by whichever node, was applied here before. A reader
-//! on it needs no round through the Raft core, only what is applied now.
+//! Such a leader alone decides what is committed, so every write acknowledged by any node has already been applied on
+//! it. A local read needs only the applied state, without a round through the Raft core.
 //!
-//! That holds from the moment when one round has shown that everything committed under earlier leaders
-//! is applied, until the leadership changes or somebody else is about to get a vote. Whoever changes
-//! the voters calls [`SoleLeader::resign`] before the change is proposed, and [`SoleLeader::settle`] once no
-//! change is under way.
+//! This holds once one round has confirmed that all entries committed under earlier leaders are applied, until
+//! leadership changes or another node is about to become a voter. Code that changes the voters must call
+//! [`SoleLeader::resign`] before proposing the change, and [`SoleLeader::settle`] once no change is in progress.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

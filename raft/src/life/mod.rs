@@ -1,21 +1,21 @@
-//! A new life of a cluster: what a restore of a backup and a forced recovery have in common.
+//! Starts a new cluster incarnation: the steps shared by a restore from backup and a forced recovery.
 //!
-//! Both begin offline, with one node and a state. The new life is made whole beside what stands in the data
-//! directory, in `<data>/new-life/`, and put in its place when it is complete:
+//! Both run offline, with one node and a state. The new incarnation is staged in `<data>/new-life/`, next to the
+//! existing data, and moved into place when it is complete:
 //!
-//! | step | durable then | after a crash |
+//! | step | durable afterwards | after a crash |
 //! |---|---|---|
-//! | the state: a copy of this node's with the rest of its log applied, or that of a backup | `new-life/state` | begin again: what stands in `new-life` is thrown away |
+//! | the state: a copy of this node's with the rest of its log applied, or that of a backup | `new-life/state` | start over: `new-life` is discarded |
 //! | [`BeginLife`] and a membership of this node alone are applied | the same | the same |
 //! | a snapshot, and a log that begins after it | `new-life/snapshots`, `new-life/raftlog` | the same |
-//! | `IDENTITY` names the new life, phase *renewing*: **the commit point** | `IDENTITY` | whoever opens the directory next completes it |
-//! | folder by folder takes the place of the old one | `raftlog`, `state`, `snapshots` | the same |
+//! | `IDENTITY` names the new incarnation, phase *renewing*: **the commit point** | `IDENTITY` | the next open completes the switch |
+//! | each directory replaces the old one | `raftlog`, `state`, `snapshots` | the same |
 //! | phase *member* | `IDENTITY` | done |
 //!
-//! Until the commit point nothing of the earlier life is changed. A rebuild ([`Rebuilding`]) applies steps of its own
-//! between the second and the third of these.
+//! The previous incarnation's data is unchanged until the commit point. A rebuild ([`Rebuilding`]) applies its own
+//! steps between the second and the third step.
 //!
-//! Lives here: those steps. May not: who else is alive (the caller asks, [`survey`]), backends, secrets.
+//! Backends, secrets and checking for live peers (see [`survey`]) are the caller's responsibility.
 //!
 //! [`BeginLife`]: raft_types::commands::BeginLife
 
@@ -67,22 +67,22 @@ pub(crate) enum Step {
 
 pub(crate) type After<'a> = &'a mut dyn FnMut(Step) -> Result<(), Error>;
 
-/// What the caller knows of a life that is to begin.
+/// Parameters for starting a new incarnation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Beginning {
     /// Where peers reach this node, `host:port`; empty where it has none.
     pub address: String,
-    /// The newest life of the cluster that was ever heard of elsewhere, on a backend for example. The new one is
-    /// later: the state may be of before that one.
+    /// The newest incarnation seen elsewhere, for example on a backend. The new one must be later, and the state may
+    /// predate it.
     pub above: IncarnationCounter,
 }
 
-/// A life that has begun.
+/// An incarnation that has begun.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NewLife {
     /// The cluster, which stays the same.
     pub cluster: ClusterId,
-    /// Its new life.
+    /// Its new incarnation.
     pub incarnation: Incarnation,
     /// This node's new number.
     pub node: NodeId,
@@ -91,15 +91,15 @@ pub struct NewLife {
 }
 
 impl Store {
-    /// Begins a new life of the cluster with this node alone, on everything that stands in its log: what was
-    /// acknowledged and is here stays, and what was never acknowledged may come true.
+    /// Starts a new incarnation with this node alone, from everything in its log. Acknowledged writes that reached
+    /// this node are kept, and unacknowledged ones may take effect.
     ///
-    /// Blocks on the disk. The caller has made sure that no other member lives. A recovery that was cut off
-    /// after its commit point was completed when the directory was opened, and is not begun again.
+    /// Does blocking IO. The caller must have checked that no other member is running. A recovery interrupted after
+    /// its commit point was completed when the directory was opened, and is not repeated.
     ///
     /// # Errors
-    /// [`Error::NotAMember`] for a directory that holds no cluster; and whatever keeps the new life from
-    /// beginning, nothing is changed then.
+    /// [`Error::NotAMember`] if the directory holds no cluster. If the new incarnation cannot start, nothing is
+    /// changed.
     pub fn recover(self, beginning: &Beginning) -> Result<NewLife, Error> {
         self.recover_with(beginning, &mut |_| Ok(()))
     }
@@ -121,14 +121,14 @@ impl Store {
         self.begin_life(&stage, state, beginning, after)
     }
 
-    /// Begins a new life of a cluster on the state of a backup, in an empty data directory. `copy` is what
-    /// [`StateCopy`](crate::StateCopy) gave.
+    /// Starts a new incarnation from the state of a backup, in an empty data directory. `copy` is the output of
+    /// [`StateCopy`](crate::StateCopy).
     ///
     /// Blocks on the disk.
     ///
     /// # Errors
-    /// [`Error::NotEmpty`] for a directory that holds anything; [`Error::Copy`] where `copy` is not whole, and
-    /// whatever keeps the new life from beginning: the directory is still empty then.
+    /// [`Error::NotEmpty`] if the directory holds data. [`Error::Copy`] if `copy` is incomplete or corrupt; in that
+    /// case, or if the new incarnation cannot start, the directory stays empty.
     pub fn restore(self, copy: &mut dyn Read, beginning: &Beginning) -> Result<NewLife, Error> {
         self.restore_with(copy, beginning, &mut |_| Ok(()))
     }
@@ -154,11 +154,12 @@ impl Store {
         self.begin_life(&stage, state, beginning, after)
     }
 
-    /// The life that an earlier call has begun before it was cut off.
+    /// The incarnation that an earlier, interrupted call started.
     fn present_life(&self) -> Result<NewLife, Error> {
         let identity =
             queries::identity(&self.state.view()).map_err(|fault| Error::NewLife(fault.to_string()))?;
-        let identity = identity.ok_or_else(|| Error::NewLife("the state belongs to no cluster".into()))?;
+        let identity =
+            identity.ok_or_else(|| Error::NewLife("the state does not belong to a cluster".into()))?;
         Ok(NewLife {
             cluster: identity.cluster,
             incarnation: identity.incarnation,
@@ -167,7 +168,7 @@ impl Store {
         })
     }
 
-    /// Begins the life in the prepared state, and puts it in the place of what this directory holds.
+    /// Starts the incarnation in the staged state, and replaces this directory's data with it.
     fn begin_life(
         self,
         stage: &Stage,
@@ -180,7 +181,7 @@ impl Store {
         self.commit_life(stage, state, &begun, after)
     }
 
-    /// Puts a life that has begun in the place of what this directory holds.
+    /// Replaces this directory's data with the staged incarnation.
     fn commit_life(
         self,
         stage: &Stage,

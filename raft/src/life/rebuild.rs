@@ -1,4 +1,4 @@
-//! A new life whose state the caller completes, step by step, before its commit point.
+//! A staged incarnation whose state the caller fills in step by step before the commit point.
 
 use std::io::Read;
 
@@ -17,8 +17,8 @@ use crate::error::Error;
 use crate::log::batch::CommandBatch;
 use crate::state::{StateStore, View};
 
-/// A life that has begun on the stage and is not committed. Dropped, it leaves the data directory empty but for
-/// its [`Scratch`]. All calls block on the disk.
+/// A staged, uncommitted incarnation. If dropped, it leaves the data directory empty except for its [`Scratch`]. All
+/// calls do blocking IO.
 pub struct Rebuilding {
     state: StateStore,
     stage: Stage,
@@ -29,7 +29,7 @@ pub struct Rebuilding {
 }
 
 impl Store {
-    /// The life that was cut off after its commit point, and that the opening of this directory has completed.
+    /// The incarnation that was interrupted after its commit point and completed when this directory was opened.
     ///
     /// # Errors
     /// The state cannot be read.
@@ -74,7 +74,7 @@ impl Store {
             Outcome::Done => {}
             outcome => {
                 return Err(Error::NewLife(format!(
-                    "the state refuses a rebuild: {outcome:?}"
+                    "the state machine rejected the rebuild: {outcome:?}"
                 )));
             }
         }
@@ -116,7 +116,7 @@ impl Rebuilding {
         apply(&self.state, &mut self.begun.last, self.now, step)
     }
 
-    /// Puts the new life in place.
+    /// Puts the new incarnation in place.
     ///
     /// # Errors
     /// The disk fails or is full.
@@ -149,5 +149,5 @@ fn apply(state: &StateStore, last: &mut LogId, now: MillisUtc, step: Adopt) -> R
     answers
         .0
         .pop()
-        .ok_or_else(|| Error::NewLife("a step of the rebuild has no outcome".into()))
+        .ok_or_else(|| Error::NewLife("a rebuild step returned no outcome".into()))
 }

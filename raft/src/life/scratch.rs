@@ -1,4 +1,4 @@
-//! Ordered rows on the disk, for a rebuild: it sorts more than fits into memory, and goes on where it was cut off.
+//! On-disk sorted scratch storage, so that a rebuild can sort more than fits in memory and resume after interruption.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! The new life while it is being made, beside the data that it will replace.
+//! Stages a new incarnation next to the data that it will replace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use crate::random;
 use crate::snapshot::SnapshotStore;
 use crate::state::{self, FIRST, Generation, StateStore, write_pointer};
 
-/// Folder of a life that is being made, in the data directory.
+/// The staging directory for a new incarnation, inside the data directory.
 pub(crate) const FOLDER: &str = "new-life";
 
 /// A data directory in the making: log, state and snapshots, without an identity of its own.
@@ -28,7 +28,7 @@ pub(super) struct Stage {
     lock: Arc<DirectoryLock>,
 }
 
-/// What the entries of the new life came to.
+/// The result of applying the new incarnation's first entries.
 pub(super) struct Begun {
     pub(super) life: NewLife,
     pub(super) membership: Membership,
@@ -83,7 +83,7 @@ impl Stage {
         StateStore::open(&self.path, Arc::clone(&self.lock))
     }
 
-    /// Applies the two entries with which the new life begins: that it does, and that this node is all of it.
+    /// Applies the new incarnation's first two entries: its start, and a membership of this node alone.
     pub(super) fn begin_life(
         &self,
         state: &StateStore,
@@ -95,14 +95,15 @@ impl Stage {
         let failed = Error::NewLife;
         let read =
             |view: &crate::state::View| queries::identity(view).map_err(|fault| failed(fault.to_string()));
-        let before = read(&state.view())?.ok_or_else(|| failed("the state belongs to no cluster".into()))?;
+        let before =
+            read(&state.view())?.ok_or_else(|| failed("the state does not belong to a cluster".into()))?;
         let last = state.generation().last_applied();
         let last = last.map_err(|damage| Error::damaged(&self.path, damage))?;
         let last = last.ok_or_else(|| failed("the state is empty".into()))?;
 
         let counter = before.incarnation.counter.max(beginning.above).next();
-        let counter = counter.ok_or_else(|| failed("there were too many lives".into()))?;
-        // A term of its own, so that no entry of the earlier life has the same place.
+        let counter = counter.ok_or_else(|| failed("the incarnation counter is exhausted".into()))?;
+        // Use a new term, so that no entry of the previous incarnation has the same log id.
         let (term, index) = (term_of(&last) + 1, last.index() + 1);
         let begin = BeginLife {
             after: before.incarnation.counter,
@@ -124,9 +125,9 @@ impl Stage {
         }])?;
         let view = state.view();
         let identity = read(&view)?.filter(|now| now.incarnation.counter > before.incarnation.counter);
-        let identity = identity.ok_or_else(|| failed("the state refuses it".into()))?;
+        let identity = identity.ok_or_else(|| failed("the state machine rejected the command".into()))?;
         let node = queries::node_by_name(&view, name).map_err(|fault| failed(fault.to_string()))?;
-        let (node, _) = node.ok_or_else(|| failed("the state does not know this node".into()))?;
+        let (node, _) = node.ok_or_else(|| failed("this node is not in the nodes table".into()))?;
         drop(view);
 
         let last = log_id(term, index + 1);

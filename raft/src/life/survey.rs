@@ -1,4 +1,4 @@
-//! What a node knows of its cluster while it is stopped, and which others still live.
+//! Inspects a stopped node's view of its cluster, and checks which peers are still running.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::network::{PeerNetwork, Peering};
 pub struct Survey {
     /// The cluster.
     pub cluster: ClusterId,
-    /// Its life.
+    /// Its incarnation.
     pub incarnation: Incarnation,
     /// Term of the last entry in the log. Of several survivors the one with the highest term, and of these the
     /// one with the highest last index, knows most.
@@ -43,8 +43,8 @@ pub struct OtherNode {
     pub name: NodeName,
     /// Where it was looked for, `host:port` each.
     pub addresses: Vec<String>,
-    /// The cluster that it belongs to, in its present life; `None` for one that belongs to none. Or why it did
-    /// not answer.
+    /// The peer's cluster and current incarnation (`None` if it has no cluster), or the reason that it did not
+    /// respond.
     pub answer: Result<Option<(ClusterId, Incarnation)>, String>,
 }
 
@@ -86,10 +86,11 @@ impl Store {
         })
     }
 
-    /// Asks every node that the configuration, the membership or `also` names who it is, once. Listens to
-    /// nobody. Of the addresses without a name those count at which somebody answers.
+    /// Sends one `Hello` to every node named by the configuration, the membership or `also`, without opening a
+    /// listener. Addresses without a name count only if they respond.
     ///
-    /// An empty directory asks the node of its own name, too: that is another one, and may live.
+    /// An empty directory also contacts the node with its own name: that is a different instance, which may be
+    /// running.
     pub async fn others(&self, peering: Peering, also: Whereabouts) -> Vec<OtherNode> {
         let stopping = watch::Sender::new(false);
         let network = PeerNetwork::start(peering, self, Arc::new(SystemClock), stopping.subscribe());
@@ -118,7 +119,7 @@ impl Store {
     /// has applied, and of every later one in its log. Blocks on the disk.
     #[must_use]
     pub fn other_members(&self) -> BTreeMap<NodeName, String> {
-        // A state or a log that cannot be read is somebody else's to report.
+        // An unreadable state or log is reported elsewhere.
         let Ok(state) = self.state.generation().applied() else {
             return BTreeMap::new();
         };

@@ -1,4 +1,4 @@
-//! Putting a life that is complete in the place of the earlier one.
+//! Moves a fully staged incarnation into place, replacing the previous one.
 
 use std::path::Path;
 
@@ -21,7 +21,7 @@ pub(crate) fn put_in_place(data: &Path, identity: &mut Identity, after: After<'_
         files::sync_directory(&stage).map_err(Error::io("sync", &stage))?;
         after(Step::FolderMoved)?;
     }
-    // Nobody sends the rest of it.
+    // The rest of this snapshot will never arrive.
     let arrived = data.join(snapshot::INCOMING);
     files::remove_directory(&arrived).map_err(Error::io("remove", &arrived))?;
     identity.set_life_phase(Phase::Member);

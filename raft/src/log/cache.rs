@@ -1,6 +1,6 @@
-//! The newest entries in memory.
+//! In-memory cache of the newest log entries.
 //!
-//! Apply and replication read what was just appended; this spares them RocksDB and the decoding.
+//! Apply and replication mostly read entries that were just appended; the cache saves the RocksDB read and decoding.
 
 use std::collections::VecDeque;
 

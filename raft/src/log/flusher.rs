@@ -1,4 +1,4 @@
-//! Group commit: one thread that syncs the WAL for everybody who waits.
+//! Group commit: one thread syncs the WAL for all waiting writers.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::failpoint::{self, Verdict};
 use crate::fatal::{Fatal, FatalCause};
 use crate::telemetry::LogMetrics;
 
-/// Somebody whose write stands in the WAL and must reach the disk.
+/// A writer waiting for its WAL write to become durable.
 pub(crate) enum Waiter {
     /// An append: openraft's callback.
     Append(IOFlushed<TypeConfig>),
@@ -33,8 +33,7 @@ impl Waiter {
     }
 }
 
-/// Syncs in a thread of its own. At most one sync is in flight; whoever comes while it runs shares
-/// the next one.
+/// Syncs on a dedicated thread. At most one sync is in flight; writers that arrive during it share the next one.
 pub(crate) struct Flusher {
     shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -73,7 +72,7 @@ impl Flusher {
             .name("raft-log-sync".into())
             .spawn(move || worker.run(sync))
             .map_err(|source| Error::Start {
-                what: "the thread that syncs the log",
+                what: "the log sync thread",
                 source,
             })?;
         Ok(Self {
@@ -96,14 +95,14 @@ impl Flusher {
         self.shared.wake.notify_one();
     }
 
-    /// Completes everybody who waits, then ends the thread. Later calls of `submit` fail.
+    /// Completes all waiters, then stops the thread. Later calls of `submit` fail.
     pub(crate) fn stop(&self) {
         self.shared.queue.lock().stopping = true;
         self.shared.wake.notify_one();
         if let Some(thread) = self.thread.lock().take()
             && thread.join().is_err()
         {
-            tracing::error!("the thread that syncs the log has panicked");
+            tracing::error!("the log sync thread panicked");
         }
     }
 }
@@ -138,7 +137,7 @@ impl Worker {
             let started = Instant::now();
             let result = match failpoint::reach_blocking(&["cp_s2"]) {
                 Verdict::Pass => sync(),
-                Verdict::Fail => Err("a test lets this sync fail".to_owned()),
+                Verdict::Fail => Err("sync failure injected by a test".to_owned()),
             };
             self.metrics.syncs.increment(1);
             self.metrics.sync_seconds.record(started.elapsed());

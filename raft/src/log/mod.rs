@@ -1,4 +1,4 @@
-//! The Raft log: entries, vote and commit pointer, in a RocksDB of their own (`<data>/raftlog`).
+//! The Raft log: entries, vote and commit pointer, in a dedicated RocksDB database (`<data>/raftlog`).
 //!
 //! # Layout
 //!
@@ -7,25 +7,24 @@
 //! | `log` | group (u32 BE) · index (u64 BE) | a [`record`] |
 //! | `meta` | group (u32 BE) · name | protobuf: `vote`, `committed`, `purged`; `format`, `identity` under group 0 |
 //!
-//! The group is 0 as long as there is one. Both families are flushed together (`atomic_flush`), so
-//! that `purged` and the deletion that it describes can never part.
+//! There is a single group, 0. Both column families are flushed together (`atomic_flush`), so `purged` is always
+//! consistent with the deletion that it describes.
 //!
-//! # What is synced, and when
+//! # Durability
 //!
-//! 1. Entries and votes are written to the WAL unsynced, in the order in which the Raft core issues
-//!    them, and are readable at once.
-//! 2. One thread ([`flusher`]) then syncs the WAL for everything written so far and reports
-//!    completion in that order: group commit without a linger, at most one `fsync` in flight.
-//!    A vote is acknowledged through the same queue, so that it can neither overtake nor be
-//!    overtaken by entries.
-//! 3. A failed sync is final: nobody knows what reached the disk, so the process ends ([`Fatal`]).
-//! 4. `committed` rides on the next append: it is a hint for the restart and needs no sync.
-//! 5. Before RocksDB would begin another WAL, the present one is synced: only the last WAL ever has
-//!    an unsynced end, so a power cut leaves no gap.
-//! 6. Each write says which ones before it were synced ([`crate::unsynced_end`]): by that a start tells
-//!    the end that a power cut has torn, which is cut off, from damage, which is refused.
-//! 7. Truncation and purge need no sync of their own: they stand in the same WAL before whatever
-//!    is acknowledged next. A purge that is lost with the power is found again at the next start.
+//! 1. Entries and votes are written to the WAL unsynced, in the order in which the Raft core issues them, and are
+//!    readable immediately.
+//! 2. One thread ([`flusher`]) then syncs the WAL for everything written so far and reports completions in order:
+//!    group commit without a linger delay, with at most one `fsync` in flight. Votes are acknowledged through the
+//!    same queue, so they are never reordered with entries.
+//! 3. A failed sync is fatal, because it is unknown what reached the disk ([`Fatal`]).
+//! 4. `committed` is written with the next append. It is a hint for restarts and needs no sync.
+//! 5. The current WAL is synced before RocksDB starts a new one. Only the last WAL can have an unsynced tail, so a
+//!    power loss leaves no gap.
+//! 6. Each write records which earlier writes were synced ([`crate::unsynced_end`]). Startup uses this to distinguish
+//!    a torn tail, which is truncated, from corruption, which is an error.
+//! 7. Truncation and purge need no sync of their own: they precede the next acknowledged write in the same WAL. A
+//!    purge that is lost in a power failure is redone at the next start.
 //!
 //! [`Fatal`]: crate::Fatal
 

@@ -1,4 +1,4 @@
-//! Creating and opening the log database, and the checks that a log must pass before it is used.
+//! Creates, opens and validates the log database.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -213,7 +213,7 @@ fn identity_row(identity: &LogIdentity) -> Vec<u8> {
 fn missing_family(path: &Path, name: &str) -> Error {
     Error::Database {
         path: path.to_owned(),
-        message: format!("the family {name} is missing"),
+        message: format!("column family {name} is missing"),
     }
 }
 
@@ -244,7 +244,7 @@ fn row_damage(row: MetaRow, problem: impl Into<String>) -> Damage {
 fn raw_row(db: &DB, group: GroupId, row: MetaRow) -> Result<Option<Vec<u8>>, Damage> {
     let family = db
         .cf_handle(META_FAMILY)
-        .ok_or_else(|| row_damage(row, "its family is missing"))?;
+        .ok_or_else(|| row_damage(row, "its column family is missing"))?;
     db.get_cf(family, row.key(group))
         .map_err(|error| row_damage(row, error.to_string()))
 }
@@ -267,7 +267,7 @@ fn load(db: &DB, group: GroupId) -> Result<Contents, Damage> {
         if span.first != expected {
             return Err(Damage::Gap {
                 before: purged.map_or_else(
-                    || "the beginning".to_owned(),
+                    || "the start of the log".to_owned(),
                     |purged| format!("the purged entry {}", purged.index()),
                 ),
                 after: span.first,
@@ -297,7 +297,7 @@ fn find_span(db: &DB, group: GroupId) -> Result<Option<Span>, Damage> {
     };
     let family = db
         .cf_handle(LOG_FAMILY)
-        .ok_or_else(|| failed("the family of entries is missing".to_owned()))?;
+        .ok_or_else(|| failed("the column family for log entries is missing".to_owned()))?;
     let mut iterator = db.raw_iterator_cf_opt(family, bounds(group, 0, u64::MAX - 1));
     iterator.seek_to_first();
     let Some(first) = iterator.key().and_then(|key| log_index(group, key)) else {
@@ -310,7 +310,7 @@ fn find_span(db: &DB, group: GroupId) -> Result<Option<Span>, Damage> {
     let Some((key, value)) = iterator.item() else {
         return Err(failed("the last entry cannot be found".to_owned()));
     };
-    let index = log_index(group, key).ok_or_else(|| failed("a key of the log is malformed".to_owned()))?;
+    let index = log_index(group, key).ok_or_else(|| failed("malformed log key".to_owned()))?;
     let last = record::decode_log_id(index, value).map_err(|problem| Damage::Record {
         index,
         problem: problem.to_string(),

@@ -1,4 +1,4 @@
-//! Which writes are known to be on the disk, so that the next one can say so.
+//! Tracks which writes are known to be durable, so that the next write can record it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

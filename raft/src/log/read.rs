@@ -73,10 +73,10 @@ impl Inner {
         let mut expected = start;
         iterator.seek_to_first();
         while let (Some(key), Some(value)) = (iterator.key(), iterator.value()) {
-            let index = log_index(self.group, key).ok_or_else(|| damaged("a key of the log is malformed"))?;
+            let index = log_index(self.group, key).ok_or_else(|| damaged("malformed log key"))?;
             if index != expected {
                 return Err(damaged(&format!(
-                    "the log has no entry {expected}, the next one is {index}"
+                    "log entry {expected} is missing, the next entry is {index}"
                 )));
             }
             if bytes > 0 && bytes + value.len() > limit {
@@ -94,7 +94,7 @@ impl Inner {
         iterator.status().map_err(|error| database_error(&error))?;
         if expected != end {
             return Err(damaged(&format!(
-                "the log has no entry {expected}, though it reaches to {}",
+                "log entry {expected} is missing, although the log ends at {}",
                 end - 1
             )));
         }
@@ -180,7 +180,7 @@ impl Walk {
         };
         if entry.log_id.index() != self.next {
             return Err(damaged(&format!(
-                "the log entry {} is needed, but the log begins with {}",
+                "log entry {} is needed, but the log starts at {}",
                 self.next,
                 entry.log_id.index()
             )));

@@ -1,10 +1,9 @@
-//! One log entry as a value of the `log` family.
+//! Encoding of one log entry as a value in the `log` column family.
 //!
 //! format (u8) · kind (u8) · CRC-32C (u32 LE) · term (u64 LE) · payload
 //!
-//! The checksum covers the index, the format, the kind, the term and the payload: a record that was
-//! damaged, or that stands under another key than its own, is not taken for an entry. The term can
-//! be read without decoding the payload.
+//! The checksum covers the index, format, kind, term and payload, so it detects both a corrupt record and one stored
+//! under the wrong key. The term can be read without decoding the payload.
 
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, Digest};
@@ -25,15 +24,15 @@ const KIND_MEMBERSHIP: u8 = 2;
 /// Bytes that are not a record of the index at which they stand.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidRecord {
-    #[error("it is cut short: {0} bytes")]
+    #[error("truncated to {0} bytes")]
     Short(usize),
-    #[error("its format {0} is not known to this release")]
+    #[error("format {0} is not supported by this release")]
     Format(u8),
-    #[error("its kind {0} is not known to this release")]
+    #[error("kind {0} is not supported by this release")]
     Kind(u8),
-    #[error("its checksum is wrong")]
+    #[error("checksum mismatch")]
     Checksum,
-    #[error("its membership is wrong: {0}")]
+    #[error("cannot decode the membership: {0}")]
     Membership(String),
 }
 

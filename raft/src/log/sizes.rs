@@ -1,7 +1,7 @@
-//! How many bytes of log stand behind an index, for the tail that is kept.
+//! Tracks the size of the log after a given index, to decide how much of the tail to keep.
 //!
-//! Exact sums for everything appended since the database was opened, one mark per block of entries;
-//! what was there before is spread evenly over its entries.
+//! Sizes are exact for entries appended since the database was opened, with one mark per block of entries. Older
+//! entries are assumed to be of equal size.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! The open log: what the reader and the writer share.
+//! State of the open log, shared by the reader and the writer.
 
 use std::io;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ impl Inner {
     pub(super) fn family(&self, name: &'static str) -> io::Result<&ColumnFamily> {
         self.db
             .cf_handle(name)
-            .ok_or_else(|| io::Error::other(format!("the log database has no family {name}")))
+            .ok_or_else(|| io::Error::other(format!("the log database has no column family {name}")))
     }
 
     pub(super) fn log_family(&self) -> io::Result<&ColumnFamily> {

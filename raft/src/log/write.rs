@@ -1,5 +1,4 @@
-//! Writing the log. Everything here runs inside the Raft core's task, so it must not wait, except
-//! for a vote.
+//! The log writer. It runs in the Raft core's task, so it must not block, except to persist a vote.
 
 use std::io;
 

@@ -1,12 +1,12 @@
-//! Where peers are reached.
+//! Known addresses of peers.
 
 use std::collections::HashMap;
 
 use parking_lot::RwLock;
 use raft_types::NodeName;
 
-/// Addresses by name. Each source may know another one, and each may be out of date: a node keeps its
-/// identity when its address changes. Whoever dials tries one after the other; who answers proves its name.
+/// Addresses by node name. Sources may disagree or be stale, because a node keeps its identity when its address
+/// changes. The dialer tries each in turn and authenticates the responder's name.
 #[derive(Debug, Default)]
 pub(crate) struct AddressBook {
     entries: RwLock<HashMap<NodeName, [Option<String>; 3]>>,
@@ -15,7 +15,7 @@ pub(crate) struct AddressBook {
 /// Who says where a peer is, in the order in which they are believed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// This node's configuration: only that knows ways which are not everybody's.
+    /// This node's configuration, the only source of routes that are specific to this node.
     Configuration = 0,
     /// The peer itself, over a stream that proves its name.
     Peer = 1,
@@ -39,12 +39,12 @@ impl AddressBook {
         if let Some(said) = said.get_mut(place) {
             let before = said.replace(address.to_owned());
             if let Some(before) = before {
-                tracing::info!(peer = %name, address, before, ?source, "a peer is reached at another address");
+                tracing::info!(peer = %name, address, before, ?source, "peer address changed");
             }
         }
     }
 
-    /// The addresses to try, in this order; none if nobody has said one.
+    /// The addresses to try, in order; empty if none is known.
     pub(crate) fn addresses(&self, name: &NodeName) -> Vec<String> {
         let mut addresses = Vec::new();
         for address in self.entries.read().get(name).into_iter().flatten().flatten() {

@@ -1,4 +1,4 @@
-//! Replication: one call that stays open, requests and answers in the same order.
+//! Log replication over one long-lived stream, with responses in request order.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! openraft's view of a peer.
+//! The peer client that openraft uses.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -106,7 +106,7 @@ pub(crate) struct Client {
 impl Client {
     fn way(&self) -> Result<(Link, Header), CallFailed> {
         self.way.clone().ok_or_else(|| {
-            Status::unavailable(format!("node {} is not known to this one", self.target)).into()
+            Status::unavailable(format!("node {} is unknown to this node", self.target)).into()
         })
     }
 }
@@ -132,7 +132,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let result = answer.map_err(|_| CallFailed::Silent(limit(&option)))??;
         if from_the_beginning && matches!(result, Err(StreamAppendError::Conflict(_))) {
             // openraft would panic.
-            let error = wire::Malformed("nothing conflicts with the beginning of the log");
+            let error = wire::Malformed("conflict reported at the start of the log");
             return Err(CallFailed::from(error).into());
         }
         Ok(result.into())
@@ -188,7 +188,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let (mut link, header) = self.way()?;
         message.header = Some(header);
         let reply = within(limit(&option), link.pre_vote(message)).await;
-        // Whoever was removed is the last to know: it stands for election.
+        // A removed node is not notified; it finds out when it starts an election.
         if let (Err(failed), Some(gate)) = (&reply, &self.gate) {
             gate.heard(failed);
         }
@@ -211,7 +211,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
             sent = sending => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(failed) => {
-                    tracing::warn!(node = self.target, error = %failed, "a snapshot did not arrive");
+                    tracing::warn!(node = self.target, error = %failed, "snapshot transfer failed");
                     Err(StreamingError::Unreachable(failed.unreachable()))
                 }
             },

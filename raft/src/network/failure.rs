@@ -1,7 +1,7 @@
-//! What went wrong with a call, in openraft's terms.
+//! Maps RPC failures to openraft's error types.
 //!
-//! A peer that cannot be reached, does not answer or refuses is *unreachable*: openraft waits before it
-//! tries again. Its other kind of failure is tried again at once, in a loop that costs a core.
+//! A peer that cannot be reached, times out or rejects the request is reported as *unreachable*, which makes openraft
+//! back off. openraft retries its other error kind immediately, in a busy loop.
 
 use std::error::Error as _;
 use std::fmt::Write as _;
@@ -21,7 +21,7 @@ pub(crate) enum CallFailed {
     #[error("{}", describe(.0))]
     Status(#[from] Box<Status>),
     /// Nothing came in time.
-    #[error("no answer within {} ms", .0.as_millis())]
+    #[error("no response within {} ms", .0.as_millis())]
     Silent(Duration),
     /// The answer is not one.
     #[error(transparent)]
@@ -51,7 +51,7 @@ impl From<CallFailed> for RPCError<TypeConfig> {
     }
 }
 
-/// A status with the causes that stand behind it: "transport error" alone helps nobody.
+/// Formats a status with its source chain, since "transport error" alone is not useful.
 fn describe(status: &Status) -> String {
     let mut text = format!("{:?}: {}", status.code(), status.message());
     let mut cause = status.source();

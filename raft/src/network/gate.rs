@@ -1,18 +1,16 @@
-//! Who may talk to this node, and about what.
+//! Authorizes peer requests.
 //!
-//! Every call names the cluster, its life, the group, and who talks to whom; the stream under it proves
-//! the caller's name. A call that contradicts what this node knows is refused before anything is done
-//! with it: openraft trusts its peers, and a message of another cluster, or of an earlier life of this one,
-//! would damage the log.
+//! Every request names the cluster, incarnation, group, sender and receiver, and the connection authenticates the
+//! sender's name. A request that contradicts this node's state is rejected before it is processed: openraft trusts
+//! its peers, and a message from another cluster or an earlier incarnation would corrupt the log.
 //!
-//! Votes, log entries and snapshots are taken also from a node of which nothing is known here: a leader may have
-//! joined since, and the log that says so reaches this node by this very call. Whoever has a certificate may send
-//! them, and the rules of Raft judge them. What only members ask for (to propose a command, where a read may begin)
-//! is done for those alone whom the state names, or who have founded the cluster while nothing is applied: a
-//! certificate says who somebody is, not that he belongs here. One who has joined just now may ask a node that does
-//! not know it yet, so he is told to try again.
+//! Votes, log entries and snapshots are also accepted from unknown nodes, because the leader may have joined recently
+//! and this very request may carry the entry that adds it. Any certificate holder may send them, and Raft's rules
+//! decide. Member-only requests (proposals, read index) are served only for nodes listed in the state, or for the
+//! founders while nothing is applied: a certificate proves identity, not membership. A node that just joined may
+//! contact a node that does not know it yet, so the rejection is retryable.
 //!
-//! A number that was given out and has no row any more belongs to a node that was removed.
+//! A node id that was allocated but has no row belongs to a removed node.
 
 use std::sync::Arc;
 
@@ -52,23 +50,23 @@ pub(crate) enum Standing {
 /// Why a call is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refused {
-    #[error("the call names neither cluster nor sender")]
+    #[error("the request does not identify its cluster and sender")]
     NoHeader,
-    #[error("the call is about cluster {theirs}, this node belongs to {ours}")]
+    #[error("the request is for cluster {theirs}, but this node belongs to {ours}")]
     OtherCluster { theirs: String, ours: String },
-    #[error("the call is of another life of the cluster: incarnation {theirs}, this node knows {ours}")]
+    #[error("the request is from another cluster incarnation: it has {theirs}, this node has {ours}")]
     OtherLife { theirs: u32, ours: u32 },
-    #[error("the call is about group {0}, of which this node has none")]
+    #[error("the request is for unknown Raft group {0}")]
     OtherGroup(u32),
-    #[error("the call is meant for node {meant}, this is node {ours}")]
+    #[error("the request is for node {meant}, but this is node {ours}")]
     OtherNode { meant: u64, ours: u64 },
-    #[error("{name} calls as node {number}, which is {known}")]
+    #[error("{name} claims to be node {number}, but that node is {known}")]
     OtherName {
         name: NodeName,
         number: u64,
         known: NodeName,
     },
-    #[error("{name} calls as node {number}, which this node does not know as a member, or not yet")]
+    #[error("{name} claims to be node {number}, which is not yet known to this node as a member")]
     Unknown { name: NodeName, number: u64 },
     #[error("node {0} was removed from the cluster")]
     Removed(u64),
@@ -85,7 +83,7 @@ impl Refused {
             | Self::OtherGroup(_)
             | Self::OtherNode { .. } => Code::FailedPrecondition,
             Self::OtherName { .. } => Code::PermissionDenied,
-            // Whoever has joined just now asks again.
+            // Retryable, because the caller may have just joined.
             Self::Unknown { .. } => Code::Unavailable,
             // Said for nothing else: see [`CallFailed::says_removed`].
             Self::Removed(_) => Code::NotFound,

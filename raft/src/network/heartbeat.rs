@@ -1,6 +1,7 @@
-//! Heartbeats: one at a time, over a call that stays open.
+//! Sends heartbeats one at a time over a long-lived stream.
 //!
-//! Every read waits for one, and a call of its own for each costs both nodes more than the rest of a small GET.
+//! Every read waits for a heartbeat, and a separate RPC for each would cost both nodes more than the rest of a small
+//! GET.
 
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
@@ -64,7 +65,7 @@ impl Heartbeats {
 }
 
 fn ended() -> CallFailed {
-    Status::unavailable("the peer has ended the call").into()
+    Status::unavailable("the peer closed the stream").into()
 }
 
 #[cfg(test)]

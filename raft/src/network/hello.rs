@@ -1,4 +1,4 @@
-//! What nodes say of themselves before they belong together.
+//! The `Hello` exchange, by which nodes identify themselves before they share a cluster.
 
 use std::sync::Arc;
 
@@ -61,7 +61,7 @@ impl Hello {
         *self.membership.lock() = Some(membership);
     }
 
-    /// Whether this node belongs to an earlier life of the same cluster.
+    /// Whether this node belongs to an earlier incarnation of the same cluster.
     pub(super) fn is_earlier_than(&self, other: &Membership) -> bool {
         let own = self.membership.lock();
         own.as_ref().is_some_and(|own| {
@@ -165,12 +165,12 @@ impl TryFrom<wire::Membership> for Membership {
 
     fn try_from(membership: wire::Membership) -> Result<Self, Malformed> {
         if membership.incarnation == 0 {
-            return Err(Malformed("it names no incarnation"));
+            return Err(Malformed("incarnation is missing"));
         }
         let founders = membership.founders.into_iter().map(|founder| {
             Ok(Founder {
                 id: founder.id,
-                name: NodeName::new(founder.name).map_err(|_| Malformed("a founder's name is none"))?,
+                name: NodeName::new(founder.name).map_err(|_| Malformed("invalid founder name"))?,
                 disk: DiskId(sixteen(&founder.disk)?),
                 address: founder.address,
             })

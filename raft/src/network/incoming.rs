@@ -1,4 +1,4 @@
-//! Streams that peers have opened, as the server under the service takes them.
+//! Adapts incoming peer connections for the gRPC server.
 
 use std::io;
 use std::pin::Pin;

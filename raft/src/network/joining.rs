@@ -1,7 +1,7 @@
-//! Letting an instance in that belongs to no cluster yet.
+//! Handles join requests from nodes that do not belong to a cluster yet.
 //!
-//! It has proven its name by its certificate, and shows a token. What the token is worth is decided where
-//! the command is applied; here are the words that an operator reads when it was not worth enough.
+//! The caller is authenticated by its certificate and presents a token. The state machine validates the token; this
+//! module turns rejections into messages for the operator.
 
 use raft_machine::queries;
 use raft_types::commands::{JoinCluster, MemberChange};
@@ -14,7 +14,7 @@ use super::wire::{self, join_reply::Result as Answered};
 /// Whether instances may join through this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Admission {
-    /// This node cannot tell yet: whoever asks asks again.
+    /// This node cannot decide yet; the caller retries.
     Undecided,
     /// They may, with a token.
     Open,
@@ -37,14 +37,14 @@ impl Member {
             }
             Admission::Closed(why) => Some(why),
             Admission::Open if request.cluster_name != cluster_name => Some(format!(
-                "this is the cluster {cluster_name:?}, and {caller} is configured for {:?}; correct `cluster.name` \
-                 or `cluster.join.addresses`",
+                "this is cluster {cluster_name:?}, but {caller} is configured for {:?}; correct \
+                 `cluster.name` or `cluster.join.addresses`",
                 request.cluster_name
             )),
             Admission::Open => self.level_beyond(&caller, request.feature_level)?,
         };
         let disk = <[u8; 16]>::try_from(&*request.disk);
-        let disk = disk.map_err(|_| Status::invalid_argument("a disk id is 16 bytes long"))?;
+        let disk = disk.map_err(|_| Status::invalid_argument("disk id must be 16 bytes long"))?;
         let token = request.token.parse::<JoinToken>();
         let (None, Ok(token)) = (&refusal, &token) else {
             let why = refusal.or_else(|| token.err().map(|invalid| invalid.to_string()));
@@ -63,7 +63,7 @@ impl Member {
         let applied = applied.map_err(|error| Status::unavailable(error.to_string()))?;
         match applied.outcome {
             Outcome::NodeRegistered(node) => {
-                tracing::info!(%node, name = %caller, token = %token.id, "a node joins the cluster");
+                tracing::info!(%node, name = %caller, token = %token.id, "node is joining the cluster");
                 // The founders are those with whom a node has begun, and this one has not.
                 let mut membership = wire::Membership::from(self.gate.membership());
                 membership.founders.clear();
@@ -73,7 +73,9 @@ impl Member {
                 })))
             }
             Outcome::Rejected(rejection) => Ok(refused(&caller, words(&caller, &rejection))),
-            other => Err(Status::internal(format!("a join was answered with {other:?}"))),
+            other => Err(Status::internal(format!(
+                "unexpected outcome of a join: {other:?}"
+            ))),
         }
     }
 
@@ -92,14 +94,14 @@ fn too_early(caller: &NodeName, known: u32, present: FeatureLevel) -> Option<Str
     };
     (known < present).then(|| {
         format!(
-            "the cluster is at feature level {present}, and {caller} runs a release that knows none above {known}: give \
-             it the release that the other nodes run, or a later one"
+            "the cluster is at feature level {present}, but {caller} runs a release that supports at most \
+             {known}: upgrade it to the release that the other nodes run, or a later one"
         )
     })
 }
 
 fn refused(caller: &NodeName, why: String) -> wire::JoinReply {
-    tracing::warn!(name = %caller, why, "refused to let a node join");
+    tracing::warn!(name = %caller, why, "rejected a join request");
     reply(Answered::Refused(why))
 }
 
@@ -109,27 +111,27 @@ fn reply(result: Answered) -> wire::JoinReply {
 
 /// What was wrong, and what to do.
 fn words(name: &NodeName, rejection: &Rejection) -> String {
-    const NEW_TOKEN: &str = "let an operator make another one with `holdfast admin nodes token`";
+    const NEW_TOKEN: &str = "create a new one with `holdfast admin nodes token`";
     match rejection {
         Rejection::NodeBound => format!(
-            "the cluster knows {name} with another data directory, and this one is empty: the node has lost its disk. \
-             Put the old directory back; or join under another name and let an operator replace the node with \
-             `holdfast admin nodes replace {name} NEW`; or let him remove it with `holdfast admin nodes remove {name}` \
-             and start this one again"
+            "{name} is registered with another data directory, and this one is empty: the node has lost its \
+             disk. Restore the old directory; or join under another name and replace the node with \
+             `holdfast admin nodes replace {name} NEW`; or remove it with `holdfast admin nodes remove \
+             {name}` and restart this node"
         ),
         Rejection::NodeLeaving(node) => format!(
-            "{name} is node {node} of the cluster and is being removed from it; wait until it is gone, or join under \
-             another name"
+            "{name} is node {node} of the cluster and is being removed; wait until the removal completes, \
+             or join under another name"
         ),
         Rejection::NoSuchToken => format!("the cluster does not know this token; {NEW_TOKEN}"),
         Rejection::TokenExpired => format!("the token has expired; {NEW_TOKEN}"),
         Rejection::TokenUsedUp => {
-            format!("the token is used up: as many nodes have joined with it as may; {NEW_TOKEN}")
+            format!("the token is used up: its limit of joins has been reached; {NEW_TOKEN}")
         }
         Rejection::TokenOfAnother(other) => {
-            format!("the token is for {other}, and this node is {name}; {NEW_TOKEN}")
+            format!("the token is for {other}, but this node is {name}; {NEW_TOKEN}")
         }
-        other => format!("the cluster refuses {name}: {other:?}"),
+        other => format!("the cluster rejected {name}: {other:?}"),
     }
 }
 
@@ -151,7 +153,7 @@ mod tests {
         for (known, present) in [(0, 3), (3, 4)] {
             let said = refused(known, present).unwrap();
             assert!(
-                said.contains("node-4") && said.contains("give it the release"),
+                said.contains("node-4") && said.contains("upgrade it to the release"),
                 "{said}"
             );
         }

@@ -1,4 +1,4 @@
-//! Connections to peers: one per peer and lane, made when it is needed and again when it has broken.
+//! Connections to peers: one per peer and lane, opened on demand and reopened after a failure.
 
 use std::collections::HashMap;
 use std::io;
@@ -20,7 +20,7 @@ use super::stream::{Dial, PeerIo, PeerStream};
 use super::wire::MESSAGE_BYTES;
 use super::wire::peer_client::PeerClient;
 
-/// A peer that is asked nothing is asked whether it still lives, this often.
+/// Keepalive interval for idle connections.
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection whose peer has not answered that for so long is given up: nothing else notices a peer
 /// whose machine has vanished.
@@ -30,7 +30,7 @@ pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const STREAM_WINDOW: u32 = 2 << 20;
 /// Bytes on their way over one connection.
 pub(super) const CONNECTION_WINDOW: u32 = 8 << 20;
-/// HTTP/2 wants to know whom it talks to; nobody looks at it.
+/// HTTP/2 requires an authority; the value is ignored.
 const ORIGIN: &str = "http://peer.holdfast.internal";
 
 /// What travels apart, so that it holds up nothing else.
@@ -66,7 +66,7 @@ impl Links {
         &self.book
     }
 
-    /// Connects to whoever is at `address`, to learn its name.
+    /// Connects to `address` to learn the peer's name.
     pub(crate) async fn dial(&self, address: &str) -> io::Result<PeerStream> {
         self.dial.dial(address).await
     }
@@ -117,11 +117,11 @@ impl Connector {
         let connected = self.try_all().await;
         match &connected {
             Ok(_) if lost.swap(false, Ordering::Relaxed) => {
-                tracing::info!(peer = %name, ?lane, "a peer is reached again");
+                tracing::info!(peer = %name, ?lane, "reconnected to a peer");
             }
             Ok(_) => tracing::debug!(peer = %name, ?lane, "connected to a peer"),
             Err(error) if !lost.swap(true, Ordering::Relaxed) => {
-                tracing::warn!(peer = %name, ?lane, %error, "a peer cannot be reached");
+                tracing::warn!(peer = %name, ?lane, %error, "peer is unreachable");
             }
             Err(_) => {}
         }
@@ -130,12 +130,12 @@ impl Connector {
 
     async fn try_all(&self) -> io::Result<Box<dyn PeerIo>> {
         let name = &self.name;
-        let mut failed = format!("nobody has said where {name} is reached");
+        let mut failed = format!("no address is known for {name}");
         for address in self.book.addresses(name) {
             match self.dial.dial(&address).await {
                 Ok(stream) if stream.name == *name => return Ok(stream.io),
                 Ok(stream) => {
-                    failed = format!("{} answers at {address}, where {name} should be", stream.name);
+                    failed = format!("found {} at {address}, expected {name}", stream.name);
                 }
                 Err(error) => failed = error.to_string(),
             }

@@ -1,4 +1,4 @@
-//! A running member of the cluster, as its peers see it.
+//! Serves peer requests on a running cluster member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,7 +72,7 @@ impl Member {
             AppendEntriesResponse::PartialSuccess(last) => Ok(last),
             AppendEntriesResponse::Conflict => {
                 let previous =
-                    previous.ok_or_else(|| Status::internal("the beginning of the log conflicts"))?;
+                    previous.ok_or_else(|| Status::internal("conflict at the start of the log"))?;
                 Err(StreamAppendError::Conflict(previous))
             }
             AppendEntriesResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote)),
@@ -89,7 +89,7 @@ impl Member {
             match AppendEntriesRequest::try_from(message) {
                 Ok(request) => Some((request, messages)),
                 Err(error) => {
-                    tracing::warn!(%error, "a request to append makes no sense; the call ends");
+                    tracing::warn!(%error, "malformed append request; closing the stream");
                     None
                 }
             }
@@ -195,10 +195,10 @@ impl Member {
         let from = request.header.map_or(0, |header| header.from);
         let known = queries::session(&self.handle.local_view(), session)
             .map_err(|fault| Status::internal(fault.to_string()))?;
-        // A session that is not applied here yet is nobody else's.
+        // A session that is not applied here yet is not known to belong to another node.
         if known.is_some_and(|known| known.node.0 != from) {
             return Err(Status::permission_denied(format!(
-                "session {session} is not node {from}'s"
+                "session {session} does not belong to node {from}"
             )));
         }
         let result = if self.handle.leadership().borrow().role == Role::Leader {
@@ -277,7 +277,7 @@ async fn propose_all(
                         in_hand.push(async move { answer(ticket, proposed.await) });
                     }
                 }
-                // Nobody waits for answers any more. What was proposed takes its course.
+                // The caller is gone. Commands that were already proposed continue.
                 Some(Err(_)) => return,
                 None => ended = true,
             },

@@ -1,4 +1,4 @@
-//! The network between peers: gRPC over streams whose ends have proven their names.
+//! The peer network: gRPC over mutually authenticated streams.
 //!
 //! ```text
 //! openraft ──► client ──► append, snapshot_sender ──┐          ┌──► server ──► gate ──► member ──► Raft core
@@ -6,10 +6,10 @@
 //!                                             address_book     └─► hello     snapshot_receiver
 //! ```
 //!
-//! Lives here: messages ([`wire`]), connections, admission, translation to and from openraft. May not: a
-//! decision about members or leadership, TLS, sockets (see [`Dial`]).
+//! This module has the messages ([`wire`]), connections, authorization, and conversion to and from openraft. It makes
+//! no membership or leadership decisions and does not handle TLS or sockets (see [`Dial`]).
 //!
-//! A node without peers has no network; every target is unknown to it.
+//! A node without peers has no network and treats every target as unknown.
 
 mod address_book;
 mod append;

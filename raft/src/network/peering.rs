@@ -1,4 +1,4 @@
-//! The network of one node, from its start to its end.
+//! Starts, runs and stops a node's peer network.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -53,7 +53,7 @@ pub struct Peering {
     pub peers: Vec<(NodeName, String)>,
     /// How the node gets into a cluster that is there, until it is a member; without it the peers found one.
     pub join: Option<Join>,
-    /// Heard before this node founds a cluster; `None` where nobody knows more than the peers.
+    /// Consulted before this node bootstraps a cluster; `None` if the peers are the only source of information.
     pub witness: Option<Arc<dyn Witness>>,
     /// Opens streams to peers.
     pub dial: Arc<dyn Dial>,
@@ -145,7 +145,7 @@ impl PeerNetwork {
             ReceiverStream::new(incoming).map(|stream| Ok::<_, std::io::Error>(Incoming::from(stream)));
         async move {
             let stopped = async move {
-                // An error means that whoever could stop it is gone.
+                // An error means that the sender was dropped.
                 let _ = stopping.wait_for(|&stopping| stopping).await;
             };
             let served = Server::builder()
@@ -157,7 +157,7 @@ impl PeerNetwork {
                 .add_service(service)
                 .serve_with_incoming_shutdown(streams, stopped);
             if let Err(error) = served.await {
-                tracing::error!(%error, "the server for peers has ended");
+                tracing::error!(%error, "the peer server stopped");
             }
         }
     }
@@ -190,10 +190,10 @@ impl PeerNetwork {
             .map_err(|error: super::wire::Malformed| error.to_string())
     }
 
-    /// Connects to whoever is at `address`, which the configuration names, and notes that it is reached there.
+    /// Connects to `address` from the configuration, and records it as the address of the peer that responds.
     ///
     /// # Errors
-    /// Nobody there.
+    /// No peer responds at the address.
     pub(crate) async fn meet(&self, address: &str) -> Result<NodeName, String> {
         let stream = self.links.dial(address).await;
         let name = stream.map_err(|error| error.to_string())?.name;
@@ -211,17 +211,19 @@ impl PeerNetwork {
         self.links.book().note(name, address, Source::Log);
     }
 
-    /// Asks whoever is at `address` to let this node into its cluster.
+    /// Sends a join request to the node at `address`.
     ///
     /// # Errors
-    /// Nobody there, or nobody who can tell. To be asked again.
+    /// No peer responds, or it cannot decide yet. The caller should retry.
     pub(crate) async fn ask_to_join(&self, address: &str, token: &JoinToken) -> Result<Invitation, String> {
         let name = self.meet(address).await?;
         let mut link = self.links.to(&name, Lane::Control);
         let asked = within(JOIN_LIMIT, link.join(self.hello.request_to_join(token))).await;
         match asked.map_err(|error| error.to_string())?.result {
             Some(wire::join_reply::Result::Joined(joined)) => {
-                let membership = joined.membership.ok_or("the answer names no cluster")?;
+                let membership = joined
+                    .membership
+                    .ok_or("the response does not identify a cluster")?;
                 let membership = membership.try_into();
                 Ok(Invitation::Joined {
                     node: NodeId(joined.node),
@@ -229,7 +231,7 @@ impl PeerNetwork {
                 })
             }
             Some(wire::join_reply::Result::Refused(why)) => Ok(Invitation::Refused(why)),
-            None => Err("the answer is empty".to_owned()),
+            None => Err("the response is empty".to_owned()),
         }
     }
 
@@ -291,8 +293,8 @@ impl PeerNetwork {
             tracing::error!(
                 peer = %name,
                 incarnation = %later.incarnation,
-                "the cluster was restored or recovered without this node and goes on in a later life; empty this \
-                 node's data directory and let it join"
+                "the cluster was restored or recovered without this node and is in a later incarnation; \
+                 empty this node's data directory and rejoin"
             );
         }
         if let Some((mut link, header)) = way {

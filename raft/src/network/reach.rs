@@ -1,4 +1,4 @@
-//! Finding a peer by its number.
+//! Resolves a node id to a peer.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! What peers may ask of this node.
+//! The gRPC service for peers.
 //!
-//! Translation only: a call is admitted by the [`Gate`], read, handed to the Raft core or the handle, and
-//! its answer written. Before the node belongs to a cluster only `Hello` is answered. Calls of the Raft core are taken
-//! from whoever may be a member, all others but `Hello` and `Join` from members alone.
+//! It only translates: a request is authorized by the [`Gate`], decoded and passed to the Raft core or the handle,
+//! and the response is encoded. Until the node belongs to a cluster, only `Hello` is served. Raft core requests are
+//! accepted from any potential member; all others except `Hello` and `Join` only from known members.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -37,7 +37,7 @@ impl PeerService {
     fn member(&self) -> Result<&Arc<Member>, Status> {
         self.member
             .get()
-            .ok_or_else(|| Status::unavailable("this node belongs to no cluster yet"))
+            .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))
     }
 
     /// The running member, for a caller that is what the call demands.
@@ -50,7 +50,7 @@ impl PeerService {
         let member = self.member()?;
         let caller = caller(request)?;
         member.gate.admit(caller, header, demanded).map_err(|refused| {
-            tracing::warn!(peer = %caller, why = %refused, "refused a call");
+            tracing::warn!(peer = %caller, why = %refused, "rejected a peer request");
             Status::from(refused)
         })?;
         Ok(member)
@@ -66,8 +66,8 @@ impl PeerService {
         let (metadata, extensions, mut messages) = request.into_parts();
         let first = tokio::time::timeout(FIRST_MESSAGE_LIMIT, messages.message())
             .await
-            .map_err(|_| Status::deadline_exceeded("the call does not say who it is from"))??
-            .ok_or_else(|| Status::invalid_argument("the call is empty"))?;
+            .map_err(|_| Status::deadline_exceeded("the request does not identify its sender"))??
+            .ok_or_else(|| Status::invalid_argument("the request stream is empty"))?;
         let request = Request::from_parts(metadata, extensions, ());
         let member = self.admit(demanded, &request, header(&first))?;
         Ok((member, first, messages))
@@ -78,7 +78,7 @@ fn caller<T>(request: &Request<T>) -> Result<&NodeName, Status> {
     let caller = request.extensions().get::<Caller>();
     caller
         .map(|Caller(name)| name)
-        .ok_or_else(|| Status::unauthenticated("the stream under this call proves no name"))
+        .ok_or_else(|| Status::unauthenticated("the connection has no authenticated peer name"))
 }
 
 impl From<Malformed> for Status {

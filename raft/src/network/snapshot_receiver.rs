@@ -1,7 +1,7 @@
-//! Receiving a snapshot: into a folder of its own, checked and synced before anything is made of it.
+//! Receives a snapshot into a separate directory, and verifies and syncs it before use.
 //!
-//! A call that breaks off leaves there what has arrived, and so does a process that ends. The next offer tells the
-//! sender how much of each file is there; see [`Arrival`] for what another snapshot takes over.
+//! Partial data survives a broken stream or a process restart. The response to the next offer tells the sender how
+//! much of each file is present; see [`Arrival`] for reuse by a different snapshot.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -118,16 +118,16 @@ async fn take_pieces(
     loop {
         let piece = tokio::time::timeout(PIECE_LIMIT, pieces.next())
             .await
-            .map_err(|_| Status::deadline_exceeded("the sender has fallen silent"))?;
+            .map_err(|_| Status::deadline_exceeded("timed out waiting for the sender"))?;
         let Some(piece) = piece.transpose()? else {
             return Ok(());
         };
         let entry = arrival
             .entry(piece.file)
-            .ok_or_else(|| Status::invalid_argument("a piece of a file that the snapshot does not have"))?;
+            .ok_or_else(|| Status::invalid_argument("chunk refers to a file that is not in the snapshot"))?;
         let end = piece.offset.checked_add(piece.bytes.len() as u64);
         if end.is_none_or(|end| end > entry.size) {
-            return Err(Status::invalid_argument("a piece beyond the end of its file"));
+            return Err(Status::invalid_argument("chunk extends past the end of its file"));
         }
         let mut file = match open.take() {
             Some((number, file)) if number == piece.file => file,
@@ -137,7 +137,9 @@ async fn take_pieces(
             }
         };
         if piece.offset != file.length {
-            return Err(Status::aborted("a piece does not follow what has arrived"));
+            return Err(Status::aborted(
+                "chunk is not contiguous with the data received so far",
+            ));
         }
         let size = entry.size;
         file = blocking(move || file.write(&piece.bytes, size)).await?;

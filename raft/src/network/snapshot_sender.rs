@@ -1,4 +1,4 @@
-//! Sending a snapshot: what has arrived before is not sent again.
+//! Sends a snapshot, skipping data that the receiver already has.
 
 use std::fs::File;
 use std::io;
@@ -46,7 +46,7 @@ pub(super) async fn send(
         return Ok(higher.into());
     }
     if answer.arrived.len() != snapshot.manifest().files.len() {
-        return Err(Malformed("it names other files than the snapshot has").into());
+        return Err(Malformed("the file list does not match the snapshot").into());
     }
     let (pieces, taken) = mpsc::channel(PIECES_AHEAD);
     let feed = Feed {

@@ -1,8 +1,7 @@
-//! The byte streams that peers talk over: what this crate needs of whoever makes them.
+//! The transport interface: authenticated byte streams between peers.
 //!
-//! Certificates, host names and sockets are the business of the process that runs the node. It hands in
-//! streams whose other end is proven to be a peer of a name; which names belong to the cluster, and under
-//! which numbers, is decided here.
+//! The process that runs the node handles certificates, host names and sockets, and supplies streams with a verified
+//! peer name. This crate decides which names belong to the cluster and under which node ids.
 
 use std::io;
 
@@ -46,7 +45,6 @@ pub trait Dial: Send + Sync + 'static {
     /// Connects to `address` (`host:port`; the host is resolved anew each time), shows this node's
     /// certificate, and says who answered. Bounded in time by the implementation.
     ///
-    /// Whoever answers has a certificate of the cluster's CA for a peer; whether it is the peer that was
-    /// meant is compared by the caller.
+    /// The responder has a peer certificate from the cluster's CA. The caller checks that it is the intended peer.
     fn dial(&self, address: &str) -> BoxFuture<'static, io::Result<PeerStream>>;
 }

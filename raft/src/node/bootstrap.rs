@@ -1,4 +1,4 @@
-//! Founding a cluster: the first entry.
+//! Bootstraps a cluster by committing its first entry.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -127,7 +127,7 @@ impl Node {
         }
         after(Step::Initialized)?;
         if membership.founders.len() == 1 {
-            // Nobody to wait for: what takes longer is broken.
+            // There are no peers to wait for, so a longer wait means a failure.
             let bound = async {
                 self.wait_until_recovered(LIMIT).await?;
                 bind(&self.handle, &membership).await
@@ -183,7 +183,7 @@ async fn bind(handle: &MetadataHandle, membership: &Membership) -> Result<(), Er
                 Outcome::Done | Outcome::Rejected(_) => {}
                 other => {
                     return Err(Error::Core(format!(
-                        "the first entry was answered with {other:?}"
+                        "unexpected outcome of the first entry: {other:?}"
                     )));
                 }
             },

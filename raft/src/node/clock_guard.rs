@@ -1,4 +1,4 @@
-//! The task that keeps a node whose clock is wrong from leading.
+//! The task that moves leadership away from a node with a skewed clock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::telemetry::ClockMetrics;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// How long one node may take to be elected: it stands for election at once.
 const ELECTION_LIMIT: Duration = Duration::from_secs(2);
-/// Looks between two tries: where nobody can take over, asking again and again would only hold up writes.
+/// Checks between two transfer attempts. If no node can take over, frequent retries would only block writes.
 const LOOKS_BETWEEN_TRIES: u32 = 20;
 
 /// Watches the clock of a node.
@@ -51,7 +51,9 @@ impl ClockGuard {
             if verdict == ClockVerdict::Off && leads && pause == 0 {
                 let heirs = self.clocks.agreeing(now, std::time::Instant::now());
                 if !self.hand_over(&heirs).await {
-                    tracing::warn!("nobody with a right clock can lead: the replicated time stands still");
+                    tracing::warn!(
+                        "no voter with a synchronized clock can become leader; cluster time is not advancing"
+                    );
                 }
                 pause = LOOKS_BETWEEN_TRIES;
             }
@@ -96,19 +98,18 @@ fn say(verdict: ClockVerdict, ahead: Option<i64>) {
     let others_ahead_ms = ahead.unwrap_or(0);
     match verdict {
         ClockVerdict::NotYet => {}
-        ClockVerdict::Agrees => tracing::info!("this node's clock agrees with the others"),
+        ClockVerdict::Agrees => tracing::info!("local clock agrees with the other clocks"),
         ClockVerdict::TooFew => {
-            tracing::warn!(
-                "there are fewer than three clocks to compare: if this node's is wrong, nobody sees it"
-            );
+            tracing::warn!("fewer than three clocks to compare; skew of the local clock cannot be detected");
         }
         ClockVerdict::Off => tracing::error!(
             others_ahead_ms,
-            "this node's clock is wrong: it tells no time, and does not lead if another node can"
+            "local clock is skewed; this node will not advance cluster time, and yields leadership if \
+             another node can lead"
         ),
         ClockVerdict::NoMajority => tracing::error!(
             others_ahead_ms,
-            "no majority of clocks agrees: the replicated time stands still, and nothing is deleted for its age"
+            "no majority of clocks agrees; cluster time is not advancing and age-based deletion is paused"
         ),
     }
 }

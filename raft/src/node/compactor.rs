@@ -39,12 +39,12 @@ impl Compactor {
             let plan = plan(&self.limits, &facts);
             if plan.given_up != reported {
                 for node in &plan.given_up {
-                    tracing::error!(%node, log_bytes = facts.log_bytes, "a follower is too far behind and is no longer waited for; it needs a snapshot");
+                    tracing::error!(%node, log_bytes = facts.log_bytes, "a follower is too far behind to retain the log for it; it needs a snapshot");
                 }
                 reported = plan.given_up;
             }
             if !plan.waiting_for.is_empty() {
-                tracing::debug!(nodes = ?plan.waiting_for, "the log is kept for followers that are catching up");
+                tracing::debug!(nodes = ?plan.waiting_for, "retaining the log for followers that are catching up");
             }
             let mut done = Ok(());
             if plan.build_snapshot {

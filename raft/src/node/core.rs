@@ -66,7 +66,7 @@ pub(super) async fn start(store: &Store, network: Network) -> Result<RaftCore, E
         .await
         .map_err(|error| Error::Core(error.to_string()))?;
     if is_only_voter(&raft, id) {
-        // Nobody to wait for.
+        // There are no peers to wait for.
         raft.trigger()
             .elect(false)
             .await

@@ -1,13 +1,12 @@
-//! How nodes with empty data directories become one cluster, and never two.
+//! Cluster formation: nodes with empty data directories form exactly one cluster.
 //!
-//! Every node asks all configured peers who they are. The one with the lowest name founds the cluster, once
-//! all of them have answered, all of them with an empty directory and the same list of peers. Its first
-//! durable step is to write down cluster id and founders, disks included; from then on it says so when
-//! asked, and the others enter that cluster. Whoever hears of a cluster enters it or is refused, and founds
-//! none.
+//! Every node sends `Hello` to all configured peers. The node with the lowest name bootstraps the cluster once all
+//! peers have responded with an empty directory and the same peer list. It first persists the cluster id and the
+//! founders, including their disk ids. From then on it reports that cluster in its responses, and the others enter
+//! it. A node that learns of an existing cluster enters it or fails; it never bootstraps another.
 //!
-//! Nodes that have all lost their disks look like new ones to each other, and so does one whose configuration
-//! names nobody else. So a [`Witness`] is heard before a cluster is founded.
+//! Nodes that have all lost their disks look new to each other, and so does a node configured without peers. So a
+//! [`Witness`] is consulted before bootstrapping.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -77,8 +76,7 @@ async fn ask_all(store: &Store, network: &PeerNetwork) -> View {
     }
 }
 
-/// Where each node is reached by everybody: where it says so itself. What this one has configured may be a way
-/// that only it can go.
+/// Each node's self-advertised address. A locally configured address may work only from this node.
 fn addresses(
     network: &PeerNetwork,
     answers: &BTreeMap<NodeName, Result<Introduction, String>>,
@@ -143,7 +141,8 @@ fn decide(view: &View) -> Decision {
     for (name, other) in &introduced {
         if other.cluster_name != view.cluster_name {
             return Decision::Refuse(format!(
-                "{name} belongs to the cluster {:?}, this node is configured for {:?}; correct `cluster.name` or `cluster.peers`",
+                "{name} belongs to cluster {:?}, but this node is configured for {:?}; correct \
+                 `cluster.name` or `cluster.peers`",
                 other.cluster_name, view.cluster_name
             ));
         }
@@ -154,10 +153,11 @@ fn decide(view: &View) -> Decision {
     if let Some((name, cluster)) = clusters.next() {
         if let Some((other, _)) = clusters.find(|(_, other)| other.cluster != cluster.cluster) {
             return Decision::Refuse(format!(
-                "{name} and {other} belong to different clusters; correct `cluster.peers`, or empty the data directory of the one that holds nothing"
+                "{name} and {other} belong to different clusters; correct `cluster.peers`, or empty the \
+                 data directory of the one that holds no data"
             ));
         }
-        // Of a cluster that was recovered, nodes of its earlier life may still answer.
+        // After a recovery, nodes of the previous incarnation may still respond.
         let lives = introduced
             .iter()
             .filter_map(|(_, other)| other.membership.as_ref());
@@ -183,7 +183,7 @@ fn decide(view: &View) -> Decision {
     }
     match view.configured.first() {
         Some(first) if first == view.own.as_str() => found(view, &introduced),
-        Some(first) => Decision::Wait(format!("waiting for {first} to found the cluster")),
+        Some(first) => Decision::Wait(format!("waiting for {first} to bootstrap the cluster")),
         None => Decision::Refuse("no peers are configured".to_owned()),
     }
 }
@@ -192,13 +192,15 @@ fn decide(view: &View) -> Decision {
 fn enter(view: &View, cluster: &Membership) -> Decision {
     let Some(known) = cluster.founders.iter().find(|founder| founder.name == view.own) else {
         return Decision::Refuse(format!(
-            "the cluster {} exists and began without {}; remove it from `cluster.peers` of a new node, and let it join",
+            "cluster {} already exists and was bootstrapped without {}; remove it from `cluster.peers` of a \
+             new node, and join the cluster instead",
             cluster.cluster, view.own
         ));
     };
     if known.disk != view.disk {
         return Decision::Refuse(format!(
-            "the cluster {} knows {} with another data directory, and this one is empty: the node has lost its disk; put the old directory back, or let an operator replace the node",
+            "cluster {} has {} registered with another data directory, and this one is empty: the node has \
+             lost its disk; restore the old directory, or replace the node",
             cluster.cluster, view.own
         ));
     }

@@ -1,8 +1,8 @@
-//! How an instance with an empty data directory gets into a cluster that is there.
+//! Joins a node with an empty data directory to an existing cluster.
 //!
-//! It asks the nodes whose addresses it was given, one after the other, until one lets it in or refuses it.
-//! It never founds a cluster. What it is told is written down before anything else happens: a try that was
-//! cut off is repeated, by the same name and disk, and gets the same answer.
+//! The node tries the configured addresses in turn until one accepts or rejects it. It never bootstraps a cluster. It
+//! persists the response before doing anything else. An interrupted join is retried with the same name and disk id
+//! and gets the same response.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -36,16 +36,16 @@ pub(super) async fn join_cluster(store: &mut Store, network: &PeerNetwork, join:
     store.write_identity()
 }
 
-/// Asks once more to be let in, for a node that was, and stopped before the log had told it of itself: it may be
-/// somewhere else by now, where nobody would look for it.
+/// Repeats the join request for a node that was admitted but stopped before it received its own log entry. Its
+/// address may have changed, and the peers would not find it.
 pub(super) async fn join_again(own: &Identity, network: &PeerNetwork, join: &Join) -> Result<(), Error> {
     let (node, membership) = invited(network, join).await?;
     if node.0 == own.raft_id && membership.cluster.0[..] == own.cluster_id[..] {
         return Ok(());
     }
     Err(Error::Formation(format!(
-        "{} was joining as node {} and is node {node} now: it was removed meanwhile, or asks another cluster; empty \
-         its data directory and start it again",
+        "{} was joining as node {} but is now node {node}: it was removed in the meantime, or contacted \
+         another cluster; empty its data directory and restart it",
         network.own(),
         own.raft_id
     )))
@@ -71,7 +71,7 @@ async fn invited(network: &PeerNetwork, join: &Join) -> Result<(NodeId, Membersh
             }
         }
         if silent != said {
-            tracing::warn!(why = silent, "nobody has let this node into the cluster yet");
+            tracing::warn!(why = silent, "no node has accepted the join request yet");
             said = silent;
         }
         tokio::time::sleep(PAUSE).await;

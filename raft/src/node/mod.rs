@@ -1,4 +1,4 @@
-//! A running node: the Raft core on its own runtime, and its life from start to shutdown.
+//! A running node: the Raft core on its own runtime, from start to shutdown.
 
 pub(crate) mod bootstrap;
 mod clock_guard;
@@ -38,10 +38,10 @@ use runtime::RaftRuntime;
 
 /// Threads of the Raft runtime, unless configured: one for the core, one for everything around it.
 const WORKER_THREADS: usize = 2;
-/// How long whoever asks waits for a leader, unless configured (`cluster.leader_wait`).
+/// Default time that a caller waits for a leader (`cluster.leader_wait`).
 const LEADER_WAIT: Duration = Duration::from_secs(5);
-/// How long a shutdown waits for commands in flight, which are those of other nodes by then: they send them again,
-/// and where nobody is there to commit them, waiting does not help.
+/// How long a shutdown waits for commands in flight. By then these come from other nodes, which resend them, and
+/// waiting does not help if there is no quorum to commit them.
 const DRAIN_LIMIT: Duration = Duration::from_secs(1);
 /// How long a shutdown waits for the runtime's tasks.
 const RUNTIME_LIMIT: Duration = Duration::from_secs(5);
@@ -172,7 +172,7 @@ impl Node {
                 })
         });
         compacted.await.map_err(|error| Error::Start {
-            what: "the thread that compacts the state",
+            what: "the state compaction thread",
             source: std::io::Error::other(error),
         })?
     }
@@ -194,7 +194,7 @@ impl Node {
         }
         self.compactor.abort();
         if let Err(error) = shared.raft.shutdown().await {
-            tracing::warn!(%error, "the Raft core did not stop in order");
+            tracing::warn!(%error, "the Raft core did not shut down cleanly");
         }
         let (log, state, runtime) = (self.log.clone(), Arc::clone(&self.state), self.runtime.take());
         let closed = tokio::task::spawn_blocking(move || {
@@ -432,7 +432,7 @@ fn node_identity(store: &Store) -> NodeIdentity {
 
 /// The other nodes, as far as this one's state knows them.
 fn others(store: &Store) -> Vec<(NodeId, NodeName)> {
-    // A state that cannot be read is somebody else's to report.
+    // An unreadable state is reported elsewhere.
     let nodes = queries::nodes(&store.state.view()).unwrap_or_default();
     let others = nodes
         .into_iter()
@@ -448,7 +448,7 @@ async fn end_when_removed(mut removed: watch::Receiver<bool>, fatal: Fatal) {
     }
 }
 
-/// A core that ends although nobody asked it to never heals: the process ends with it.
+/// Terminates the process if the Raft core stops unexpectedly, since it never restarts.
 ///
 /// What openraft publishes its state with belongs to the core's task, and goes with it also when that panics. What
 /// fails in the task that applies entries, the core is told, at the latest with the next entry.
@@ -465,7 +465,7 @@ async fn watch_core(
     }
     let reason = match &raft.metrics().borrow_watched().running_state {
         // It says why it ends, if it still can.
-        Ok(()) => "it has panicked".to_owned(),
+        Ok(()) => "it panicked".to_owned(),
         Err(error) => error.to_string(),
     };
     fatal.trigger(&FatalCause::CoreStopped(reason));

@@ -1,4 +1,4 @@
-//! The task that lets the membership follow the `nodes` table while this node leads.
+//! The leader's task that reconciles the Raft membership with the `nodes` table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,7 +54,7 @@ impl Reconciler {
                 Ok((went, held)) => {
                     if held != said {
                         if let Some(why) = &held {
-                            tracing::warn!(why, "a change of members has to wait");
+                            tracing::warn!(why, "membership change deferred");
                         }
                         said = held;
                     }
@@ -62,7 +62,7 @@ impl Reconciler {
                         continue;
                     }
                 }
-                Err(error) => tracing::warn!(error = &*error, "a change of members was not completed"),
+                Err(error) => tracing::warn!(error = &*error, "membership change did not complete"),
             }
             // An error means that the time is up.
             let _ = tokio::time::timeout(INTERVAL, changed(&mut effects)).await;
@@ -76,7 +76,7 @@ impl Reconciler {
             // The second half of a change whose leader has gone. Without new voters it is just that.
             let complete = self.change(ChangeMembers::AddVoterIds(BTreeSet::new()));
             let completed = tokio::time::timeout(STEP_LIMIT, complete).await;
-            completed.map_err(|_| "it takes too long; a majority may be away")??;
+            completed.map_err(|_| "timed out; a majority may be unreachable")??;
             return Ok((true, None));
         }
         let Some(before) = self.facts()? else {
@@ -85,7 +85,7 @@ impl Reconciler {
         if plan(&before) == Plan::default() {
             return idle;
         }
-        // The membership first and the table then: whoever has a seat had a row before.
+        // Read the membership before the table: a node's row is created before it becomes a member.
         let Some(Facts { seats, ready, .. }) = self.facts()? else {
             return idle;
         };
@@ -101,9 +101,9 @@ impl Reconciler {
         let Some(step) = step else {
             return Ok((false, held));
         };
-        tracing::info!(?step, "changing the members");
+        tracing::info!(?step, "changing the membership");
         let taken = tokio::time::timeout(STEP_LIMIT, self.take(step)).await;
-        taken.map_err(|_| "it takes too long; a majority may be away")??;
+        taken.map_err(|_| "timed out; a majority may be unreachable")??;
         Ok((true, held))
     }
 

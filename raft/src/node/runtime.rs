@@ -1,4 +1,4 @@
-//! The runtime that everything of Raft's runs on: streaming bodies must not starve heartbeats.
+//! A dedicated runtime for Raft tasks, so that streaming request bodies cannot starve heartbeats.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::error::Error;
 
-/// How long whoever drops a node waits for its tasks: they end at their next await.
+/// How long dropping a node waits for its tasks, which stop at their next await.
 const CUT_OFF_LIMIT: Duration = Duration::from_secs(5);
 
 /// A runtime that may be dropped anywhere. What runs on it is cut off then, as by a kill, and has ended when
@@ -43,7 +43,7 @@ impl Drop for RaftRuntime {
         let (ended, wait) = mpsc::channel();
         let ending = std::thread::Builder::new().spawn(move || {
             runtime.shutdown_timeout(CUT_OFF_LIMIT);
-            // Whoever waited may have stopped waiting.
+            // The caller may have stopped waiting.
             let _ = ended.send(());
         });
         if ending.is_ok() {

@@ -61,8 +61,8 @@ async fn an_entry_that_cannot_be_applied_ends_the_process() {
     assert_nothing_looks_alive(&handle, &session).await;
 }
 
-/// As openraft's core does where a snapshot, a purge and an apply meet (databendlabs/openraft#2116): nothing of ours
-/// has failed, and nobody is told.
+/// openraft's core can panic when a snapshot, a purge and an apply race. No storage call fails in that case, so
+/// nothing else reports the failure.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_core_that_panics_ends_the_process() {
     let folder = tempfile::tempdir().unwrap();
@@ -75,7 +75,7 @@ async fn a_core_that_panics_ends_the_process() {
     asked.await.unwrap();
 
     let cause = reported.recv_timeout(LIMIT).unwrap();
-    assert_eq!(cause, FatalCause::CoreStopped("it has panicked".to_owned()));
+    assert_eq!(cause, FatalCause::CoreStopped("it panicked".to_owned()));
     assert_nothing_looks_alive(&handle, &session).await;
 }
 

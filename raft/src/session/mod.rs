@@ -1,11 +1,10 @@
-//! The session client: commands that are applied at most once (C4).
+//! The session client, which executes commands at most once.
 //!
-//! A session is one boot of this node, as the state knows it. Every command gets a number in it. A
-//! command of unknown outcome (the leader vanished, the answer was lost) is sent again **under its
-//! number**: if it was applied, the state answers with the stored outcome. Whoever gives up lets the
-//! number be *settled* in the background: then it turns out what became of it, or it is cancelled for
-//! ever. A number counts as settled once its outcome is known here; the state forgets outcomes below
-//! the lowest number that is not.
+//! A session represents one boot of this node in the replicated state, and gives every command a sequence number. A
+//! command with an unknown outcome (the leader failed, the response was lost) is resent **with the same number**; if
+//! it was already applied, the state machine returns the stored outcome. If the caller stops waiting, the number is
+//! *settled* in the background: either its outcome is retrieved or it is cancelled permanently. A number is settled
+//! once its outcome is known locally. The state machine discards outcomes below the lowest unsettled number.
 
 mod error;
 mod numbers;
@@ -29,7 +28,7 @@ use settler::{GivenUp, Settled, Settler};
 
 /// Time after which a command is given up, unless configured.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// How long a session is tried to be opened before the caller hears that nobody takes it.
+/// Timeout for opening a session.
 const OPEN_LIMIT: Duration = Duration::from_secs(5);
 /// The first pause before a command is sent again. A change of leadership ends any pause.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
@@ -119,8 +118,8 @@ impl Session {
 
     /// Applies a command once and says what became of it. A rejection is an outcome like any other.
     ///
-    /// Dropping the future gives the command up: its number is settled in the background, and
-    /// nobody may conclude anything about it.
+    /// Dropping the future abandons the command: its number is settled in the background, and the caller must treat
+    /// the outcome as unknown.
     ///
     /// # Errors
     /// [`ExecuteError::NotApplied`] if it never will be applied, otherwise its outcome is unknown.
@@ -331,7 +330,7 @@ impl<P: Propose> Flight<'_, P> {
             }
             Refusal::BeyondWindow | Refusal::Settled => {
                 // Neither can happen to a number that is open here; if it does, nothing is known.
-                tracing::error!(session = %self.core.id, ?refusal, in_doubt, "a number was refused that is in use");
+                tracing::error!(session = %self.core.id, ?refusal, in_doubt, "a sequence number that is in use was refused");
                 match self.hand_over() {
                     Some(number) => ExecuteError::Unknown { number },
                     None => ExecuteError::SessionSealed,

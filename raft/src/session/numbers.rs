@@ -1,4 +1,4 @@
-//! The numbers of a session's commands, and which of them are settled.
+//! Allocates a session's sequence numbers and tracks which are settled.
 
 use std::collections::BTreeSet;
 
@@ -69,7 +69,7 @@ impl Numbers {
         self.state.lock().take(SEQ_WINDOW)
     }
 
-    /// The outcome of the number is known, or nobody has ever seen it.
+    /// Marks a number as settled: its outcome is known, or it was never sent.
     pub(super) fn settle(&self, number: Number) {
         self.state.lock().open.remove(&number.0);
     }

@@ -1,4 +1,4 @@
-//! Settling what was given up.
+//! Background task that settles commands whose callers stopped waiting.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -12,10 +12,10 @@ use super::numbers::Number;
 use super::{Propose, Retry, SessionCore};
 use crate::handle::{Applied, ProposeError};
 
-/// Results kept for whoever asks late. Who wants one asks as soon as it is told the number.
+/// Results kept for late callers. A caller that needs one asks as soon as it has the number.
 const RESULTS_KEPT: usize = 4096;
 
-/// A number that nobody waits for any more.
+/// A sequence number whose caller stopped waiting.
 pub(super) struct GivenUp {
     pub(super) number: Number,
     pub(super) attempts: Vec<BlobAttempt>,
@@ -28,7 +28,7 @@ pub(super) struct Settled {
 }
 
 impl Settled {
-    /// From now on somebody may wait for `number`.
+    /// Registers `number`, so that callers can wait for it.
     pub(super) fn expect(&self, number: u64) {
         let mut numbers = self.numbers.lock();
         numbers.insert(number, watch::Sender::new(None));
@@ -39,14 +39,14 @@ impl Settled {
         }
     }
 
-    /// Tells whoever waits for `number`.
+    /// Notifies the waiters of `number`.
     fn tell(&self, number: u64, outcome: Outcome) {
         if let Some(result) = self.numbers.lock().get(&number) {
             result.send_replace(Some(outcome));
         }
     }
 
-    /// Nobody will ever know what is not known yet.
+    /// Drops all pending numbers; their outcomes stay unknown.
     pub(super) fn forget_all(&self) {
         self.numbers.lock().retain(|_, result| result.borrow().is_some());
     }
@@ -115,7 +115,7 @@ impl<P: Propose> SessionCore<P> {
         loop {
             match self.try_to_settle(envelope.clone()).await {
                 Try::Settled(outcome) => {
-                    tracing::info!(session = %self.id, number = settled, ?outcome, "a command of unknown outcome is settled");
+                    tracing::info!(session = %self.id, number = settled, ?outcome, "settled a command with unknown outcome");
                     self.settled.tell(settled, outcome);
                     self.numbers.settle(given_up.number);
                     self.numbers.settle(own);
@@ -141,7 +141,7 @@ impl<P: Propose> SessionCore<P> {
             Ok(Applied { outcome, .. }) => match outcome {
                 Outcome::Refused(Refusal::SessionSealed | Refusal::UnknownSession) => Try::Sealed,
                 Outcome::Refused(refusal) => {
-                    tracing::error!(session = %self.id, ?refusal, "a number that settles another one was refused");
+                    tracing::error!(session = %self.id, ?refusal, "the sequence number of a settle command was refused");
                     Try::Again
                 }
                 outcome => Try::Settled(outcome),

@@ -1,12 +1,11 @@
-//! `<data>/incoming/`: what has arrived of a snapshot that another node sends.
+//! `<data>/incoming/`: the partially received snapshot.
 //!
-//! It outlives the call, the connection, the process and the leader that has sent it: files are taken over into the
-//! next snapshot that names them with the same length and checksum, the half ones too, and everything else goes.
-//! `SNAPSHOT` stands there first, so that each file is known by what it was going to be.
+//! It survives the loss of the stream, connection, process or sending leader. Files, including partial ones, are
+//! reused by the next snapshot that lists them with the same length and checksum; all others are deleted. `SNAPSHOT`
+//! is written first, so the expected length and checksum of each file are known.
 //!
-//! Nothing here is trusted. After a power cut a file may be as long as it should be and hold something else, and so
-//! may the beginning of a half one. All bytes are compared with the manifest before anything is made of them, and a
-//! file with wrong ones is removed and sent again.
+//! The contents are untrusted: after a power loss a complete or partial file may have the right length and wrong
+//! data. Every file is verified against the manifest before use, and one that fails is deleted and sent again.
 
 use std::fs;
 use std::io;
@@ -79,15 +78,12 @@ impl Arrival {
             }
             let arrived = length(&file)?;
             if arrived < entry.size {
-                let what = format!(
-                    "{} of {} bytes of {} have arrived",
-                    arrived, entry.size, entry.name
-                );
+                let what = format!("received {} of {} bytes of {}", arrived, entry.size, entry.name);
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, what));
             }
             if files::checksum(&file)? != entry.crc32c {
                 fs::remove_file(&file)?;
-                let what = format!("the bytes of {} are not those that were sent", entry.name);
+                let what = format!("checksum mismatch in received file {}", entry.name);
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
             durable::sync_file(&file)?;

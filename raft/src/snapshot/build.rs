@@ -75,8 +75,8 @@ impl SnapshotStore {
         Ok(published)
     }
 
-    /// Copies the state as it is at some moment of this call, for whoever asked alone: openraft never hears of
-    /// it. The folder goes with its last holder, or at the next start.
+    /// Takes a private checkpoint of the state, which openraft is not told about. The directory is removed with its
+    /// last handle, or at the next start.
     pub(crate) fn copy(&self, store: &StateStore) -> Result<SnapshotHandle, Error> {
         let temporary = self.temporary()?;
         let copied = self.describe(store, &temporary).inspect_err(|_| {

@@ -1,4 +1,4 @@
-//! A published snapshot, held by whoever uses it.
+//! A handle that keeps a published snapshot alive while it is in use.
 
 use std::fs;
 use std::io;
@@ -38,9 +38,9 @@ pub(crate) enum InvalidSnapshot {
     Manifest(#[from] super::manifest::InvalidManifest),
     #[error("its manifest is missing")]
     NoManifest,
-    #[error("the file {0} is missing or has another length")]
+    #[error("file {0} is missing or has the wrong length")]
     Length(String),
-    #[error("the contents of the file {0} are not those of its manifest")]
+    #[error("the contents of file {0} do not match the manifest")]
     Contents(String),
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -99,7 +99,7 @@ impl SnapshotHandle {
         self.folder.manifest.last()
     }
 
-    /// Lets the folder be removed once nobody holds it.
+    /// Marks the directory for removal once the last handle is dropped.
     pub(super) fn supersede(&self) {
         self.folder.superseded.store(true, Ordering::Release);
     }

@@ -1,4 +1,4 @@
-//! Replacing the state by a snapshot.
+//! Installs a snapshot, replacing the state.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use crate::state::{Generation, StateStore, write_pointer};
 /// Why a snapshot was not installed. The state is as it was before.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum InstallError {
-    #[error("the snapshot is not whole: {0}")]
+    #[error("the snapshot is incomplete or corrupt: {0}")]
     Invalid(#[from] super::handle::InvalidSnapshot),
     #[error("the snapshot covers {found}, but {expected} was announced")]
     OtherIndex { found: String, expected: String },

@@ -48,11 +48,11 @@ pub(crate) struct Manifest {
 /// A file that is not a manifest that this release can use.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidManifest {
-    #[error("its manifest is cut short or not one")]
+    #[error("its manifest is truncated or invalid")]
     NotOne,
-    #[error("its manifest has format {0}, this release reads up to {FORMAT}")]
+    #[error("its manifest has format {0}, but this release supports up to {FORMAT}")]
     Newer(u32),
-    #[error("the checksum of its manifest is wrong")]
+    #[error("its manifest has a checksum mismatch")]
     Checksum,
     #[error("its manifest cannot be read: {0}")]
     Contents(String),
@@ -143,10 +143,10 @@ impl Manifest {
                     .bytes()
                     .all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
             if !plain || file.name == FILE {
-                return wrong("it names a file that a snapshot cannot hold");
+                return wrong("its manifest lists an invalid file name");
             }
             if file.name.as_str() <= previous {
-                return wrong("its files are not in order");
+                return wrong("its file list is not sorted");
             }
             previous = &file.name;
         }

@@ -1,31 +1,29 @@
-//! Snapshots: copies of the whole state, made of files.
+//! Snapshots: file-based copies of the whole state.
 //!
 //! # Layout
 //!
-//! `<data>/snapshots/<index, 20 digits>-<term>/` holds a RocksDB checkpoint of the state (hard links
-//! to its files, and a copy of its WAL) and `SNAPSHOT`, the [`manifest`]: what the snapshot covers,
-//! and name, length and CRC-32C of every file. At any time there is one published snapshot, besides
-//! older ones that are still being sent.
+//! `<data>/snapshots/<index, 20 digits>-<term>/` holds a RocksDB checkpoint of the state (hard links to its files and
+//! a copy of its WAL) and `SNAPSHOT`, the [`manifest`]: the log position covered, and the name, length and CRC-32C of
+//! every file. There is one published snapshot at a time, plus older ones that are still being sent.
 //!
-//! What a snapshot covers is read **from inside the checkpoint**: entries are applied while it is
-//! made, so anything read from the running state would be of another moment.
+//! The log position is read **from inside the checkpoint**. Entries are applied while the checkpoint is taken, so the
+//! live state may be at a different position.
 //!
-//! # What is synced, and when
+//! # Durability
 //!
-//! *Building*: checkpoint into `tmp-*` → sync of every file that RocksDB did not sync itself →
-//! `SNAPSHOT` (file, rename, folder) → rename to the final name → sync of `snapshots/`. Only then
-//! does openraft hear of it and may purge the log.
+//! *Building*: checkpoint into `tmp-*` → sync every file that RocksDB did not sync → write `SNAPSHOT` (file, rename,
+//! directory) → rename to the final name → sync `snapshots/`. Only then is openraft notified and allowed to purge the
+//! log.
 //!
-//! *Installing*: the snapshot is published as above → a new generation is made of it (links, copies,
-//! sync of files, of its folder, of `state/`) → opened and compared with what it should cover →
-//! `state/CURRENT` (file, rename, folder): the commit point → the running state is switched, the old
-//! generation removed when its last reader is done. A crash before the commit point leaves the old
-//! state and a newer snapshot, which openraft installs at the next start; whatever else it leaves is
-//! removed then.
+//! *Installing*: publish the snapshot as above → create a new generation from it (link, copy, sync the files, its
+//! directory and `state/`) → open it and verify its log position → write `state/CURRENT` (file, rename, directory),
+//! which is the commit point → switch the live state, and remove the old generation after its last reader. A crash
+//! before the commit point leaves the old state and a newer snapshot. At the next start openraft installs that
+//! snapshot and other leftovers are removed.
 //!
-//! *Receiving*: `SNAPSHOT` in `incoming/` (file, rename, folder) → each file when it is whole → all of them, once they
-//! are compared with the manifest, and the folder. What has arrived is kept over restarts until the node has come as
-//! far by itself: see [`arrival`].
+//! *Receiving*: sync `SNAPSHOT` in `incoming/` (file, rename, directory) → each file when it is complete → all files
+//! and the directory once they are verified against the manifest. Received data is kept across restarts until the
+//! node has reached that log position anyway; see [`arrival`].
 
 mod arrival;
 mod build;

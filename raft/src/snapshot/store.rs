@@ -1,4 +1,4 @@
-//! The folder of snapshots: which one is published.
+//! The snapshots directory and the currently published snapshot.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -63,7 +63,7 @@ impl SnapshotStore {
         // Only now that the newest one is known to be whole.
         for name in others {
             let path = folder.join(name);
-            tracing::info!(path = %path.display(), "removing what a crash left behind");
+            tracing::info!(path = %path.display(), "removing leftovers from a crash");
             let removed = if path.is_dir() {
                 durable::remove_directory(&path)
             } else {

@@ -1,7 +1,7 @@
 //! The thread that applies committed entries.
 //!
-//! A thread of its own, because it reads from the disk and computes: on the runtime it would hold
-//! up the Raft core, whose heartbeats and appends must go on while entries are applied.
+//! Applying reads from disk and uses CPU, so it has a dedicated thread. On the async runtime it would delay the Raft
+//! core's heartbeats and appends.
 
 use std::sync::Arc;
 use std::sync::mpsc;
@@ -41,13 +41,13 @@ pub(super) enum ApplyError {
     Halt { index: u64, position: u32, source: Halt },
     #[error("entry {index} is not a batch of commands: {message}")]
     Payload { index: u64, message: String },
-    #[error("entry {index} was to be applied after {applied}")]
+    #[error("entry {index} is out of order: the last applied entry is {applied}")]
     Order { index: u64, applied: u64 },
     #[error("the state cannot be read: {0}")]
     Damage(#[from] crate::error::Damage),
     #[error("writing to the state failed: {0}")]
     Write(String),
-    #[error("the thread that applies has ended")]
+    #[error("the apply thread has stopped")]
     Gone,
 }
 
@@ -88,7 +88,7 @@ impl Applier {
                 }
             })
             .map_err(|source| Error::Start {
-                what: "the thread that applies entries",
+                what: "the apply thread",
                 source,
             })?;
         Ok(Self {
@@ -97,7 +97,7 @@ impl Applier {
         })
     }
 
-    /// Applies `entries` and answers whoever waits for them.
+    /// Applies `entries` and responds to their proposers.
     pub(super) async fn apply(&self, entries: Vec<ToApply>) -> Result<(), ApplyError> {
         let (done, applied) = oneshot::channel();
         let jobs = self.jobs.as_ref().ok_or(ApplyError::Gone)?;
@@ -112,7 +112,7 @@ impl Drop for Applier {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the thread that applies entries has panicked");
+            tracing::error!("the apply thread panicked");
         }
     }
 }
@@ -128,7 +128,7 @@ struct Pending {
 }
 
 impl StateStore {
-    /// Applies entries of a node that is not running, and answers nobody. Returns when they can be read.
+    /// Applies entries on a stopped node, without responses. Returns when they are readable.
     pub(crate) fn apply_offline(&self, entries: Vec<Entry>) -> Result<(), Error> {
         let entries = entries.into_iter().map(|entry| (entry, None)).collect();
         apply_entries(self, entries).map_err(|error| Error::NewLife(error.to_string()))
@@ -226,7 +226,7 @@ fn apply_entry(
     Ok(Answers(outcomes))
 }
 
-/// Writes the rows, lets everybody see them, then answers.
+/// Writes the rows, publishes them to readers, then responds.
 fn perform(
     store: &StateStore,
     generation: &Generation,

@@ -1,4 +1,4 @@
-//! One database of the state, and the folder it lives in.
+//! One generation of the state: a database and its directory.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -160,17 +160,16 @@ impl Generation {
         Ok(identity(&self.db)?.map(|identity| identity.cluster.0))
     }
 
-    /// Removes the folder once nobody reads it any more.
+    /// Removes the directory after its last reader.
     pub(crate) fn retire(&self) {
         self.folder.retired.store(true, Ordering::Release);
     }
 
     /// Writes a batch, whole or not at all; not synced.
     ///
-    /// RocksDB begins another WAL whenever it begins another memtable, and does not sync the old one
-    /// before it writes to the new one. A power cut could then keep later batches and lose earlier
-    /// ones, and nobody would notice. So it never comes to that: before its memtable is full, the WAL
-    /// is synced and another one begun, while nothing is being written.
+    /// RocksDB starts a new WAL with each new memtable, without syncing the old WAL first. A power loss could then
+    /// silently keep later batches and lose earlier ones. To prevent this, the WAL is synced and rotated before the
+    /// memtable is full, while no write is in progress.
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), rocksdb::Error> {
         let size = batch.size_in_bytes() as u64;
         let mut wal_bytes = self.wal_bytes.lock();
@@ -259,7 +258,7 @@ pub(crate) fn read_pointer(state: &Path) -> Result<Option<u64>, Error> {
         let text = String::from_utf8_lossy(&bytes).into_owned();
         Error::damaged(
             state.parent().unwrap_or(state),
-            Damage::Pointer(format!("it says {text:?}")),
+            Damage::Pointer(format!("unexpected content {text:?}")),
         )
     })
 }

@@ -1,4 +1,4 @@
-//! What the store keeps for itself beside the tables: rows under the byte 0, which no table has.
+//! The store's own metadata rows, under key prefix 0, which no table uses.
 
 use prost::Message;
 use rocksdb::{DB, WriteBatch};

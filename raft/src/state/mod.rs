@@ -1,24 +1,23 @@
-//! The state machine's tables in RocksDB (`<data>/state/<generation>`), and how entries reach them.
+//! Stores the state machine's tables in RocksDB (`<data>/state/<generation>`) and applies entries to them.
 //!
 //! # Layout
 //!
-//! One ordered key space: the tables of `raft_machine` as `raft_types::keys` lays them out, and under
-//! the byte 0, which no table has, `format` (u32 LE), `applied` (log id) and `membership`.
+//! One ordered key space holds the tables of `raft_machine`, laid out by `raft_types::keys`. Key prefix 0, which no
+//! table uses, holds `format` (u32 LE), `applied` (log id) and `membership`.
 //!
-//! `state/CURRENT` names the generation in use. A snapshot is installed into a new generation, which
-//! the pointer then names; readers of the old one keep it until they are done.
+//! `state/CURRENT` names the active generation. A snapshot is installed into a new generation and the pointer is then
+//! updated. Readers of the old generation keep it until they finish.
 //!
-//! # What is synced, and when
+//! # Durability
 //!
-//! 1. Each batch of entries is one RocksDB write with the rows, `applied` and `membership` in it, in
-//!    the WAL but **not synced**: a killed process loses nothing, a machine that loses power loses
-//!    the last batches, whole ones and without a gap, and openraft applies them again from the log.
-//!    So that there is no gap, each WAL is synced before the next one is begun, and a start goes by the
-//!    last one only up to the first write that is not whole ([`crate::unsynced_end`]).
-//! 2. The log is purged only up to a snapshot, and a snapshot is a checkpoint whose files are synced
-//!    ([`crate::snapshot`]). A state that lost more than the log still holds is restored from it.
-//! 3. A new generation is complete and synced, file by file and then its folder, before `CURRENT`
-//!    is replaced (file, rename, folder). The old one is deleted after that.
+//! 1. Each batch of entries is one RocksDB write containing the rows, `applied` and `membership`. It goes to the WAL
+//!    but is **not synced**. A killed process loses nothing. A power loss drops a suffix of whole batches, which
+//!    openraft reapplies from the log. To rule out gaps, each WAL is synced before the next one starts, and startup
+//!    replays the last one only up to the first incomplete write ([`crate::unsynced_end`]).
+//! 2. The log is purged only up to a snapshot, which is a checkpoint with synced files ([`crate::snapshot`]). If the
+//!    state has lost entries that were purged from the log, it is restored from that snapshot.
+//! 3. A new generation is complete and synced (each file, then its directory) before `CURRENT` is replaced (file,
+//!    rename, directory). The old generation is deleted afterwards.
 
 mod apply;
 mod generation;

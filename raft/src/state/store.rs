@@ -1,4 +1,4 @@
-//! The state in use: which generation, how far it is applied, and the views on it.
+//! The live state: its current generation, applied index and views.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -94,7 +94,7 @@ impl StateStore {
     /// A view in which everything published so far is applied.
     pub(crate) fn view(&self) -> View {
         let mut newest = self.newest_view.lock();
-        // Read under the lock: whoever publishes takes the old view away under it.
+        // Read under the lock, which `publish` holds while it drops the old view.
         let applied = self.applied_index();
         match &*newest {
             Some(view) => view.clone(),
@@ -102,7 +102,7 @@ impl StateStore {
         }
     }
 
-    /// Tells everybody that the entries to `index` are applied.
+    /// Announces that the entries up to `index` are applied.
     pub(super) fn publish(&self, index: u64) {
         let mut newest = self.newest_view.lock();
         self.applied.send_replace(index);
@@ -113,7 +113,7 @@ impl StateStore {
         self.metrics.applied_index.set(index as f64);
     }
 
-    /// Hands out hints; nobody may be listening.
+    /// Broadcasts hints; there may be no subscribers.
     pub(super) fn emit(&self, effects: impl IntoIterator<Item = Effect>) {
         if self.effects.receiver_count() == 0 {
             return;
@@ -146,7 +146,7 @@ fn remove_others(folder: &Path, current: u64) -> Result<(), Error> {
         if path == keep || name == generation::POINTER {
             continue;
         }
-        tracing::info!(path = %path.display(), "removing what a crash left behind");
+        tracing::info!(path = %path.display(), "removing leftovers from a crash");
         if path.is_dir() {
             files::remove_directory(&path).map_err(Error::io("remove", &path))?;
         } else {

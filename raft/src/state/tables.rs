@@ -1,4 +1,4 @@
-//! The port [`ReadTables`] over RocksDB.
+//! [`ReadTables`] implemented on RocksDB.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -128,7 +128,10 @@ async fn an_entry_that_was_applied_is_not_applied_again() {
     apply(&mut machine, log_of(&[])).await;
     let again = futures_util::stream::iter([Ok((entry(1, 1, 0, prelude()), None))]);
     let error = machine.apply(again).await.unwrap_err();
-    assert!(error.to_string().contains("was to be applied after 1"), "{error}");
+    assert!(
+        error.to_string().contains("the last applied entry is 1"),
+        "{error}"
+    );
     assert!(store.fatal.is_triggered());
 }
 

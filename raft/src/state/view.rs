@@ -28,7 +28,7 @@ self_cell!(
 /// What the clones of a view have in common.
 struct Shared {
     pinned: Pinned,
-    /// Known once somebody has asked.
+    /// Cached on first use.
     settings_revision: OnceLock<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! Whether random histories come by what is drawn for them. A comparison of what never happens is none.
+//! Checks that the random histories reach the cases generated for them, so that comparisons are not vacuous.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Random commands. Ids are drawn from few, so that commands meet each other: most of them succeed now
-//! and then, and are refused now and then.
+//! Random commands. Ids come from a small pool so that commands interact: most kinds are sometimes applied and
+//! sometimes rejected.
 
 use bytes::Bytes;
 use proptest::prelude::*;

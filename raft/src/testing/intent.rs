@@ -1,4 +1,4 @@
-//! Random commands that name what stands. Whoever sends them has read the state before.
+//! Random commands that refer to existing rows, as sent by a caller that has read the state first.
 
 use bytes::Bytes;
 use proptest::prelude::*;

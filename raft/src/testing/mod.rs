@@ -1,4 +1,4 @@
-//! What this crate's tests share.
+//! Shared test helpers.
 
 #![allow(
     clippy::unwrap_used,

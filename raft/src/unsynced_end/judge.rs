@@ -1,4 +1,4 @@
-//! Whether a record that is not whole was lost with the power or damaged.
+//! Decides whether an incomplete record is a torn write from a power loss, or corruption.
 
 use super::mark::SyncMark;
 use super::records::{BLOCK, FlawKind, Records};
@@ -6,7 +6,7 @@ use super::records::{BLOCK, FlawKind, Records};
 /// What is known of the syncs of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Syncs {
-    /// Nobody relies on them: whatever is lost here is known elsewhere.
+    /// Syncs are not relied on: lost data can be recovered from elsewhere.
     Needless,
     /// Each record says how many before it were synced ([`SyncMark`]).
     Marked,

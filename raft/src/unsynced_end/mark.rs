@@ -1,4 +1,4 @@
-//! What each write of the log says of the syncs before it.
+//! The marker in each log write that records which earlier writes were synced.
 
 use rocksdb::WriteBatch;
 

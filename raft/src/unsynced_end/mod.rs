@@ -1,24 +1,23 @@
-//! What a power cut leaves at the end of the files that RocksDB appends to, and what of it is cut off
-//! before RocksDB reads them.
+//! Torn-tail recovery: truncates the unsynced tail of RocksDB's append-only files after a power loss, before RocksDB
+//! reads them.
 //!
-//! A database appends to two files, the newest write-ahead log and the MANIFEST, and syncs them now and
-//! then. When the power fails, what was synced is there. Of what came after it, ext4 and XFS keep any
-//! part: the length of a file reaches the disk by another way than its bytes, and those are written out
-//! block by block in no certain order. So behind the last sync a file
+//! A database appends to two files, the newest write-ahead log and the MANIFEST, and syncs them from time to time.
+//! Synced data survives a power loss. Of later data, ext4 and XFS may keep any part: the file length is persisted
+//! separately from the data, and blocks are written in no particular order. So after the last sync a file
 //!
-//! - may end anywhere, within a record too,
-//! - may hold blocks that read as zeros, or, where a block was rewritten, as it was at the last sync,
-//! - may hold whole records behind such a hole.
+//! - may end anywhere, even within a record,
+//! - may contain blocks that read as zeros or, if rewritten, as they were at the last sync,
+//! - may contain complete records after such a hole.
 //!
-//! RocksDB forgives only the first. To the second it says "checksum mismatch", as though something had
-//! been lost, or, where a record would begin with the zeros, it skips them in silence and goes on with
-//! what follows, as though nothing had. So neither is left to it: [`mend`] finds the first record that is
-//! not whole, judges whether a power cut explains it ([`judge()`]), and cuts the file off there.
+//! RocksDB tolerates only the first. For the second it either reports "checksum mismatch", as if synced data were
+//! lost, or, if the zeros are at a record boundary, silently skips them and continues after the gap. So [`mend`]
+//! finds the first incomplete record, checks whether a power loss explains it ([`judge()`]), and truncates the file
+//! there.
 //!
-//! What was synced is never cut off: [`Syncs`] says how that is known. What cannot be explained is
-//! damage, and is refused.
+//! Synced data is never truncated; [`Syncs`] describes how it is identified. Anything that a power loss cannot
+//! explain is reported as corruption.
 //!
-//! The file is synced after the cut, so that a second power cut finds it whole.
+//! The file is synced after truncation, so that it survives a second power loss.
 
 mod judge;
 mod mark;
@@ -39,8 +38,8 @@ const CURRENT: &str = "CURRENT";
 /// The longest name of a MANIFEST, and a line end.
 const CURRENT_LIMIT: u64 = 64;
 
-/// Cuts off what never was synced and is not whole, in the database at `path`, which nobody has open. `wal`
-/// says what of its newest write-ahead log is known to have been synced.
+/// Truncates torn, unsynced tails in the database at `path`, which must not be open. `wal` says how much of its
+/// newest write-ahead log is known to be synced.
 ///
 /// # Errors
 /// A file cannot be read or written, or something is wrong with the write-ahead log that no power cut
@@ -57,7 +56,7 @@ pub(crate) fn mend(path: &Path, wal: Syncs) -> io::Result<()> {
         Verdict::Damaged { at } => Err(io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
-                "{} is damaged at byte {at}, where it had been synced",
+                "{} is damaged at byte {at}, within data that was already synced",
                 newest.display()
             ),
         )),
@@ -72,7 +71,7 @@ fn mend_file(path: &Path, syncs: Syncs) -> io::Result<Verdict> {
         tracing::info!(
             path = %path.display(),
             bytes = bytes.len() - from,
-            "cut off the end of a file that was being written when the node died"
+            "truncated the unsynced tail of a file after a crash"
         );
     }
     Ok(verdict)

@@ -1,4 +1,4 @@
-//! RocksDB's format of the files that it appends to: records in fragments, fragments in blocks.
+//! RocksDB's log file format: records split into fragments, fragments packed into blocks.
 
 use crc_fast::{CrcAlgorithm, checksum};
 

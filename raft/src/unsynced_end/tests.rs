@@ -1,4 +1,4 @@
-//! With the files that RocksDB writes, and RocksDB to read what is left.
+//! Tests on files written by RocksDB, which also reads back what remains.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -181,7 +181,7 @@ fn a_lost_sector_is_damage_if_a_later_write_says_that_it_was_synced() {
         let mut files = writer.files();
         wal_of(&mut files)[sector * 512..][..512].fill(0);
         let refused = open(&files, Syncs::Marked, true).unwrap_err();
-        assert!(refused.contains("had been synced"), "{sector}: {refused}");
+        assert!(refused.contains("was already synced"), "{sector}: {refused}");
     }
 }
 

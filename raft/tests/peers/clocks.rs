@@ -1,4 +1,4 @@
-//! Clocks that are wrong: the replicated time follows the majority, and writes go on whatever clocks say (C6).
+//! Clock skew: cluster time follows the majority, and writes continue regardless of the clocks.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Three nodes in one process, each with its data directory, on a network in memory.
+//! Three nodes in one process, each with its own data directory, on an in-memory network.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Nodes that become a cluster, and those that must not.
+//! Cluster formation, and cases where nodes must not form a cluster.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Several nodes, through the public interface only, on a network in memory.
+//! Multi-node tests through the public interface, on an in-memory network.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Nodes that join, get a vote, are replaced and leave.
+//! Joining, promoting, replacing and removing nodes.
 
 use std::time::Duration;
 

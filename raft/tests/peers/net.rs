@@ -1,4 +1,4 @@
-//! A network in memory: streams that carry the peers' names, and break when a test says so.
+//! An in-memory network whose streams carry peer names and can be broken by a test.
 
 use std::collections::{HashMap, HashSet};
 use std::io;

@@ -1,4 +1,4 @@
-//! One survivor goes on alone; what is left of the earlier life is shut out.
+//! Forced recovery of a single survivor; nodes of the previous incarnation are rejected.
 
 use raft::{Beginning, NewLife, OtherNode, Role, Whereabouts};
 use raft_types::{IncarnationCounter, NodeId};

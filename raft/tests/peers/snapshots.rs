@@ -1,4 +1,4 @@
-//! A node that was away longer than the log reaches back.
+//! Snapshot transfer to a node that needs entries already purged from the log.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Whoever has a certificate of the cluster's CA and does not belong to it.
+//! Non-members that hold a certificate from the cluster's CA.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! openraft's values as messages, and back.
+//! Conversion between openraft types and wire messages.
 
 use openraft::EntryPayload;
 use openraft::raft::{
@@ -51,7 +51,7 @@ impl From<Ballot> for Vote {
 
 /// A ballot that must be there.
 pub(crate) fn vote(ballot: Option<Ballot>) -> Result<Vote, Malformed> {
-    ballot.map(Vote::from).ok_or(Malformed("its ballot is missing"))
+    ballot.map(Vote::from).ok_or(Malformed("ballot is missing"))
 }
 
 impl From<&consensus::Entry> for Entry {
@@ -82,7 +82,7 @@ impl TryFrom<Entry> for consensus::Entry {
                 let membership = StoredMembershipRow::decode(row)
                     .ok()
                     .and_then(|row| row.membership().ok())
-                    .ok_or(Malformed("an entry holds a membership that cannot be read"))?;
+                    .ok_or(Malformed("cannot decode the membership of an entry"))?;
                 EntryPayload::Membership(membership)
             }
         };
@@ -116,7 +116,7 @@ impl TryFrom<AppendRequest> for AppendEntriesRequest<TypeConfig> {
             let entry = consensus::Entry::try_from(entry)?;
             // openraft takes it for granted.
             if entry.log_id.index() != next {
-                return Err(Malformed("its entries do not follow each other"));
+                return Err(Malformed("entries are not consecutive"));
             }
             next = next.saturating_add(1);
             entries.push(entry);
@@ -147,13 +147,11 @@ impl TryFrom<AppendReply> for StreamAppendResult<TypeConfig> {
     type Error = Malformed;
 
     fn try_from(reply: AppendReply) -> Result<Self, Malformed> {
-        Ok(
-            match reply.result.ok_or(Malformed("an answer to an append is empty"))? {
-                append_reply::Result::Matching(Matching { id }) => Ok(id.map(Into::into)),
-                append_reply::Result::Conflict(id) => Err(StreamAppendError::Conflict(id.into())),
-                append_reply::Result::Higher(ballot) => Err(StreamAppendError::HigherVote(ballot.into())),
-            },
-        )
+        Ok(match reply.result.ok_or(Malformed("append response is empty"))? {
+            append_reply::Result::Matching(Matching { id }) => Ok(id.map(Into::into)),
+            append_reply::Result::Conflict(id) => Err(StreamAppendError::Conflict(id.into())),
+            append_reply::Result::Higher(ballot) => Err(StreamAppendError::HigherVote(ballot.into())),
+        })
     }
 }
 

@@ -1,8 +1,7 @@
-//! The messages of `proto/peer.proto`, and how openraft's values become them.
+//! The messages of `proto/peer.proto` and their conversion to and from openraft types.
 //!
-//! The generated code is written by the test `generated`. A message that arrived is checked here before
-//! anything is made of it: what is missing or does not hold together is the sender's fault, never a
-//! default.
+//! The `generated` test writes the generated code. Incoming messages are validated here before use: a missing or
+//! inconsistent field is an error and is never replaced by a default.
 
 mod convert;
 
