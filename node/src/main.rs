@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-/// Returns freed memory to the system and does not fragment under many small buffers, which keeps a
-/// node of a million objects within its memory.
+/// jemalloc returns freed memory to the system and does not fragment under many small buffers, which keeps a node with
+/// a million objects within its memory budget.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

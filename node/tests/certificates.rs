@@ -1,4 +1,4 @@
-//! TLS of the binary: certificates that are renewed while it runs, and versions that it refuses.
+//! TLS in the binary: certificate reload at runtime, and the minimum protocol version.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

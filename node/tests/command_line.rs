@@ -1,4 +1,4 @@
-//! The binary as a user meets it: words and exit codes.
+//! End-to-end tests of the command line: messages and exit codes.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

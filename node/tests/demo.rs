@@ -1,4 +1,4 @@
-//! `holdfast demo --nodes 1` as a user meets it. Demos of several nodes: `cluster-tests/tests/deployments/demo.rs`.
+//! End-to-end tests of `holdfast demo --nodes 1`. For multiple nodes, see `cluster-tests/tests/deployments/demo.rs`.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -99,7 +99,7 @@ fn a_demo_serves_stops_in_order_and_finds_its_key_again() {
     running.signal("INT");
     let (code, rest, words) = running.end();
     assert_eq!((code, rest.as_str()), (Some(0), ""), "{words}");
-    let stays = format!("Holdfast has stopped. Its data stays in {}.\n", data.display());
+    let stays = format!("Holdfast has stopped. Its data is kept in {}.\n", data.display());
     assert!(words.ends_with(&stays), "{words}");
 
     let (mut running, words) = demo(&data, &[]);
@@ -183,7 +183,7 @@ fn a_port_that_is_taken_is_told_and_the_folder_is_not_touched_by_a_node() {
     assert!(
         words.ends_with(&format!(
             "holdfast: cannot listen on 127.0.0.1:{port}: another program listens there already; \
-             --port chooses another\n"
+             use --port to choose another port\n"
         )),
         "{words}"
     );

@@ -1,4 +1,4 @@
-//! `holdfast pki` as a user meets it, and its certificates as others read them.
+//! End-to-end tests of `holdfast pki`, with OpenSSL verifying the certificates.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -131,8 +131,8 @@ fn what_was_made_and_where_goes_to_standard_error() {
     assert_eq!(
         words,
         format!(
-            "holdfast: made {dir}/ca.crt, {dir}/ca.key and {dir}/cluster.secret\n\
-             holdfast: the key stays here, away from the nodes; the other two go to every node\n"
+            "holdfast: created {dir}/ca.crt, {dir}/ca.key and {dir}/cluster.secret\n\
+             holdfast: keep the CA key off the nodes; copy the other two files to every node\n"
         )
     );
     let out = folder.path().join("out").display().to_string();
@@ -140,7 +140,7 @@ fn what_was_made_and_where_goes_to_standard_error() {
     assert_eq!(code, Some(0));
     assert!(
         words.starts_with(&format!(
-            "holdfast: made {out}/node-1.crt and {out}/node-1.key, valid until 2"
+            "holdfast: created {out}/node-1.crt and {out}/node-1.key, valid until 2"
         )),
         "{words}"
     );

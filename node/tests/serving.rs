@@ -1,4 +1,4 @@
-//! A node as its service manager and its operator meet it: signals, reloads, certificates.
+//! End-to-end tests of `holdfast serve`: service manager notifications, signals and reloads.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

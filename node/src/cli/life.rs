@@ -1,4 +1,4 @@
-//! `holdfast recover` and `holdfast restore`: a new life of a cluster, begun by one stopped node.
+//! `holdfast recover` and `holdfast restore`: start a new cluster incarnation from one stopped node.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::assembly::{LifeSign, NewLifeError, Others, Recovery, Restore};
 use crate::config::{Config, Loader, NodeConfig, Problems};
 use crate::rebuild::RebuildError;
 
-/// Why no new life began.
+/// Failure to start a new incarnation.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LifeError {
     #[error(transparent)]
@@ -27,26 +27,26 @@ pub(super) enum LifeError {
 
 #[derive(Args)]
 pub(super) struct RecoverArgs {
-    /// The configuration file of the stopped node.
+    /// Configuration file of the stopped node.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Begins the new life. Without this the command only shows what the node knows.
+    /// Start the new incarnation. Without this flag the command only shows the node's state.
     #[arg(long)]
     yes: bool,
-    /// A node that is lost for ever, although it cannot be asked whether it lives. May be given several times.
+    /// Declare a node permanently lost even though its state cannot be checked. Can be repeated.
     #[arg(long, value_name = "NAME")]
     dead: Vec<NodeName>,
 }
 
 #[derive(Args)]
 pub(super) struct RestoreArgs {
-    /// The configuration file of the node, whose data directory is empty.
+    /// Configuration file of the node. Its data directory must be empty.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// The backup, as `holdfast admin backup` has written it.
+    /// Backup file written by `holdfast admin backup`.
     #[arg(value_name = "BACKUP")]
     backup: PathBuf,
-    /// A node that is lost for ever, although it cannot be asked whether it lives. May be given several times.
+    /// Declare a node permanently lost even though its state cannot be checked. Can be repeated.
     #[arg(long, value_name = "NAME")]
     dead: Vec<NodeName>,
 }
@@ -60,7 +60,7 @@ pub(super) fn runtime() -> Result<tokio::runtime::Runtime, LifeError> {
     runtime.map_err(LifeError::Runtime)
 }
 
-/// Shows what a survivor knows, and lets it go on alone if it is told to.
+/// Shows the state of a surviving node and, with `--yes`, makes it the only member.
 pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
     let config = load(&arguments.config)?;
     let local = &config.node;
@@ -71,10 +71,10 @@ pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
     recovery.check_others().map_err(LifeError::from)?;
     if !arguments.yes {
         eprintln!(
-            "holdfast: nothing was changed. With --yes a new life of the cluster begins, with {} as its only member: \
-             entries after {} come true even if no client was told that they did, and what only the lost nodes knew \
-             is lost. Of several survivors take the one with the highest term, and of these the one with the \
-             highest last entry",
+            "holdfast: nothing was changed. --yes starts a new incarnation of the cluster with {} as its only \
+             member: log entries after {} are committed even if they were never acknowledged to a client, and \
+             entries that only the lost nodes had are lost. If several nodes survived, choose the one with the \
+             highest term, then the highest last entry",
             local.name, recovery.survey.committed
         );
         return Ok(());
@@ -84,7 +84,7 @@ pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Begins a new life from a backup.
+/// Starts a new incarnation from a backup.
 pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
     let config = load(&arguments.config)?;
     let backup = Restore::check(&config.node, &arguments.backup).map_err(LifeError::from)?;
@@ -98,15 +98,15 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
 
 pub(super) fn tell(local: &NodeConfig, begun: &NewLife) {
     eprintln!(
-        "holdfast: the cluster begins its life {} with {} alone; `holdfast serve` goes on from here. Other nodes join \
-         again with empty data directories, and with `cluster.join` and a new token in the place of `cluster.peers`",
+        "holdfast: started incarnation {} with {} as its only member; run `holdfast serve` next. Other nodes must \
+         rejoin with empty data directories, using `cluster.join` and a new token instead of `cluster.peers`",
         begun.incarnation.counter, local.name
     );
 }
 
 fn held(about: &CopyAbout) -> String {
     format!(
-        "cluster       {}\nlife          {}\nlast entry    {} in term {}\nsize          {} bytes",
+        "cluster       {}\nincarnation   {}\nlast entry    {} in term {}\nsize          {} bytes",
         about.cluster, about.incarnation.counter, about.index, about.term, about.bytes
     )
 }
@@ -115,7 +115,7 @@ fn known(local: &NodeConfig, survey: &Survey, others: &Others) -> String {
     let uncertain = survey.last_index.saturating_sub(survey.committed);
     let mut lines = vec![
         format!("cluster       {}", survey.cluster),
-        format!("life          {}", survey.incarnation.counter),
+        format!("incarnation   {}", survey.incarnation.counter),
         format!("node          {}", local.name),
         format!("members       {}", survey.voters.join(", ")),
         format!("last entry    {} in term {}", survey.last_index, survey.last_term),
@@ -127,13 +127,15 @@ fn known(local: &NodeConfig, survey: &Survey, others: &Others) -> String {
     ];
     lines.extend(others.nodes.iter().map(|other| {
         let said = match &other.sign {
-            LifeSign::Member(cluster, life) => format!("lives in cluster {cluster}, life {}", life.counter),
-            LifeSign::Free => "answers and belongs to no cluster".to_owned(),
-            LifeSign::Unclear { address, why } => {
-                format!("may live: somebody listens at {address} and cannot be asked: {why}")
+            LifeSign::Member(cluster, life) => {
+                format!("is running in cluster {cluster}, incarnation {}", life.counter)
             }
-            LifeSign::Gone(why) => format!("does not answer: {why}"),
-            LifeSign::Unasked => "cannot be asked without a `cluster` section".to_owned(),
+            LifeSign::Free => "is running but belongs to no cluster".to_owned(),
+            LifeSign::Unclear { address, why } => {
+                format!("may be running: {address} accepts connections but cannot be queried: {why}")
+            }
+            LifeSign::Gone(why) => format!("is unreachable: {why}"),
+            LifeSign::Unasked => "cannot be queried without a `cluster` section".to_owned(),
         };
         format!("{:<13} {said}", other.name)
     }));

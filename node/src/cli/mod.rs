@@ -1,16 +1,15 @@
 //! The command line.
 //!
-//! Standard output carries what was asked for and nothing else; every other word goes to standard
-//! error. Exit codes, for scripts:
+//! Results go to standard output and all other messages to standard error. Exit codes:
 //!
 //! | code | meaning |
 //! |---|---|
-//! | 0 | done; of a node: stopped in order |
-//! | 1 | refused or not started: problems of the configuration, a port that is taken, … |
-//! | 2 | the command line is wrong |
-//! | 3 | a node served and then could not go on |
-//! | 4 | `admin`: no node answers, or nobody leads |
-//! | 5 | a node does not start or go on, and will not before an operator has done something: removed, refused, … |
+//! | 0 | success, or graceful shutdown of a node |
+//! | 1 | refused or failed to start: invalid configuration, port in use, … |
+//! | 2 | usage error |
+//! | 3 | a node failed after it had started serving |
+//! | 4 | `admin`: no node is reachable, or there is no leader |
+//! | 5 | fatal error that needs an operator and that a restart cannot fix: node removed, refused, … |
 
 mod admin;
 mod demo;
@@ -40,15 +39,15 @@ use serve::StartError;
 
 const REFUSED: u8 = 1;
 const FAILED: u8 = 3;
-/// Units name it in `RestartPreventExitStatus=`.
+/// Listed in `RestartPreventExitStatus=` of the systemd units.
 const FOR_OPERATOR: u8 = 5;
 
 const EXIT_CODES: &str = "\
-`holdfast -config FILE` is `holdfast serve --config FILE`.
+`holdfast -config FILE` is short for `holdfast serve --config FILE`.
 
-Exit codes: 0 done or stopped in order, 1 refused or not started, 2 wrong command line, 3 a node served and
-could not go on, 4 no node answers or nobody leads (`holdfast admin`), 5 a node was removed from its cluster or is
-refused, and to start it again changes nothing.";
+Exit codes: 0 success or graceful shutdown, 1 refused or failed to start, 2 usage error, 3 a node failed
+while serving, 4 no node reachable or no leader (`holdfast admin`), 5 the node was removed from its cluster or is
+refused, and a restart will not help.";
 
 /// A clustered S3 gateway: one S3 endpoint, several storage backends behind it.
 #[derive(Parser)]
@@ -60,70 +59,70 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs a node. SIGTERM stops it in order, SIGHUP has it read its configuration again.
+    /// Run a node. SIGTERM shuts it down gracefully; SIGHUP reloads its configuration.
     Serve(ConfigFile),
-    /// Runs three nodes on an embedded configuration, to try things out.
+    /// Run a local three-node demo cluster with an embedded configuration.
     Demo(DemoArgs),
-    /// Runs one of several nodes of a demo. The demo does that itself.
+    /// Run one node of a multi-node demo. Used internally by `demo`.
     #[command(hide = true)]
     DemoNode(DemoNodeArgs),
-    /// Looks at a configuration.
+    /// Validate or print a configuration.
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Makes the certificates by which nodes and admins of a cluster know each other.
+    /// Create the certificates that authenticate nodes and admins.
     #[command(subcommand)]
     Pki(PkiCommand),
-    /// Lets one stopped node go on alone after the others were lost for ever.
+    /// Recover a cluster from one stopped node after the other nodes are permanently lost.
     ///
-    /// Shows what the node knows and who else answers, and with --yes begins a new life of the cluster with this
-    /// node as its only member. Refused while another member answers. Others join again with empty data
+    /// Shows the node's state and which other nodes respond. With --yes, starts a new incarnation of the cluster with
+    /// this node as its only member. Refused while another member responds. Other nodes must rejoin with empty data
     /// directories.
     Recover(RecoverArgs),
-    /// Begins a new life of a cluster from a backup of its metadata.
+    /// Restore a cluster from a metadata backup, starting a new incarnation.
     ///
-    /// The data directory must be empty, and the secret of the cluster in its place. The backup is read to its end
-    /// before anything is changed. Objects stay where they are on the backends.
+    /// Requires an empty data directory and the cluster secret. The whole backup is verified before anything is
+    /// changed. Object data on the backends is not moved.
     Restore(RestoreArgs),
-    /// Begins a new life of a cluster from what lies on its backends, on top of a backup where there is one.
+    /// Rebuild the metadata from the backends and an optional backup, starting a new incarnation.
     ///
-    /// Needs an empty data directory and the master key. Downloads every copy that the backup does not know, and changes
-    /// nothing on a backend. Run again after it was cut off, it reads only the rest. The cluster is read-only until
+    /// Requires an empty data directory and the master key. Downloads every replica that is not in the backup and never
+    /// modifies a backend. An interrupted rebuild resumes when run again. The cluster is read-only until
     /// `holdfast admin rebuild accept`.
     Rebuild(RebuildArgs),
-    /// Asks a running cluster how it is, and changes it.
+    /// Inspect and manage a running cluster.
     Admin(AdminArgs),
-    /// Says which version this is.
+    /// Print the version.
     Version,
 }
 
 #[derive(Args)]
 struct ConfigFile {
-    /// The configuration file. `-config FILE` works too.
+    /// Configuration file. `-config FILE` is also accepted.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
 }
 
-// A file that stands alone or behind the flag of `serve`. No doc comment: clap would show it.
+// A file given as a positional argument or with `--config`. No doc comment: clap would show it.
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 struct LookedAt {
-    /// The configuration file.
+    /// Configuration file.
     file: Option<PathBuf>,
-    /// The same, as `serve` takes it. `-config FILE` works too.
+    /// Configuration file, as for `serve`. `-config FILE` is also accepted.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]
 enum ConfigCommand {
-    /// Names every problem of a configuration, or says ok.
+    /// Validate a configuration and print all problems, or `ok`.
     Check(LookedAt),
-    /// Shows a configuration as it takes effect, defaults filled in, secrets left out.
+    /// Print the effective configuration, with defaults filled in and secrets redacted.
     Print(LookedAt),
 }
 
 impl LookedAt {
-    /// One of the two is there; the command line demands it.
+    /// clap guarantees that exactly one of the two is set.
     fn path(self) -> PathBuf {
         self.file.or(self.config).unwrap_or_default()
     }
@@ -165,7 +164,7 @@ impl CommandError {
 
 /// The whole program.
 pub fn run() -> ExitCode {
-    // Whatever this process makes belongs to its user alone.
+    // Files created by this process are private to its user.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let arguments = Arguments::parse_from(understood(std::env::args_os()));
     match execute(arguments.command) {
@@ -177,10 +176,10 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// Ends the process without the destructors of C++. After a failure a thread may still be inside RocksDB, and would
-/// abort on a mutex that they have destroyed: the exit code and the last line would then hide the cause.
+/// Exits without running C++ static destructors. After a failure a thread may still be inside RocksDB and would abort
+/// on a destroyed mutex, so the exit code and the last log line would hide the cause.
 fn exit_at_once(code: u8) -> ! {
-    // Nobody is left to tell that this failed.
+    // There is nowhere left to report a failed flush.
     let _ = io::stdout().flush();
     signal_hook::low_level::exit(code.into())
 }
@@ -219,8 +218,7 @@ fn told(error: &CommandError) -> String {
     lines.join("\n")
 }
 
-/// The command line, where the words of the programs that came before are understood: they write
-/// `-config FILE`, and have no command before it.
+/// Normalizes the command line of the programs that Holdfast replaces: `-config FILE` without a subcommand.
 fn understood(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments: Vec<_> = arguments.map(with_two_dashes).collect();
     if arguments.get(1).is_some_and(is_config_flag) {
@@ -242,7 +240,7 @@ fn is_config_flag(argument: &OsString) -> bool {
         .is_some_and(|text| text == "--config" || text.starts_with("--config="))
 }
 
-/// A whole configuration; its warnings are told, and what it would find on this machine.
+/// Loads a configuration and prints its warnings, including those about paths on this machine.
 fn load(looked_at: LookedAt) -> Result<Loaded, CommandError> {
     let loaded = Loader::new().file(&looked_at.path()).load()?;
     let places = Places::of(&loaded.config.cluster).as_warnings();
@@ -273,7 +271,7 @@ fn say(text: &str) -> Result<(), CommandError> {
 fn write_line(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     match writeln!(out, "{text}").and_then(|()| out.flush()) {
-        // Whoever stopped reading has what it wanted.
+        // A broken pipe only means that the reader has stopped reading.
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
         _ => Ok(()),
     }

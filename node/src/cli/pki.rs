@@ -1,4 +1,4 @@
-//! `holdfast pki`: the certificates of a cluster.
+//! `holdfast pki`: creates the cluster CA and issues certificates.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -16,46 +16,46 @@ const FOLDER: &str = "pki";
 
 #[derive(Subcommand)]
 pub(super) enum PkiCommand {
-    /// Makes a certificate authority and the secret of a cluster.
+    /// Create a certificate authority (CA) and a cluster secret.
     Init(InitArgs),
-    /// Makes a certificate and a key, for a node or an admin.
+    /// Issue a certificate and private key for a node or an admin.
     Issue(IssueArgs),
 }
 
 #[derive(Args)]
 pub(super) struct InitArgs {
-    /// Folder for ca.crt, ca.key and cluster.secret. Made when missing; nothing in it is replaced.
+    /// Directory for ca.crt, ca.key and cluster.secret. Created if missing; existing files are never overwritten.
     #[arg(long, value_name = "DIR", default_value = FOLDER)]
     dir: PathBuf,
-    /// Name of the cluster, for people who look at the certificate.
+    /// Cluster name to put in the certificate; informational only.
     #[arg(long, value_name = "NAME", default_value = "holdfast", value_parser = cluster_name)]
     cluster: String,
 }
 
 #[derive(Args)]
 pub(super) struct IssueArgs {
-    /// Name of the node as its configuration has it, or of the admin.
+    /// Node name as in its configuration, or admin name.
     #[arg(value_name = "NAME", required_unless_present = "admin")]
     name: Option<NodeName>,
-    /// For an admin instead of a node; the name is `admin` where none is given.
+    /// Issue an admin certificate instead of a node certificate. NAME defaults to `admin`.
     #[arg(long, conflicts_with_all = ["dns", "ip"])]
     admin: bool,
-    /// Folder of the authority, as `pki init` made it.
+    /// CA directory created by `pki init`.
     #[arg(long, value_name = "DIR", default_value = FOLDER)]
     dir: PathBuf,
-    /// Folder for NAME.crt and NAME.key; that of the authority where none is given.
+    /// Output directory for NAME.crt and NAME.key. Defaults to the CA directory.
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// A host name that the certificate bears too. Peers need none.
+    /// Additional DNS name for the certificate. Not needed for peer connections.
     #[arg(long, value_name = "HOST", value_parser = host_name)]
     dns: Vec<String>,
-    /// An address that the certificate bears too. Peers need none.
+    /// Additional IP address for the certificate. Not needed for peer connections.
     #[arg(long, value_name = "ADDR")]
     ip: Vec<IpAddr>,
-    /// Days until the certificate ends.
+    /// Validity period in days.
     #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3653))]
     days: u32,
-    /// Replaces the files when they are there already.
+    /// Overwrite existing files.
     #[arg(long)]
     force: bool,
 }
@@ -72,11 +72,11 @@ fn host_name(text: &str) -> Result<String, &'static str> {
     if is_host_name(text) {
         Ok(text.to_owned())
     } else {
-        Err("it is no host name")
+        Err("not a valid host name")
     }
 }
 
-/// Does what was asked, and says on standard error what was made.
+/// Runs a `pki` command and reports the created files on standard error.
 pub(super) fn pki(command: PkiCommand) -> Result<(), PkiError> {
     let now = OffsetDateTime::now_utc();
     match command {
@@ -88,8 +88,8 @@ pub(super) fn pki(command: PkiCommand) -> Result<(), PkiError> {
 fn init(dir: &Path, cluster: &str, now: OffsetDateTime) -> Result<(), PkiError> {
     let files = Folder::at(dir).init(cluster, now)?;
     let [certificate, key, secret] = files.each_ref().map(|file| file.display());
-    eprintln!("holdfast: made {certificate}, {key} and {secret}");
-    eprintln!("holdfast: the key stays here, away from the nodes; the other two go to every node");
+    eprintln!("holdfast: created {certificate}, {key} and {secret}");
+    eprintln!("holdfast: keep the CA key off the nodes; copy the other two files to every node");
     Ok(())
 }
 
@@ -98,7 +98,7 @@ fn issue(arguments: IssueArgs, now: OffsetDateTime) -> Result<(), PkiError> {
     let made = folder.issue(&arguments.order(), now)?;
     let (certificate, key) = (made.certificate.display(), made.key.display());
     eprintln!(
-        "holdfast: made {certificate} and {key}, valid until {}",
+        "holdfast: created {certificate} and {key}, valid until {}",
         made.until
     );
     Ok(())

@@ -1,4 +1,4 @@
-//! `holdfast rebuild`: a new life of a cluster of which only the backends and the master key are left.
+//! `holdfast rebuild`: starts a new cluster incarnation when only the backends and the master key are left.
 
 use std::path::PathBuf;
 
@@ -14,34 +14,35 @@ use crate::rebuild::{Choices, Progress, Summary, Unencrypted};
 
 #[derive(Args)]
 pub(super) struct RebuildArgs {
-    /// The configuration file of the node, whose data directory is empty. It names all backends.
+    /// Configuration file of the node, listing all backends. Its data directory must be empty.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// The newest backup, as `holdfast admin backup` has written it. Only what it does not know is read.
+    /// Newest backup written by `holdfast admin backup`. Only replicas that are not in it are read.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
-    /// Takes buckets and keys from the keyring of this life in quarantine instead of the newest, to read buckets that
-    /// a restore has given up. What only later keys open is left out.
-    #[arg(long, value_name = "LIFE")]
+    /// Take buckets and keys from the keyring of this quarantined incarnation instead of the newest, to read buckets
+    /// that a restore discarded. Data that needs later keys is left out.
+    #[arg(long, value_name = "INCARNATION")]
     keyring_of: Option<u32>,
-    /// The owner of a bucket that no backup knows. Without one nobody can delete the bucket, and only keys that the
-    /// configuration grants it to can use it. May be given several times.
+    /// Set the owner of a bucket that is not in the backup. A bucket without an owner cannot be deleted, and only
+    /// access keys granted it in the configuration can use it. Can be repeated.
     #[arg(long, value_name = "BUCKET=USER", value_parser = parse_owner)]
     owner: Vec<(BucketName, PrincipalName)>,
-    /// A backend of the configuration that is not read, since it is lost or new. May be given several times.
+    /// Do not read this configured backend, because it is lost or new. Can be repeated.
     #[arg(long, value_name = "BACKEND")]
     without: Vec<BackendName>,
-    /// A write that is left out, as `holdfast admin rebuild list` names it. May be given several times.
+    /// Leave out this write, as identified by `holdfast admin rebuild list`. Can be repeated.
     #[arg(long, value_name = "WRITE")]
     skip: Vec<BlobId>,
-    /// What becomes of blobs in clear where encrypted ones are expected. Anybody who can write to a backend can
+    /// How to handle unencrypted blobs where encrypted ones are expected. Anyone with write access to a backend can
     /// forge them.
     #[arg(long, value_name = "WHAT")]
     unencrypted: Option<Unencrypted>,
-    /// Goes on although blobs have more copies than the file asks for. Those are deleted once the rebuild is accepted.
+    /// Continue even if blobs have more replicas than the configured replication factor. The surplus is deleted once
+    /// the rebuild is accepted.
     #[arg(long)]
     drop_surplus: bool,
-    /// A node that is lost for ever, although it cannot be asked whether it lives. May be given several times.
+    /// Declare a node permanently lost even though its state cannot be checked. Can be repeated.
     #[arg(long, value_name = "NAME")]
     dead: Vec<NodeName>,
 }
@@ -55,7 +56,7 @@ fn parse_owner(text: &str) -> Result<(BucketName, PrincipalName), String> {
     ))
 }
 
-/// Rebuilds, and says what was found and what comes next.
+/// Runs the rebuild and prints a summary and the next steps.
 pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     let config = load(&arguments.config)?;
     let choices = Choices {
@@ -68,7 +69,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     };
     let spinner = ProgressBar::new_spinner();
     let show =
-        |done: Progress| spinner.set_message(format!("{} copies, {}", done.copies, HumanBytes(done.bytes)));
+        |done: Progress| spinner.set_message(format!("{} replicas, {}", done.copies, HumanBytes(done.bytes)));
     let backup = arguments.backup.as_deref();
     let rebuilt = runtime()?.block_on(assembly::rebuild(
         &config,
@@ -88,25 +89,25 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     }
     tell(&config.node, &rebuilt.life);
     eprintln!(
-        "holdfast: it is read-only and deletes nothing until `holdfast admin rebuild accept`; `holdfast admin rebuild` \
-         shows what to look at first"
+        "holdfast: the cluster is read-only and deletes nothing until `holdfast admin rebuild accept`; review the \
+         report with `holdfast admin rebuild` first"
     );
     Ok(())
 }
 
 fn found(summary: &Summary) -> String {
     let settings = if summary.keeps_settings {
-        "of the backup"
+        "from the backup"
     } else {
-        "of this node's file"
+        "from this node's configuration file"
     };
     let mut lines = vec![format!("settings      {settings}")];
     let count = |kind: &FindingKind| format!("{:<13} {}", kind.name(), summary.record.count(*kind));
     lines.extend(FindingKind::ALL.iter().map(count));
     if summary.surplus > 0 {
         lines.push(format!(
-            "warning: {} blobs have more copies than replication.factor {} {settings}; raise it with `holdfast admin \
-             settings apply`, or those copies are deleted once the rebuild is accepted",
+            "warning: {} blobs have more replicas than replication.factor {} {settings}; raise it with `holdfast \
+             admin settings apply`, or the surplus is deleted once the rebuild is accepted",
             summary.surplus, summary.factor
         ));
     }

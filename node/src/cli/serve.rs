@@ -1,4 +1,4 @@
-//! `holdfast serve` and `holdfast demo`: a node in this process.
+//! `holdfast serve` and `holdfast demo`: runs a node in this process.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,15 +15,15 @@ use crate::http::{BindError, try_bind};
 use crate::supervisor::{Process, Reload, RunError, raise_descriptor_limit, run};
 use crate::telemetry::{LogError, Logs, Metrics, MetricsError, RequestLog, report_panics};
 
-/// How long threads that block may hold the end of the process up.
+/// How long process exit waits for blocked threads.
 const LAST_BREATH: Duration = Duration::from_secs(1);
 
-/// Threads that wait for the disk of the metadata at most: it serves no more queries at once, and further
-/// ones would wait in its queue instead of ours. Those that wait for the disks of backends are none of
-/// these: each backend has its own, so that one which hangs holds up no query and no other backend.
+/// Maximum number of threads blocked on the metadata disk. It cannot serve more queries at once, so further ones would
+/// only queue in the kernel. Each backend has its own threads, so a hung backend disk blocks neither metadata queries
+/// nor other backends.
 const BLOCKING_THREADS: usize = 128;
 
-/// Why a node did not start, or did not go on.
+/// Failure to start or run a node.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StartError {
     #[error(transparent)]
@@ -36,9 +36,9 @@ pub(super) enum StartError {
     Runtime(io::Error),
     #[error(transparent)]
     Run(#[from] RunError),
-    #[error("{0}; --port chooses another")]
+    #[error("{0}; use --port to choose another port")]
     DemoPort(BindError),
-    #[error("this node cannot be tied to its demo: {0}")]
+    #[error("cannot tie this node to the demo process: {0}")]
     Parent(io::Error),
 }
 
@@ -50,7 +50,7 @@ pub(super) fn serve(file: PathBuf) -> Result<(), StartError> {
     start(loaded, reload, |_| {})
 }
 
-/// The ports of a node that it cannot have, each by its key.
+/// Reports each listen address that cannot be bound, by its configuration key.
 fn taken_ports(node: &NodeConfig) -> Vec<Problem> {
     let metrics = node.metrics.as_ref().and_then(|metrics| metrics.address.as_ref());
     let cluster = node.cluster.as_ref();
@@ -79,7 +79,7 @@ pub(super) fn demo(demo: Demo) -> Result<(), StartError> {
             eprintln!("{}", welcome.at(&[Place { address, pid: None }]));
         }
         if let Err(error) = say("ready") {
-            tracing::error!(%error, "nobody can be told that the demo is ready");
+            tracing::error!(%error, "cannot report that the demo is ready");
         }
     });
     match ended {
@@ -97,14 +97,14 @@ pub(super) fn demo_node(demo: Demo, number: u32, parent: i32) -> Result<(), Star
     let reload: Reload = Arc::new(move || demo.loader(number).load());
     start(loaded, reload, |address| {
         if let Err(error) = say(&address.to_string()) {
-            tracing::error!(%error, "the demo cannot be told that this node serves");
+            tracing::error!(%error, "cannot report this node's address to the demo");
         }
     })
 }
 
-/// The last words of a demo. On a terminal the line above is that of the key that was pressed.
+/// The demo's final message. The leading newline ends the line on which a terminal echoed `^C`.
 pub(super) fn stopped(data: &Path) -> String {
-    format!("\nHoldfast has stopped. Its data stays in {}.", data.display())
+    format!("\nHoldfast has stopped. Its data is kept in {}.", data.display())
 }
 
 fn start(loaded: Loaded, reload: Reload, ready: impl FnOnce(SocketAddr) + Send) -> Result<(), StartError> {
@@ -133,7 +133,7 @@ fn start(loaded: Loaded, reload: Reload, ready: impl FnOnce(SocketAddr) + Send) 
         logs: Some(&logs),
     };
     let ended = runtime.block_on(run(process));
-    // Whoever blocks a thread by now waits for a disk that will not answer.
+    // A thread that is still blocked at this point is waiting for a hung disk.
     runtime.shutdown_timeout(LAST_BREATH);
     Ok(ended?)
 }

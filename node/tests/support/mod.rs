@@ -1,4 +1,4 @@
-//! What the tests of the binary share.
+//! Helpers for tests that run the binary.
 #![allow(
     dead_code,
     clippy::unwrap_used,

@@ -13,50 +13,51 @@ use super::{AdminError, Form, consent, follow, probe};
 
 #[derive(Subcommand)]
 pub(super) enum BackendsCommand {
-    /// Lists the backends, what lies there, and which nodes can use them.
+    /// List backends with their usage and the nodes that can use them.
     List,
-    /// Attaches a backend of the settings again after its removal, or writes its identity where that is missing. A new
-    /// backend needs no command.
+    /// Reattach a configured backend after its removal, or rewrite its missing identity object. New backends are
+    /// attached automatically.
     Attach {
-        /// The backend.
+        /// Backend name.
         name: String,
     },
-    /// Tries out what the provider of a backend can do, with about 15 requests. The node that is asked goes by the
-    /// result from then on.
+    /// Detect the capabilities of a backend's provider (about 15 requests). The queried node uses the result from then
+    /// on.
     Probe {
-        /// The backend.
+        /// Backend name.
         name: String,
     },
-    /// Moves all copies off a backend, which takes no new ones, and shows the progress. The drain goes on when this
+    /// Stop placing replicas on a backend, move its replicas elsewhere, and show progress. The drain continues if this
     /// command is interrupted.
     Drain {
         #[command(flatten)]
         backend: Leaving,
-        /// Removes it once it is empty.
+        /// Remove the backend once it is empty.
         #[arg(long)]
         remove: bool,
     },
-    /// Shows how far the drains have come, how long they will take, and what they wait for.
+    /// Show the progress of each drain, its estimated time left, and what it is waiting for.
     Progress,
-    /// Ends a drain: the backend takes new objects again. What has moved stays where it is.
+    /// Cancel a drain so that the backend accepts new objects again. Replicas already moved are not moved back.
     Cancel {
-        /// The backend.
+        /// Backend name.
         name: String,
     },
-    /// Removes a backend that holds no copies, after its garbage is deleted and a last sweep.
+    /// Remove a backend that holds no replicas, after deleting its garbage and running a final sweep.
     Remove {
         #[command(flatten)]
         backend: Leaving,
-        /// Removes a dead backend with all that lies there. Lists what is lost, and asks before it does.
+        /// Remove a failed backend even though it holds data. Lists the objects that will be lost and asks for
+        /// confirmation.
         #[arg(long)]
         accept_loss: bool,
-        /// Does not ask.
+        /// Skip the confirmation prompt.
         #[arg(long, requires = "accept_loss")]
         yes: bool,
     },
-    /// Lists the objects and uploads that have no sound copy: lost with a backend, or found missing or damaged.
+    /// List objects and uploads with no healthy replica: lost with a backend, or found missing or damaged.
     Lost {
-        /// Also those that would be lost with this one.
+        /// Also list those that would be lost without this backend.
         #[arg(long, value_name = "NAME")]
         without: Option<String>,
     },
@@ -64,9 +65,9 @@ pub(super) enum BackendsCommand {
 
 #[derive(Args)]
 pub(super) struct Leaving {
-    /// The backend.
+    /// Backend name.
     name: String,
-    /// Returns once it has begun. Otherwise waits for the end, whatever --timeout says.
+    /// Return once the operation has started. By default the command waits for completion, ignoring --timeout.
     #[arg(long)]
     detach: bool,
 }
@@ -122,26 +123,26 @@ impl Leaving {
         let losses = all_losses(node, Some(self.name.clone())).await?;
         form.write(&losses, |losses| show_losses(losses))?;
         eprintln!(
-            "holdfast: without backend {}, {} objects and uploads are lost for ever",
+            "holdfast: without backend {}, {} objects and uploads are permanently lost",
             self.name,
             losses.len()
         );
         Ok(losses)
     }
 
-    /// Who declines has changed nothing, so the list is made before the fence and has to be checked behind it.
+    /// Declining must change nothing, so losses are listed before fencing and checked again afterwards.
     async fn fence_with_consent(&self, node: &mut AdminClient, form: Form) -> Result<(), AdminError> {
         let name = &self.name;
         let listed = self.tell_losses(node, form).await?;
-        consent::obtain("give the backend up").await?;
+        consent::obtain("abandon the backend").await?;
         change(node, name, BackendAction::Fence).await?;
         let more = count_unlisted(&listed, &all_losses(node, Some(name.clone())).await?);
         if more == 0 {
             return Ok(());
         }
         let why = format!(
-            "{more} objects and uploads would be lost that were not listed so. Backend {name} is draining and was \
-             not given up: run the command again, or `backends cancel {name}`"
+            "{more} objects and uploads would be lost beyond what was listed. Backend {name} is draining and was \
+             not abandoned: run the command again, or run `backends cancel {name}`"
         );
         Err(CallError::Said(Error::Changed(why)).into())
     }
@@ -186,12 +187,12 @@ async fn all_losses(node: &mut AdminClient, without: Option<String>) -> Result<V
 
 fn show_losses(losses: &[Loss]) -> String {
     if losses.is_empty() {
-        return "nothing is lost".to_owned();
+        return "no objects or uploads are lost".to_owned();
     }
     let mut table = table(&["BUCKET", "KEY", "VERSION", ">MISSING"]);
     for loss in losses {
         let version = loss.version.as_deref().unwrap_or("(upload)");
-        // Keys are chosen by clients, and must not steer an admin's terminal.
+        // Clients choose keys, so escape terminal control sequences.
         let key = loss.key.escape_debug().to_string();
         table.add_row([loss.bucket.clone(), key, version.to_owned(), bytes(loss.bytes)]);
     }
@@ -205,10 +206,10 @@ fn show_drains(drains: &[Drain]) -> String {
     let mut table = table(&[
         "BACKEND",
         "GOAL",
-        ">COPIES LEFT",
+        ">REPLICAS LEFT",
         ">BYTES LEFT",
         ">TIME LEFT",
-        "WAITS FOR",
+        "WAITING FOR",
     ]);
     for drain in drains {
         let goal = match (drain.abandons, drain.removes) {
@@ -221,7 +222,7 @@ fn show_drains(drains: &[Drain]) -> String {
             goal.to_owned(),
             format!("{} of {}", drain.replicas_left, drain.replicas),
             format!("{} of {}", bytes(drain.bytes_left), bytes(drain.bytes)),
-            // It is the time of the copying; what follows has no pace.
+            // The estimate covers moving replicas only; later steps have no measurable rate.
             drain
                 .remaining_ms
                 .filter(|_| drain.replicas_left > 0)

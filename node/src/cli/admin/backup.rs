@@ -1,4 +1,4 @@
-//! `holdfast admin backup`: a file that is there is whole.
+//! `holdfast admin backup`: writes to a temporary file and renames it, so a backup file is always complete.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
@@ -14,18 +14,18 @@ use super::table::bytes;
 
 #[derive(Args)]
 pub(super) struct BackupArgs {
-    /// Where to put it. Until it is whole its name ends in `.part`.
+    /// Output file. It has the suffix `.part` until the backup is complete.
     file: PathBuf,
-    /// Replaces the file when it is there already.
+    /// Overwrite the file if it exists.
     #[arg(long)]
     force: bool,
 }
 
-/// Why a backup was not kept.
+/// Failure to save a backup.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::cli) enum KeepError {
-    /// It would take the place of another.
-    #[error("{} is there already; --force replaces it", .0.display())]
+    /// The output file exists.
+    #[error("{} already exists; use --force to overwrite it", .0.display())]
     Exists(PathBuf),
     /// It could not be written.
     #[error("cannot write {}: {source}", path.display())]
@@ -43,22 +43,22 @@ impl BackupArgs {
         if !force && file.exists() {
             return Err(KeepError::Exists(file).into());
         }
-        // Where nothing can be written the cluster need not hear of a backup.
+        // Create the file first, so the cluster does not register a backup that cannot be saved.
         let part = Part::create(&file)?;
         let mut pieces = node.backup().await?;
         let length = part.keep(&mut pieces, &file).await?;
-        eprintln!("holdfast: {} holds a backup of {}", file.display(), bytes(length));
+        eprintln!("holdfast: wrote backup {} ({})", file.display(), bytes(length));
         if let Err(error) = node.confirm_backup(&pieces).await {
             eprintln!(
-                "holdfast: the cluster has not heard that this backup is kept ({error}): what it needs may be deleted \
-                 before the next one is made"
+                "holdfast: cannot confirm the backup with the cluster ({error}): data that it refers to may be \
+                 deleted before the next backup"
             );
         }
         Ok(())
     }
 }
 
-/// A file beside the one that is to be, until it is whole. Gone when it is given up.
+/// The temporary `.part` file. Removed on drop.
 struct Part {
     path: PathBuf,
     file: File,
@@ -79,7 +79,7 @@ impl Part {
         Ok(Self { path, file })
     }
 
-    /// Writes a backup, and gives it its name once it is on the disk. Returns its length.
+    /// Writes and syncs the backup, then renames it to `whole`. Returns its length.
     async fn keep(mut self, pieces: &mut BackupPieces, whole: &Path) -> Result<u64, AdminError> {
         let mut length = 0;
         while let Some(piece) = pieces.next().await? {
@@ -93,7 +93,7 @@ impl Part {
             Some(folder) if !folder.as_os_str().is_empty() => folder,
             _ => Path::new("."),
         };
-        // The name is on the disk, too.
+        // Sync the directory to make the rename durable.
         File::open(folder)
             .and_then(|folder| folder.sync_all())
             .map_err(failed(folder))?;
@@ -103,7 +103,7 @@ impl Part {
 
 impl Drop for Part {
     fn drop(&mut self) {
-        // Once it has its name there is nothing to remove.
+        // After the rename there is nothing to remove.
         let _ = fs::remove_file(&self.path);
     }
 }

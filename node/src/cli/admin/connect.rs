@@ -1,4 +1,4 @@
-//! Which node is asked, and how it is reached.
+//! Connection options of `holdfast admin`: which node to query and how to reach it.
 
 use std::io;
 use std::path::PathBuf;
@@ -13,15 +13,15 @@ use crate::lifecycle::chain;
 use crate::peers::{AdminCredentials, AdminFiles, dial_as_admin};
 use crate::tls::TlsError;
 
-const WHICH: &str = "say which node to ask: --addr HOST:PORT with --ca, --cert and --key, or for a node on this machine \
-                     --config FILE or --data-dir DIR";
-const WITHOUT_FILES: &str = "--addr needs --ca, --cert and --key: the CA of the cluster, and a certificate of an admin \
-                             with its key, as `holdfast pki issue --admin` makes them";
+const WHICH: &str = "no node specified: use --addr HOST:PORT with --ca, --cert and --key, or, for a node on this \
+                     machine, --config FILE or --data-dir DIR";
+const WITHOUT_FILES: &str = "--addr requires --ca, --cert and --key: the cluster CA, and an admin certificate and key \
+                             from `holdfast pki issue --admin`";
 
 // Which node to ask. No doc comment: clap would show it.
 #[derive(Args)]
 pub(super) struct Node {
-    /// Where a node listens to admins (cluster.admin_addr). Of several the first that answers is asked.
+    /// Admin address of a node (cluster.admin_addr). If several are given, the first that responds is used.
     #[arg(
         long,
         global = true,
@@ -31,7 +31,7 @@ pub(super) struct Node {
         value_delimiter = ','
     )]
     addr: Vec<String>,
-    /// Certificate of the cluster's CA.
+    /// Cluster CA certificate.
     #[arg(
         long,
         global = true,
@@ -40,7 +40,7 @@ pub(super) struct Node {
         hide_env_values = true
     )]
     ca: Option<PathBuf>,
-    /// Certificate of an admin.
+    /// Admin certificate.
     #[arg(
         long,
         global = true,
@@ -49,8 +49,8 @@ pub(super) struct Node {
         hide_env_values = true
     )]
     cert: Option<PathBuf>,
-    /// Its private key.
-    // Named apart from the keys of objects: the arguments of all commands share their names.
+    /// Private key of the admin certificate.
+    // Not named `key`: global arguments share a namespace with the object key of `object stat`.
     #[arg(
         long = "key",
         global = true,
@@ -59,15 +59,15 @@ pub(super) struct Node {
         hide_env_values = true
     )]
     private_key: Option<PathBuf>,
-    /// Configuration of a node on this machine, which is asked instead of those of --addr.
+    /// Connect to the local node that uses this configuration file. Overrides --addr.
     #[arg(long, global = true, value_name = "FILE", conflicts_with = "data_dir")]
     config: Option<PathBuf>,
-    /// Data directory of a node on this machine, which is asked instead of those of --addr.
+    /// Connect to the local node that uses this data directory. Overrides --addr.
     #[arg(long, global = true, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 }
 
-/// A way to a node.
+/// Transport to a node: its Unix socket, or mutual TLS.
 pub(super) enum Way {
     Local(PathBuf),
     Remote {
@@ -76,17 +76,17 @@ pub(super) enum Way {
     },
 }
 
-/// Why no node was asked.
+/// Failure to connect to a node.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::cli) enum ConnectError {
     /// A file cannot be used.
     #[error(transparent)]
     Files(#[from] TlsError),
-    /// The configuration does not say where the data lies.
+    /// The data directory cannot be read from the configuration.
     #[error(transparent)]
     Config(#[from] Problems),
-    /// Nobody listens, or this user may not ask.
-    #[error("cannot reach the node that runs on {}: {source}", path.display())]
+    /// No node is listening on the socket, or this user lacks permission.
+    #[error("cannot connect to the node with data directory {}: {source}", path.display())]
     Local {
         /// Its data directory.
         path: PathBuf,
@@ -108,7 +108,7 @@ impl ConnectError {
 }
 
 impl Node {
-    /// Finds the way; reads the files that it needs.
+    /// Chooses the transport and reads the files that it needs.
     pub(super) fn way(&self) -> Result<Way, AdminError> {
         if let Some(path) = &self.data_dir {
             return Ok(Way::Local(path.clone()));

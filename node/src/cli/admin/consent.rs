@@ -1,4 +1,4 @@
-//! Asks before something is done that cannot be taken back.
+//! Confirmation prompt for irreversible operations.
 
 use std::io::{self, BufRead, Write};
 
@@ -7,7 +7,7 @@ use super::AdminError;
 /// What an admin types to go on.
 const CONSENT: &str = "yes";
 
-/// Returns once somebody is there and consents to `deed`. The connection to the node lives on meanwhile.
+/// Prompts for confirmation of `deed`. Reads on a blocking thread, so the connection to the node stays alive.
 pub(super) async fn obtain(deed: &'static str) -> Result<(), AdminError> {
     let answered = tokio::task::spawn_blocking(move || ask(deed)).await;
     let consents = answered

@@ -1,4 +1,4 @@
-//! Watches a change of a backend until its end. The cluster carries it out, watched or not.
+//! Polls a backend attach or drain until it completes. The operation runs in the cluster regardless of this client.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use tokio::time::{Instant, sleep};
 
 use super::table::{bytes, span};
 
-/// How often the node is asked: twice as often as the leader reports.
+/// Poll interval: half the leader's report interval.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// How often a line is written where no terminal shows a bar.
+/// Interval between progress lines when there is no terminal for a progress bar.
 const LINE_EVERY: Duration = Duration::from_secs(10);
-/// How long nobody may lead before the watching ends: many elections.
+/// How long to keep polling without a leader; covers many elections.
 const WITHOUT_LEADER: Duration = Duration::from_secs(60);
 
-/// Waits until every node that is heard of can use a backend.
+/// Waits until every reachable node can use the backend.
 pub(super) async fn attachment(node: &mut AdminClient, name: &str, limit: Duration) -> Result<(), CallError> {
     let began = Instant::now();
     loop {
@@ -28,7 +28,8 @@ pub(super) async fn attachment(node: &mut AdminClient, name: &str, limit: Durati
         }
         if began.elapsed() >= limit {
             return Err(CallError::Said(Error::Late(format!(
-                "not every node has read the identity of backend {name} yet: `status` says which, and its log why"
+                "not every node has read the identity of backend {name} yet: `status` shows which nodes, and \
+                 their logs show why"
             ))));
         }
         sleep(LOOK_EVERY).await;
@@ -62,10 +63,10 @@ pub(super) async fn drain(node: &mut AdminClient, name: &str) -> Result<(), Call
     }
     bar.finish_and_clear();
     match newest(node, name).await?.state {
-        BackendState::Draining => eprintln!("holdfast: backend {name} holds no copies any more"),
+        BackendState::Draining => eprintln!("holdfast: backend {name} is drained and holds no replicas"),
         BackendState::Removed => eprintln!(
-            "holdfast: backend {name} is removed and can be taken out of the settings. Its second sweep is waived: a \
-             write that reaches it late stays there"
+            "holdfast: backend {name} is removed and can be deleted from the settings. Its second sweep is \
+             skipped, so a write that arrives late is not cleaned up"
         ),
         _ => {
             return Err(CallError::Said(Error::Changed(format!(
@@ -76,7 +77,7 @@ pub(super) async fn drain(node: &mut AdminClient, name: &str) -> Result<(), Call
     Ok(())
 }
 
-/// A name may come back after a removal.
+/// Returns the newest backend with this name; names can be reused after a removal.
 async fn newest(node: &mut AdminClient, name: &str) -> Result<Backend, CallError> {
     let found = node
         .backends()
@@ -88,7 +89,7 @@ async fn newest(node: &mut AdminClient, name: &str) -> Result<Backend, CallError
 
 fn line(drain: &Drain) -> String {
     let mut parts = vec![format!(
-        "{} copies ({}) left",
+        "{} replicas ({}) left",
         drain.replicas_left,
         bytes(drain.bytes_left)
     )];

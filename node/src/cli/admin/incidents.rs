@@ -15,17 +15,17 @@ pub(super) struct IncidentsArgs {
 
 #[derive(Subcommand)]
 enum IncidentsCommand {
-    /// Removes the record of incidents that were looked into, so that `status` speaks of them no more.
+    /// Delete incident records after investigating them, so that `status` stops reporting them.
     Dismiss(DismissArgs),
 }
 
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 struct DismissArgs {
-    /// The incidents, as `incidents` names them.
+    /// Incident ids, as shown by `incidents`.
     #[arg(value_name = "ID")]
     ids: Vec<String>,
-    /// Those that are recorded now.
+    /// Dismiss all recorded incidents.
     #[arg(long)]
     all: bool,
 }
@@ -51,9 +51,9 @@ impl IncidentsArgs {
 
 fn show(incidents: &[Incident]) -> String {
     if incidents.is_empty() {
-        return "no broken invariant is recorded".to_owned();
+        return "no incidents are recorded".to_owned();
     }
-    let mut table = table(&["ID", "AT", "INVARIANT", "FOUND"]);
+    let mut table = table(&["ID", "AT", "INVARIANT", "DETAIL"]);
     for incident in incidents {
         table.add_row([
             incident.id.clone(),

@@ -17,17 +17,17 @@ pub(super) struct JobsArgs {
 
 #[derive(Subcommand)]
 enum JobsCommand {
-    /// Lets a job begin no more work, whoever leads, until it is resumed. A batch under way is finished.
+    /// Pause a job until it is resumed, across leader changes. The current batch is completed.
     Pause(Named),
-    /// Lets a paused job go on.
+    /// Resume a paused job.
     Resume(Named),
-    /// Lets a job run now instead of at its next turn. What it holds back for safety stays held back.
+    /// Run a job now instead of waiting for its schedule. Work deferred for safety stays deferred.
     Run(Named),
 }
 
 #[derive(Args)]
 struct Named {
-    /// The job, as `jobs` shows it.
+    /// Job name, as shown by `jobs`.
     job: String,
 }
 
@@ -117,7 +117,7 @@ pub(super) fn show_garbage(garbage: &Garbage) -> String {
     }
     let held: Vec<_> = garbage.held.iter().map(hold).collect();
     format!(
-        "{}\n\n{}\n\n{} dead contents wait for their release\n{}",
+        "{}\n\n{}\n\n{} deleted objects or uploads are waiting to be reclaimed\n{}",
         text(&backends),
         text(&sessions),
         garbage.releases,

@@ -1,6 +1,6 @@
-//! `holdfast admin`: asks a running cluster, and changes it.
+//! `holdfast admin`: inspects and manages a running cluster.
 //!
-//! What was asked for goes to standard output, as tables or as JSON; every other word to standard error.
+//! Results go to standard output, as tables or JSON. All other messages go to standard error.
 
 mod backends;
 mod backup;
@@ -42,31 +42,31 @@ use rebuild::RebuildArgs;
 use settings::SettingsCommand;
 use upgrade::UpgradeArgs;
 
-/// The node has refused, or what was asked for has failed. Of `status`: something is wrong.
+/// The request was refused or failed. For `status`: problems were found.
 const FAILED: u8 = 1;
 /// The command line is wrong.
 const USAGE: u8 = 2;
-/// Nobody answers, or nobody leads.
+/// No node is reachable, or there is no leader.
 const UNAVAILABLE: u8 = 4;
 
-/// Stands under the help of `holdfast admin`.
+/// Footer of `holdfast admin --help`.
 const HELP: &str = "\
-Every node answers for the whole cluster. Ask one over the network with --addr and the certificate of an admin \
-(`holdfast pki issue --admin`), or the one on this machine with --config or --data-dir, as a user who may open the \
-socket in its data directory.
+Any node can serve requests for the whole cluster. Connect over the network with --addr and an admin certificate \
+(`holdfast pki issue --admin`), or to a local node with --config or --data-dir, as a user with access to the socket \
+in its data directory.
 
-Exit codes: 0 done, and for `status` all is well; 1 refused or failed, and for `status` something is wrong; 2 wrong \
-command line; 4 no node answers, or nobody leads.";
+Exit codes: 0 success (`status`: healthy); 1 refused or failed (`status`: problems found); 2 usage error; 4 no node \
+reachable, or no leader.";
 
 #[derive(Args)]
 #[command(after_help = HELP)]
 pub(super) struct AdminArgs {
     #[command(flatten)]
     node: Node,
-    /// Writes JSON instead of tables. Names of fields stay as they are; new ones may be added.
+    /// Print JSON instead of tables. Field names are stable; new fields may be added.
     #[arg(long, global = true)]
     json: bool,
-    /// How long to wait until a change has happened everywhere.
+    /// How long to wait for a change to take effect on all nodes.
     #[arg(long, global = true, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
     timeout: Duration,
     #[command(subcommand)]
@@ -75,83 +75,83 @@ pub(super) struct AdminArgs {
 
 #[derive(Subcommand)]
 enum AdminCommand {
-    /// Says how the cluster and its nodes are, and what is wrong.
+    /// Show cluster health, node status and open problems.
     Status,
-    /// Looks at the nodes of the cluster, and changes who belongs to it, who has a vote, and who leads.
+    /// List nodes and manage membership, voters and leadership.
     #[command(subcommand)]
     Nodes(NodesCommand),
-    /// Looks at the backends, and attaches, drains and removes them.
+    /// List, attach, drain and remove backends.
     #[command(subcommand)]
     Backends(BackendsCommand),
-    /// Shows what the background jobs do, and what they hold back and why.
+    /// Show background jobs, with the work they have deferred and why.
     Jobs(JobsArgs),
-    /// Shows what waits to be deleted or swept and why, with the sessions and their epochs.
+    /// Show pending deletions and sweeps, what blocks them, and the sessions with their epochs.
     Garbage,
-    /// Looks at the settings of the cluster, and replaces them.
+    /// Show or replace the cluster settings.
     #[command(subcommand)]
     Settings(SettingsCommand),
-    /// Writes a backup of the metadata to a file, sealed under the secret of the cluster. `holdfast restore` reads it.
+    /// Back up the metadata to a file, encrypted with the cluster secret. Restore it with `holdfast restore`.
     Backup(BackupArgs),
-    /// Shows of which earlier lives everything is kept on the backends, also what no object refers to. A restore or a
-    /// recovery puts the life before it into quarantine.
+    /// List quarantined incarnations, whose data is kept on the backends even if no object refers to it. A restore or
+    /// recovery quarantines the previous incarnation.
     Quarantine(QuarantineArgs),
-    /// Shows what `holdfast rebuild` has found, and whether that is accepted.
+    /// Show the report of `holdfast rebuild` and whether the rebuild has been accepted.
     Rebuild(RebuildArgs),
-    /// Shows which feature levels the nodes know, what is switched on, and which node holds back the next level.
+    /// Show the active feature level, the levels each node supports, and which nodes block the next level.
     Upgrade(UpgradeArgs),
-    /// Shows broken invariants that were recorded. Each is a defect of Holdfast: please report it.
+    /// List recorded invariant violations. Each one is a bug in Holdfast; please report it.
     Incidents(IncidentsArgs),
-    /// Looks at single objects.
+    /// Inspect individual objects.
     #[command(subcommand)]
     Object(ObjectCommand),
 }
 
 #[derive(Subcommand)]
 enum ObjectCommand {
-    /// Shows what is known of an object, and where its bytes are.
+    /// Show an object's metadata and the location of its replicas.
     Stat {
         /// Bucket of the object.
         bucket: String,
         /// Key of the object.
         key: String,
-        /// A version of it, as S3 names it; the current one where none is given.
+        /// S3 version id. Defaults to the current version.
         #[arg(long, value_name = "ID")]
         version: Option<String>,
     },
 }
 
-/// Why a command of an admin has failed.
+/// Failure of an admin command.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AdminError {
-    /// It does not say which node to ask.
+    /// The connection options are missing or incomplete.
     #[error("{0}")]
     Usage(&'static str),
-    /// No node could be asked.
+    /// No node could be reached.
     #[error(transparent)]
     Connect(#[from] ConnectError),
-    /// The node has not done it.
+    /// The request failed.
     #[error(transparent)]
     Call(#[from] CallError),
     /// The settings in a file cannot be used.
     #[error(transparent)]
     Settings(#[from] Problems),
-    /// Whoever was asked has not consented.
-    #[error("nothing was changed; --yes consents without being asked")]
+    /// The user did not confirm.
+    #[error("not confirmed, nothing was changed; use --yes to skip the prompt")]
     Declined,
-    /// Nobody could be asked.
+    /// The confirmation could not be read.
     #[error("cannot read from standard input: {0}")]
     Input(io::Error),
-    /// A backup was not kept.
+    /// The backup could not be saved.
     #[error(transparent)]
     Keep(#[from] KeepError),
     /// The runtime could not be started.
     #[error("cannot start: {0}")]
     Start(io::Error),
-    /// The answer could not be written.
+    /// The output could not be written.
     #[error("cannot write to standard output: {0}")]
     Output(io::Error),
-    /// The answer is no JSON.
-    #[error("the answer cannot be written as JSON: {0}")]
+    /// The response could not be serialized.
+    #[error("cannot serialize the response as JSON: {0}")]
     Json(#[from] serde_json::Error),
 }
 
@@ -166,14 +166,14 @@ impl AdminError {
     }
 }
 
-/// How the answer is written.
+/// Output format.
 #[derive(Clone, Copy)]
 enum Form {
     Json,
     Tables,
 }
 
-/// Does what was asked.
+/// Runs an admin command.
 pub(super) fn admin(arguments: AdminArgs) -> Result<ExitCode, AdminError> {
     let way = arguments.node.way()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -205,7 +205,7 @@ async fn execute(way: &Way, arguments: AdminArgs) -> Result<ExitCode, AdminError
         AdminCommand::Garbage => form.write(&way.open().await?.garbage().await?, jobs::show_garbage)?,
         AdminCommand::Settings(SettingsCommand::Show) => settings::show(&mut way.open().await?, form).await?,
         AdminCommand::Settings(SettingsCommand::Apply(apply)) => {
-            // What is wrong with the file is told before anybody is asked.
+            // Report errors in the file before connecting.
             let apply = apply.read(arguments.timeout)?;
             apply.at(&mut way.open().await?, form).await?;
         }
@@ -236,13 +236,13 @@ fn judge(status: &ClusterStatus) -> u8 {
     }
 }
 
-/// All of an object that has more blobs than one answer holds.
+/// Fetches all pages of an object's blob list.
 async fn stat(node: &mut AdminClient, request: StatObject) -> Result<ObjectStat, CallError> {
     let mut whole = node.stat_object(request.clone()).await?;
     while let Some(from) = whole.next {
         let more = StatObject {
             from,
-            // The same one, though the key may have been overwritten meanwhile.
+            // Pin the version, in case the key is overwritten between pages.
             version: Some(whole.version.clone()),
             ..request.clone()
         };

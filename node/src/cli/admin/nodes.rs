@@ -11,55 +11,55 @@ use crate::config::parse_duration;
 
 #[derive(Subcommand)]
 pub(super) enum NodesCommand {
-    /// Lists the nodes and what they are to the cluster.
+    /// List nodes and their roles.
     List,
-    /// Gives a node a vote, as soon as it has caught up.
+    /// Make a node a voter once it has caught up.
     Promote {
         /// Name of the node.
         name: String,
     },
-    /// Takes a node's vote. It goes on serving.
+    /// Make a node a learner (non-voter). It keeps serving requests.
     Demote {
         /// Name of the node.
         name: String,
     },
-    /// Takes a node out of the cluster, dead or alive. Whoever was removed joins anew, with an empty data directory.
+    /// Remove a node from the cluster, whether or not it is running. To rejoin, it needs an empty data directory.
     Remove {
         /// Name of the node.
         name: String,
     },
-    /// Lets a node that has joined take the place of another, dead or alive, which leaves.
+    /// Replace node OLD with the already joined node NEW. OLD leaves the cluster and need not be running.
     Replace {
-        /// Name of the node that leaves.
+        /// Name of the node to remove.
         old: String,
-        /// Name of the node that takes its place.
+        /// Name of the replacement node.
         new: String,
     },
-    /// Lets another node lead.
+    /// Transfer leadership to another node.
     TransferLeader {
-        /// Name of the node; whoever has the most of the log where none is given.
+        /// Name of the new leader. Defaults to the node with the most up-to-date log.
         name: Option<String>,
     },
-    /// Makes a token with which nodes may join, and writes it. A secret: nobody can be told it again.
+    /// Create and print a join token. The token is secret and cannot be shown again.
     Token(TokenArgs),
-    /// Lists the tokens that stand, without their secrets.
+    /// List join tokens, without their secrets.
     Tokens,
-    /// Takes a token back.
+    /// Revoke a join token.
     RevokeToken {
-        /// Its id, as `nodes tokens` shows it.
+        /// Token id, as shown by `nodes tokens`.
         id: String,
     },
 }
 
 #[derive(Args)]
 pub(super) struct TokenArgs {
-    /// The only node that may join with it, by its name.
+    /// Restrict the token to the node with this name.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// How many nodes may join with it.
+    /// Number of nodes that can join with the token.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     uses: u32,
-    /// How long it holds.
+    /// How long the token is valid.
     #[arg(long, alias = "lifetime", value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
     ttl: Duration,
 }
@@ -86,7 +86,7 @@ impl NodesCommand {
                 return form.write(&token, |IssuedToken { token, .. }| token.clone());
             }
             Self::Promote { name } => {
-                let told = format!("{name} has a vote");
+                let told = format!("{name} is now a voter");
                 let (node_name, vote) = (name, Vote::Voter);
                 node.set_vote(SetVote {
                     node: node_name,
@@ -97,7 +97,7 @@ impl NodesCommand {
                 told
             }
             Self::Demote { name } => {
-                let told = format!("{name} has no vote any more");
+                let told = format!("{name} is now a learner");
                 let (node_name, vote) = (name, Vote::Learner);
                 node.set_vote(SetVote {
                     node: node_name,
@@ -113,7 +113,7 @@ impl NodesCommand {
                 told
             }
             Self::Replace { old, new } => {
-                let told = format!("{old} has left the cluster, and {new} has its place");
+                let told = format!("{old} has left the cluster and was replaced by {new}");
                 node.replace_node(ReplaceNode { old, new, wait_ms }).await?;
                 told
             }
@@ -121,10 +121,10 @@ impl NodesCommand {
                 let leader = node
                     .transfer_leadership(TransferLeadership { to: name, wait_ms })
                     .await?;
-                format!("{leader} leads")
+                format!("{leader} is now the leader")
             }
             Self::RevokeToken { id } => {
-                let told = format!("nobody can join with the token {id} any more");
+                let told = format!("token {id} is revoked");
                 node.revoke_token(id).await?;
                 told
             }

@@ -1,4 +1,4 @@
-//! What `holdfast admin backends probe` shows.
+//! Output of `holdfast admin backends probe`.
 
 use api::port::admin::Probe;
 
@@ -15,7 +15,7 @@ pub(super) fn show(probe: &Probe) -> String {
         ["CRC64-NVME", probe.checksums.as_str()],
         ["ETag is the MD5", yes(probe.etag_is_md5)],
         ["server-side copy", yes(probe.server_side_copy)],
-        ["lists by key", yes(probe.ordered_listing)],
+        ["ordered listing", yes(probe.ordered_listing)],
         ["largest PUT", largest.as_deref().unwrap_or(UNKNOWN)],
         ["versioning", probe.versioning.as_str()],
         ["clock offset", offset.as_deref().unwrap_or(UNKNOWN)],

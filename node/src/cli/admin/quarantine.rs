@@ -16,17 +16,17 @@ pub(super) struct QuarantineArgs {
 
 #[derive(Subcommand)]
 enum QuarantineCommand {
-    /// Ends the quarantine of an earlier life: from then on everything that it has written and that no object refers
-    /// to is deleted from the backends, for ever. Asks before it does.
+    /// End the quarantine of an earlier incarnation, permanently deleting from the backends everything it wrote that no
+    /// object refers to. Asks for confirmation.
     End(EndArgs),
 }
 
 #[derive(Args)]
 struct EndArgs {
-    /// The earlier life, by its number as `quarantine` shows it.
-    #[arg(value_name = "LIFE")]
+    /// Incarnation number, as shown by `quarantine`.
+    #[arg(value_name = "INCARNATION")]
     life: u32,
-    /// Does not ask.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     yes: bool,
 }
@@ -37,7 +37,7 @@ impl QuarantineArgs {
         let Some(QuarantineCommand::End(EndArgs { life, yes })) = self.command else {
             return form.write(&known, |known| show(known));
         };
-        // What the node does not know, it refuses itself.
+        // The node itself rejects an unknown incarnation.
         if let Some(quarantine) = known.iter().find(|known| known.incarnation == life)
             && quarantine.ended_ms.is_none()
         {
@@ -49,7 +49,7 @@ impl QuarantineArgs {
         let ended = node.end_quarantine(life).await?;
         form.write(&[ended], |ended| show(ended))?;
         eprintln!(
-            "holdfast: the quarantine of life {life} has ended; what no object refers to is being deleted"
+            "holdfast: the quarantine of incarnation {life} has ended; its unreferenced data is being deleted"
         );
         Ok(())
     }
@@ -63,15 +63,16 @@ fn warning(quarantine: &Quarantine) -> String {
         ..
     } = quarantine;
     let skipped = if incarnation + 1 < *followed_by {
-        ", or for what the lives between the two have written: their keys go with the last quarantine"
+        ", or the data written by the incarnations between the two: their keys are deleted with the last quarantine"
     } else {
         ""
     };
     format!(
-        "this deletes objects for ever. Life {incarnation} of the cluster ended with the restore, recovery or rebuild that \
-         began life {followed_by}, which knows what had happened until {}. What was written after that, and what a \
-         rebuild has left out, lies on the backends and is in no listing; once the quarantine has ended it is deleted, and \
-         no backup brings it back. Go on only when nobody will look for it any more{skipped}",
+        "this permanently deletes objects. Incarnation {incarnation} ended with the restore, recovery or rebuild \
+         that started incarnation {followed_by}, whose metadata covers changes up to {}. Data written after that, \
+         and data that a rebuild left out, is still on the backends but appears in no listing. Ending the \
+         quarantine deletes it, and no backup can bring it back. Continue only if you will never need that \
+         data{skipped}",
         moment(*known_until_ms)
     )
 }
@@ -81,7 +82,13 @@ fn show(quarantines: &[Quarantine]) -> String {
         return "nothing is in quarantine".to_owned();
     }
     let now = SystemClock.now().0;
-    let mut table = table(&[">LIFE", ">FOLLOWED BY", "KNOWN UNTIL", ">EPOCHS", "QUARANTINE"]);
+    let mut table = table(&[
+        ">INCARNATION",
+        ">FOLLOWED BY",
+        "KNOWN UNTIL",
+        ">EPOCHS",
+        "QUARANTINE",
+    ]);
     for quarantine in quarantines {
         table.add_row([
             quarantine.incarnation.to_string(),
@@ -89,7 +96,7 @@ fn show(quarantines: &[Quarantine]) -> String {
             moment(quarantine.known_until_ms),
             quarantine.epochs.to_string(),
             match quarantine.ended_ms {
-                None => "stands".to_owned(),
+                None => "active".to_owned(),
                 Some(ended) => format!("ended {} ago", span(now.saturating_sub(ended))),
             },
         ]);

@@ -18,19 +18,19 @@ pub(super) struct RebuildArgs {
 
 #[derive(Subcommand)]
 enum RebuildCommand {
-    /// Lists what the rebuild has found. With --json one object a line: there may be millions.
+    /// List the entries of the rebuild report. There may be millions, so --json prints one object per line.
     List {
-        /// Only findings of this kind, as `rebuild` shows them.
+        /// List only entries of this kind, as shown by `rebuild`.
         #[arg(value_name = "KIND")]
         kind: Option<String>,
     },
-    /// Lets the rebuilt cluster take writes and delete garbage. Asks before it does.
+    /// Accept the rebuild, enabling writes and garbage collection. Asks for confirmation.
     Accept {
-        /// Does not ask.
+        /// Skip the confirmation prompt.
         #[arg(long)]
         yes: bool,
     },
-    /// Removes the findings of an accepted rebuild from the metadata. Touches no object.
+    /// Delete the report of an accepted rebuild from the metadata. Objects are not affected.
     Forget,
 }
 
@@ -49,8 +49,9 @@ impl RebuildArgs {
             Some(RebuildCommand::Accept { yes }) => {
                 if known.accepted_ms.is_none() {
                     eprintln!(
-                        "holdfast: from now on clients write, and garbage is deleted, with it the versions of the backup \
-                         that later writes have replaced. What the rebuild has left out stays in quarantine"
+                        "holdfast: accepting enables client writes and garbage collection, which also deletes \
+                         versions from the backup that later writes replaced. Data that the rebuild left out \
+                         stays in quarantine"
                     );
                     if !yes {
                         consent::obtain("accept the rebuild").await?;
@@ -60,7 +61,7 @@ impl RebuildArgs {
             }
             Some(RebuildCommand::Forget) => {
                 node.forget_rebuild().await?;
-                eprintln!("holdfast: the rebuild and its findings are forgotten");
+                eprintln!("holdfast: the rebuild record and its report were deleted");
                 Ok(())
             }
         }
@@ -112,7 +113,7 @@ fn show_findings(findings: &[Finding]) -> String {
     let mut table = table(&[
         "KIND", "BUCKET", "KEY", "UPLOAD", ">PART", ">SIZE", "WRITTEN", "WRITE", "DETAIL",
     ]);
-    // Clients choose keys, and a terminal obeys what is in them.
+    // Clients choose keys, so escape terminal control sequences.
     let escaped = |name: &Option<String>| name.as_ref().map(|name| name.escape_debug().to_string());
     for finding in findings {
         let cells = [

@@ -1,4 +1,4 @@
-//! `docs/reference/admin.md` says what the command line does.
+//! Generates `docs/reference/admin.md` from the clap definitions and checks that it is up to date.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -10,32 +10,32 @@ use super::AdminArgs;
 const INTRODUCTION: &str = "\
 # `holdfast admin`
 
-*Written from the command line in `node/src/cli/admin`; a test compares the two. To write it anew:
+*Generated from the command definitions in `node/src/cli/admin`; a test checks that it is up to date. To regenerate:
 `UPDATE_REFERENCE=1 cargo test -p node reference_page`.*
 
-Asks a running cluster how it is, and changes it. Every node answers for the whole cluster.
+Inspects and manages a running cluster. Any node can serve requests for the whole cluster.
 
-- **Over the network**: `--addr` with the certificate of an admin, as `holdfast pki issue --admin` makes it. Nodes with a
+- **Over the network**: use `--addr` with an admin certificate from `holdfast pki issue --admin`. Nodes with a
   `cluster` section listen on `cluster.admin_addr`.
-- **On the machine of a node**: `--config` or `--data-dir`, as the user that the node runs as, or root. No certificate is
-  needed: whoever may open the socket `admin.sock` in the data directory is an admin. Every node has one.
+- **On the node's machine**: use `--config` or `--data-dir`, as the user that runs the node or as root. No certificate
+  is needed: access to the socket `admin.sock` in the data directory grants admin rights. Every node has this socket.
 
 | exit code | meaning |
 |---|---|
-| 0 | done; of `status`: all is well |
-| 1 | refused or failed; of `status`: something is wrong, and the output says what |
-| 2 | the command line is wrong |
-| 4 | no node answers, or nobody leads |
+| 0 | success; for `status`: the cluster is healthy |
+| 1 | refused or failed; for `status`: problems were found and are listed in the output |
+| 2 | usage error |
+| 4 | no node is reachable, or there is no leader |
 
-What was asked for goes to standard output, every other word to standard error. With `--json` the fields are those of the
-messages in `api/proto/admin.proto`: names stay as they are, new ones may be added. No command shows a secret.
+Results go to standard output and all other messages to standard error. With `--json`, the fields match the messages
+in `api/proto/admin.proto`: names are stable, and new fields may be added. No command prints a stored secret.
 ";
 
 fn page() -> String {
     let mut command = AdminArgs::augment_args(Command::new("holdfast admin"));
     command.build();
     let mut page = INTRODUCTION.to_owned();
-    page.push_str("\n## Options of every command\n\n");
+    page.push_str("\n## Global options\n\n");
     let is_own = |argument: &&Arg| !matches!(argument.get_id().as_str(), "help" | "version");
     arguments(command.get_arguments().filter(is_own), &mut page);
     commands(&command, "holdfast admin", &mut page);
@@ -65,7 +65,7 @@ fn commands(command: &Command, path: &str, page: &mut String) {
             page.push('\n');
             arguments(own.into_iter(), page);
         }
-        // Those that can be left out.
+        // Optional subcommands.
         commands(below, &path, page);
     }
 }
@@ -120,6 +120,6 @@ fn reference_page_of_admin_is_what_the_command_line_says() {
     }
     assert!(
         std::fs::read_to_string(&path).unwrap_or_default() == page,
-        "docs/reference/admin.md differs from the command line; write it anew with UPDATE_REFERENCE=1"
+        "docs/reference/admin.md is out of date; regenerate it with UPDATE_REFERENCE=1"
     );
 }

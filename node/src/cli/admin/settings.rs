@@ -14,21 +14,21 @@ use crate::config::{ClusterSettings, Problems};
 
 #[derive(Subcommand)]
 pub(super) enum SettingsCommand {
-    /// Shows what the settings of the cluster say otherwise than the defaults. Never shows a secret.
+    /// Show the cluster settings that differ from the defaults. Secrets are never shown.
     Show,
-    /// Puts the cluster-wide part of a configuration in the place of the settings of the cluster. They stay where
-    /// they were changed since you have looked.
+    /// Replace the cluster settings with the cluster-wide part of a configuration file. Fails without changes if the
+    /// settings were modified since the revision you saw.
     Apply(ApplyArgs),
 }
 
 #[derive(Args)]
 pub(super) struct ApplyArgs {
-    /// The configuration, as a node is started with it. Variables are taken from the environment of this command.
+    /// Configuration file, in the format used to start a node. Variables are expanded from this command's environment.
     file: PathBuf,
-    /// The revision that you have seen, as `settings show` tells it; the present one where none is given.
+    /// Expected settings revision, as shown by `settings show`. Defaults to the current revision.
     #[arg(long, value_name = "N")]
     seen: Option<u64>,
-    /// Only shows what would change.
+    /// Show the changes without applying them.
     #[arg(long)]
     dry_run: bool,
 }
@@ -78,25 +78,25 @@ impl Apply {
 fn told(mode: ApplyMode, applied: &SettingsApplied) -> String {
     if applied.changes.is_empty() {
         return format!(
-            "the cluster has these settings already, at revision {}",
+            "the cluster already has these settings (revision {})",
             applied.revision
         );
     }
     if mode == ApplyMode::Preview {
         return "nothing was changed".to_owned();
     }
-    let mut text = format!("these settings hold now, at revision {}", applied.revision);
+    let mut text = format!("settings applied at revision {}", applied.revision);
     if !applied.waiting_for.is_empty() {
         let names = applied.waiting_for.join(", ");
-        text = format!("{text}; these nodes do not go by them yet: {names}");
+        text = format!("{text}; not yet in effect on these nodes: {names}");
     }
     if !applied.at_restart.is_empty() {
-        text.push_str("; some take effect when a node is restarted");
+        text.push_str("; some changes take effect only after a node restart");
     }
     text
 }
 
-/// Settings with their YAML as values too, for scripts.
+/// JSON output of `settings show`: adds the parsed YAML, for scripts.
 #[derive(Serialize)]
 struct Shown<'a> {
     #[serde(flatten)]
@@ -107,8 +107,11 @@ struct Shown<'a> {
 /// `settings show`.
 pub(super) async fn show(node: &mut AdminClient, form: Form) -> Result<(), AdminError> {
     let shown = node.settings().await?;
-    let settings = yaml_serde::from_str(&shown.yaml)
-        .map_err(|error| CallError::Broken(format!("its settings are not YAML: {error}")))?;
+    let settings = yaml_serde::from_str(&shown.yaml).map_err(|error| {
+        CallError::Broken(format!(
+            "the node returned settings that are not valid YAML: {error}"
+        ))
+    })?;
     let shown = Shown {
         shown: &shown,
         settings,

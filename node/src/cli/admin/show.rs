@@ -1,4 +1,4 @@
-//! Answers as tables.
+//! Formats admin responses as tables.
 
 use std::fmt::Write;
 
@@ -11,13 +11,13 @@ use raft::{Clock, SystemClock};
 
 use super::table::{bytes, span, table, text};
 
-/// Stands where something is not known.
+/// Placeholder for an unknown value.
 pub(super) const UNKNOWN: &str = "-";
 
 pub(super) fn status(status: &ClusterStatus) -> String {
-    let leader = status.leader.as_deref().unwrap_or("nobody");
+    let leader = status.leader.as_deref().unwrap_or("none");
     let mut out = format!(
-        "cluster {} (incarnation {}, feature level {})\n{leader} leads in term {}; {} was asked\n\n{}\n",
+        "cluster {} (incarnation {}, feature level {})\nleader {leader}, term {}; reported by {}\n\n{}\n",
         status.cluster,
         status.incarnation,
         status.feature_level,
@@ -31,7 +31,7 @@ pub(super) fn status(status: &ClusterStatus) -> String {
             // Writing to a string does not fail.
             let _ = write!(
                 out,
-                "\n{}: {} is {} in its file, and {} in the cluster",
+                "\n{}: {} is {} in its configuration file but {} in the cluster settings",
                 node.name,
                 difference.key,
                 told(&difference.after),
@@ -41,7 +41,7 @@ pub(super) fn status(status: &ClusterStatus) -> String {
     }
     out.push('\n');
     match status.problems.as_slice() {
-        [] => out.push_str("all is well"),
+        [] => out.push_str("no problems found"),
         problems => {
             for problem in problems {
                 let whose = problem.node.as_deref().unwrap_or("cluster");
@@ -56,10 +56,10 @@ pub(super) fn nodes(nodes: &[NodeStatus]) -> String {
     let mut table = table(&[
         "NODE",
         "ROLE",
-        "HEARD",
+        "REACHABLE",
         ">LAG",
         "VERSION",
-        "UP",
+        "UPTIME",
         "DISK FREE",
         ">CLOCK",
         "S3",
@@ -92,7 +92,7 @@ pub(super) fn nodes(nodes: &[NodeStatus]) -> String {
 }
 
 pub(super) fn tokens(tokens: &[Token]) -> String {
-    let mut table = table(&["TOKEN", ">USES LEFT", "FOR", "HOLDS FOR"]);
+    let mut table = table(&["TOKEN", ">USES LEFT", "FOR", "EXPIRES IN"]);
     let now = SystemClock.now().0;
     for token in tokens {
         let left = token.expires_ms.saturating_sub(now);
@@ -132,7 +132,7 @@ pub(super) fn backends(backends: &[Backend]) -> String {
         ">RESERVED",
         ">QUOTA",
         "USABLE FROM",
-        "NOT FROM",
+        "UNUSABLE FROM",
     ]);
     for backend in backends {
         let names = |names: &[String]| match names {
@@ -188,7 +188,7 @@ pub(super) fn changes(applied: &SettingsApplied) -> String {
             change.key.clone(),
             told(&change.before),
             told(&change.after),
-            if at_restart { "at a restart" } else { "now" }.to_owned(),
+            if at_restart { "after restart" } else { "now" }.to_owned(),
         ]);
     }
     text(&table)
@@ -200,11 +200,7 @@ pub(super) fn object(object: &ObjectStat) -> String {
         object.bucket,
         object.key,
         object.version,
-        if object.is_current {
-            ", the current one"
-        } else {
-            ""
-        },
+        if object.is_current { " (current)" } else { "" },
         object.size,
         object.etag
     );
@@ -212,7 +208,7 @@ pub(super) fn object(object: &ObjectStat) -> String {
         "BLOB",
         ">FROM",
         ">BYTES",
-        "SEALED",
+        "ENCRYPTION",
         "BACKEND",
         "STATE",
         "PHYSICAL KEY",

@@ -1,4 +1,4 @@
-//! Tables for people: a line of titles, columns as wide as they need, nothing drawn.
+//! Borderless text tables, and formatting of sizes and times.
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
@@ -7,7 +7,7 @@ use time::OffsetDateTime;
 /// Spaces between two columns.
 const GAP: u16 = 2;
 
-/// Begins a table. Columns whose title begins with `>` hold numbers.
+/// Creates a table. A title that starts with `>` marks a right-aligned numeric column.
 pub(super) fn table(titles: &[&str]) -> Table {
     let mut table = Table::new();
     table
@@ -28,7 +28,7 @@ pub(super) fn text(table: &Table) -> String {
     table.trim_fmt()
 }
 
-/// Bytes with a unit that leaves three digits or so.
+/// Formats a size in binary units, with about three digits.
 pub(super) fn bytes(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if bytes < 1024 {

@@ -16,8 +16,8 @@ pub(super) struct UpgradeArgs {
 
 #[derive(Subcommand)]
 enum UpgradeCommand {
-    /// Switches on what all nodes know by now. Refused while one of them knows less than another or is not heard of.
-    /// From then on no node can go back to a release that does not know it.
+    /// Activate the newest feature level. Refused while any node is unreachable or supports fewer levels than another.
+    /// Afterwards, nodes cannot be downgraded to a release without that level.
     Finalize,
 }
 
@@ -37,11 +37,11 @@ impl UpgradeArgs {
 fn told(before: u32, upgrade: &Upgrade) -> String {
     let now = upgrade.feature_level;
     if now == before {
-        return format!("the cluster is at feature level {now} already, the newest that its nodes know");
+        return format!("the cluster is already at feature level {now}, the newest that its nodes support");
     }
     format!(
-        "the feature level was raised from {before} to {now}; releases that do not know it cannot be run in this \
-         cluster any more"
+        "raised the feature level from {before} to {now}; releases that do not support it can no longer run in \
+         this cluster"
     )
 }
 
@@ -54,11 +54,11 @@ fn show(upgrade: &Upgrade) -> String {
     } = upgrade;
     let is_held = nodes.iter().any(|node| node.holds_back.is_some());
     let verdict = match (newest_level > feature_level, is_held) {
-        (false, _) => "nothing can be raised".to_owned(),
-        (true, true) => format!("{newest_level} is known to some nodes; others hold it back"),
+        (false, _) => "no newer level is available".to_owned(),
+        (true, true) => format!("level {newest_level} is supported by some nodes but blocked by others"),
         (true, false) => format!("`holdfast admin upgrade finalize` raises it to {newest_level}"),
     };
-    let mut rows = table(&["NODE", "VERSION", "KNOWS LEVELS", "HOLDS BACK"]);
+    let mut rows = table(&["NODE", "VERSION", "SUPPORTED LEVELS", "BLOCKS UPGRADE"]);
     for node in nodes {
         rows.add_row([
             node.name.clone(),
@@ -69,7 +69,7 @@ fn show(upgrade: &Upgrade) -> String {
     }
     let mut out = format!("feature level {feature_level}; {verdict}\n\n{}", text(&rows));
     if !features.is_empty() {
-        let mut rows = table(&[">LEVEL", "SWITCHES ON"]);
+        let mut rows = table(&[">LEVEL", "ENABLES"]);
         for feature in features {
             rows.add_row([feature.level.to_string(), feature.what.clone()]);
         }

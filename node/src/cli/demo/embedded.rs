@@ -1,4 +1,4 @@
-//! The configuration of a demo's node.
+//! Generates the embedded configuration of a demo node.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use super::folder::{Credentials, DemoFolder, name};
 use super::{BUCKET, COPIES, PORT_STEP, USER};
 
-/// What the configurations of a demo are made of.
+/// Inputs of the embedded configuration.
 pub(super) struct Embedded<'a> {
     pub(super) folder: &'a DemoFolder,
     pub(super) backends: &'a [PathBuf],
@@ -70,9 +70,9 @@ impl Embedded<'_> {
         );
     }
 
-    /// Where a node listens to clients, to peers one step above, and to admins two steps above.
+    /// Listen address of a node: S3 at step 0, peers at step 1, admin at step 2.
     fn address(&self, number: u32, steps: u32) -> String {
-        // That none is beyond the last port was looked at before; port 0 is one node's, and stays what it is.
+        // The port range was validated earlier. Port 0 is allowed only for a single node, and stays 0.
         let port = u32::from(self.port) + steps * u32::from(PORT_STEP) + number - 1;
         format!("127.0.0.1:{port}")
     }
@@ -82,8 +82,7 @@ fn path(path: &Path) -> String {
     scalar(&path.display().to_string())
 }
 
-/// A text as a YAML scalar that stands for exactly it: quoted, and with its dollars doubled, since
-/// `${…}` in it is the caller's own text.
+/// Quotes text as a literal YAML scalar. Dollar signs are doubled to prevent `${…}` expansion.
 fn scalar(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');

@@ -1,6 +1,6 @@
-//! What a demo keeps in its folder: its size, its keys, its certificates.
+//! The demo's data directory: node count, keys and certificates.
 //!
-//! Everything is found again by the next demo; no key that is there is replaced.
+//! Later runs reuse its contents. Existing keys are never replaced.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -24,14 +24,13 @@ const SECRET_BYTES: usize = 20;
 pub(super) const CREDENTIALS: &str = "credentials";
 /// The file of the generated master key.
 const MASTER_KEY: &str = "master.key";
-/// The file that says how many nodes the demo has. Demos of one node that were begun earlier have none.
+/// File that holds the node count. Absent in single-node demos created by older releases.
 const NODES: &str = "nodes";
 /// The file that says how many backends it has.
 const BACKENDS: &str = "backends";
 /// The folder of the certificate authority.
 const PKI: &str = "pki";
-/// Days that certificates are made for: half of what their authority lives, since a demo is not there to show
-/// how they are renewed.
+/// Certificate lifetime: half that of the CA, long enough that a demo never needs renewal.
 const CERTIFICATE_DAYS: u32 = 1826;
 
 /// The folder of everything that a demo keeps.
@@ -84,7 +83,7 @@ impl DemoFolder {
                 _ => Err(DemoError::Nodes(path)),
             },
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                // A demo of the time when there was one node and no such file.
+                // A single-node demo from an older release, which has no such file.
                 Ok(self.node(1).exists().then_some(1))
             }
             Err(error) => Err(io_error("read", &path)(error)),
@@ -100,12 +99,12 @@ impl DemoFolder {
     /// The folders of the backends: as many as are asked for, else as many as there were.
     pub(super) fn backends(&self, asked: Option<u32>) -> Result<Vec<PathBuf>, DemoError> {
         let folder = |number| self.0.join(format!("backend-{number}"));
-        // Written down and not counted: who tries the demo removes one of them to see what happens.
+        // Stored instead of counted, because users delete a backend directory to see what happens.
         let path = self.0.join(BACKENDS);
         let kept = fs::read_to_string(&path)
             .ok()
             .and_then(|text| text.trim().parse().ok());
-        // Demos of earlier releases have one, and do not say so.
+        // Demos from older releases have one backend and no such file.
         let found = kept.or(folder(1).exists().then_some(1));
         let count = asked.or(found).unwrap_or(COPIES);
         if kept != Some(count) {
@@ -252,7 +251,7 @@ fn make_folder(path: &Path) -> Result<(), DemoError> {
         .recursive(true)
         .mode(0o700)
         .create(path)
-        .map_err(io_error("make the folder", path))
+        .map_err(io_error("create directory", path))
 }
 
 pub(super) fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DemoError {

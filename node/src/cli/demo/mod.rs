@@ -1,7 +1,7 @@
-//! `holdfast demo`: nodes on an embedded configuration, with a folder, a key and a bucket of their own.
+//! `holdfast demo`: runs nodes with an embedded configuration and their own directory, access key and bucket.
 //!
-//! One node runs in the process of the demo. Several are processes of their own, which [`nodes`] keeps, so
-//! that one of them can be killed while the others go on.
+//! A single node runs in the demo's process. Multiple nodes run as child processes supervised by [`nodes`], so that one
+//! can be killed while the others keep running.
 
 mod embedded;
 mod folder;
@@ -20,31 +20,31 @@ pub(super) use welcome::{Place, Welcome};
 
 /// The bucket that a demo begins with.
 pub(crate) const BUCKET: &str = "demo";
-/// The user that its words are written for.
+/// The user whose credentials are printed.
 const USER: &str = "demo";
-/// Copies of each object, and the backends of a new demo: the fewest of which one can be lost.
+/// Replication factor, and backend count of a new demo: the minimum that survives losing a backend.
 const COPIES: u32 = 2;
-/// How many nodes a new demo has, unless it is told: as few as go on without one of them.
+/// Default node count: the minimum that survives losing a node.
 const NODES: u32 = 3;
 /// Most nodes of a demo; more are slower and show nothing new.
 const MOST_NODES: u32 = 9;
-/// Peers are listened to so many ports above S3, admins so many above that.
+/// Offset from the S3 port to the peer port, and from the peer port to the admin port.
 const PORT_STEP: u16 = 100;
 
 // What a demo is asked for. No doc comment: clap would show it.
 #[derive(Args, Clone)]
 pub(crate) struct DemoArgs {
-    /// How many nodes. A new demo has 3; one that is there keeps what it began with.
+    /// Number of nodes. Defaults to 3 for a new demo; an existing demo keeps its original number.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MOST_NODES)))]
     nodes: Option<u32>,
-    /// Folder of everything that the demo keeps.
+    /// Directory for all demo data.
     #[arg(long, value_name = "DIR", default_value = "./demo-data")]
     data: PathBuf,
-    /// Port of the first node's S3 listener. The others follow; peers are listened to from P+100 on, admins from
-    /// P+200 on.
+    /// S3 port of the first node; further nodes use the following ports. Peer ports start at P+100, admin ports at
+    /// P+200.
     #[arg(long, value_name = "P", default_value_t = 9000)]
     port: u16,
-    /// Access key; generated and kept in the folder where none is given.
+    /// Access key. By default one is generated and stored in the data directory.
     #[arg(
         long,
         value_name = "K",
@@ -52,7 +52,7 @@ pub(crate) struct DemoArgs {
         requires = "secret_key"
     )]
     access_key: Option<String>,
-    /// Its secret. Better given by the environment, where no process list shows it.
+    /// Secret key. Prefer the environment variable, which does not appear in process lists.
     #[arg(
         long,
         value_name = "S",
@@ -61,10 +61,10 @@ pub(crate) struct DemoArgs {
         hide_env_values = true
     )]
     secret_key: Option<String>,
-    /// How many backends; with several, each object lies on two [default: 2, or as many as the folder has].
+    /// Number of backends; with two or more, each object has two replicas [default: 2, or the existing demo's number].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=16))]
     backends: Option<u32>,
-    /// Configuration that is merged over the embedded one of each node; its buckets and users are added, its backends
+    /// Configuration file merged over each node's embedded configuration. Its buckets and users are added; its backends
     /// replace the demo's.
     #[arg(long, value_name = "OVERLAY.yaml")]
     config: Option<PathBuf>,
@@ -75,10 +75,10 @@ pub(crate) struct DemoArgs {
 pub(crate) struct DemoNodeArgs {
     #[command(flatten)]
     pub(super) demo: DemoArgs,
-    /// Which one, counted from 1.
+    /// Node number, starting at 1.
     #[arg(long, value_name = "I")]
     pub(super) number: u32,
-    /// The process of the demo, without which the node ends.
+    /// Process id of the demo. The node exits when that process does.
     #[arg(long, value_name = "PID")]
     pub(super) parent: i32,
 }
@@ -91,10 +91,10 @@ pub(crate) struct Demo {
     /// The configuration of each node.
     embedded: Vec<Secret>,
     overlay: Option<PathBuf>,
-    /// Given and not kept: nodes of their own are told it.
+    /// Credentials supplied by the user. They are not stored, and reach child nodes through the environment.
     given: Option<Credentials>,
     port: u16,
-    /// Whether the number of nodes is what this folder began with, and nobody has asked for it.
+    /// Whether `--nodes` was omitted.
     inherited: bool,
 }
 
@@ -103,7 +103,8 @@ pub(crate) struct Demo {
 pub(crate) enum DemoError {
     /// The folder holds a demo of another size.
     #[error(
-        "the demo in {} has {found} {} and keeps them; --data with another folder begins one of {asked}",
+        "the demo in {} has {found} {} and cannot be resized; use --data with another directory to start one with \
+         {asked}",
         path.display(), if *found == 1 { "node" } else { "nodes" }
     )]
     OtherSize {
@@ -115,7 +116,7 @@ pub(crate) enum DemoError {
         asked: u32,
     },
     /// Some ports would be beyond the last one.
-    #[error("--port {port} leaves no room for {nodes} nodes: it can be {most} at most")]
+    #[error("--port {port} is out of range for {nodes} nodes: the maximum is {most}")]
     Ports {
         /// What was asked for.
         port: u16,
@@ -141,19 +142,19 @@ pub(crate) enum DemoError {
     #[error(transparent)]
     Pki(#[from] PkiError),
     /// A node has no name.
-    #[error("a node cannot be named: {0}")]
+    #[error("invalid node name: {0}")]
     Name(&'static str),
     /// The kept key cannot be read.
-    #[error("{} does not hold an access key and a secret on two lines; remove it to get new ones", .0.display())]
+    #[error("{} must contain an access key and a secret on two lines; delete it to generate new ones", .0.display())]
     Credentials(PathBuf),
     /// The kept number of nodes cannot be read.
-    #[error("{} does not say how many nodes the demo has", .0.display())]
+    #[error("{} does not contain a valid node count", .0.display())]
     Nodes(PathBuf),
     /// The configuration could not name the folder.
-    #[error("the path of {} is not UTF-8 text", .0.display())]
+    #[error("path {} is not valid UTF-8", .0.display())]
     NotText(PathBuf),
     /// No randomness.
-    #[error("the operating system gave no random numbers: {0}")]
+    #[error("cannot get random bytes from the operating system: {0}")]
     Random(getrandom::Error),
 }
 
@@ -204,12 +205,12 @@ impl Demo {
         })
     }
 
-    /// What to say of a demo that has one node since it began with one.
+    /// Notice for a demo that has a single node only because it was created with one.
     pub(crate) fn notice(&self) -> Option<String> {
         (self.nodes == 1 && self.inherited).then(|| {
             format!(
-                "The demo in {} began with one node and keeps it. For three, begin another one: --data with another \
-                 folder.",
+                "The demo in {} was created with one node and cannot be resized. For three nodes, use --data with \
+                 another directory.",
                 self.data().display()
             )
         })
@@ -238,8 +239,7 @@ impl Demo {
         self.folder.path()
     }
 
-    /// What to tell once requests are served; `None` where the overlay gives the demo's user no key
-    /// that could be told.
+    /// The welcome message; `None` if the overlay leaves the demo user without a key to print.
     pub(crate) fn welcome(&self, loaded: &Loaded) -> Option<Welcome> {
         let users = &loaded.config.cluster.users;
         let user = users.iter().find(|user| user.name.as_str() == USER)?;
@@ -383,7 +383,7 @@ mod tests {
         let users: Vec<_> = cluster.users.iter().map(|user| user.name.as_str()).collect();
         assert_eq!((buckets, users), (vec!["photos", BUCKET], vec!["other", USER]));
 
-        // Its own words about the bucket and the user take the place of ours, and are what is told.
+        // The overlay's bucket and user replace the embedded ones, and its credentials are printed.
         fs::write(
             &overlay,
             "buckets: [{name: demo, credentials: [{access_key_id: d, secret_access_key: secret-of-d}]}]\n\

@@ -1,7 +1,7 @@
-//! The nodes of a demo as processes of their own.
+//! Supervises the nodes of a multi-node demo as child processes.
 //!
-//! The demo starts them, starts those again that die, and stops them in order. It serves nothing itself. None
-//! outlives it: the kernel kills them with it, whatever becomes of it.
+//! The demo starts the nodes, restarts any that exit, and shuts them down gracefully. It serves no requests itself. The
+//! kernel kills the nodes when the demo exits for any reason.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -26,27 +26,27 @@ use crate::config::{Places, Problems};
 use crate::http::{BindError, bind};
 use crate::supervisor::{Signal, Signals};
 
-/// Where a key can be given without a process list that shows it; nodes are told by these, too.
+/// Environment variables for the credentials, which keep them out of process lists. Also passed to the nodes.
 pub(super) const ACCESS_KEY: &str = "HOLDFAST_DEMO_ACCESS_KEY";
 pub(super) const SECRET_KEY: &str = "HOLDFAST_DEMO_SECRET_KEY";
 
-/// How long a node that died stays away: long enough to be seen, short enough not to be waited for.
+/// Restart delay: long enough to notice, short enough not to be annoying.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How often a node may die before it serves. More often, and it will not serve the next time either.
+/// Number of exits without becoming ready after which a node is considered broken.
 const TRIES: u32 = 5;
-/// How many signals to stop make the demo end without its nodes: the second one has cut their requests.
+/// Number of stop signals after which the demo stops waiting for its nodes. The second aborts their requests.
 const IMPATIENT: u32 = 3;
 /// Lines of a node's log that are shown when it does not start.
 const LAST_LINES: usize = 5;
 
-/// Why a demo of several nodes ended otherwise than it was told to.
+/// Failure of a multi-node demo.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NodesError {
     /// The overlay is wrong.
     #[error(transparent)]
     Config(#[from] Problems),
     /// A port is taken.
-    #[error("{0}; --port chooses others")]
+    #[error("{0}; use --port to choose other ports")]
     Port(#[from] BindError),
     /// A log could not be opened.
     #[error(transparent)]
@@ -60,7 +60,7 @@ pub(crate) enum NodesError {
         source: io::Error,
     },
     /// A node did not start.
-    #[error("{node} did not start ({status}); the end of {}:\n{last}", log.display())]
+    #[error("{node} failed to start ({status}); last lines of {}:\n{last}", log.display())]
     Refused {
         /// Its name.
         node: String,
@@ -72,7 +72,7 @@ pub(crate) enum NodesError {
         last: String,
     },
     /// A node that served does not come back.
-    #[error("{node} died {} times before it served again; {} says why", TRIES, log.display())]
+    #[error("{node} exited {} times without becoming ready again; see {}", TRIES, log.display())]
     Lost {
         /// Its name.
         node: String,
@@ -90,7 +90,7 @@ fn failed(action: &'static str) -> impl FnOnce(io::Error) -> NodesError {
 /// # Errors
 /// They could not start, or one of them could not go on. None is left in either case.
 pub(crate) fn run(demo: &Demo) -> Result<(), NodesError> {
-    // One thread, the main one: the kernel kills the nodes when the thread ends that has started them.
+    // Spawn from the main thread only: the parent-death signal fires when the spawning thread exits.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -99,7 +99,7 @@ pub(crate) fn run(demo: &Demo) -> Result<(), NodesError> {
         let welcome = check(demo)?;
         let mut signals = Signals::of_process().map_err(failed("receive signals"))?;
         let mut nodes = Nodes {
-            program: std::env::current_exe().map_err(failed("find this program"))?,
+            program: std::env::current_exe().map_err(failed("locate this executable"))?,
             demo,
             welcome,
             running: BTreeMap::new(),
@@ -242,22 +242,26 @@ impl Nodes<'_> {
         self.places.insert(number, Place { address, pid });
         self.failures.remove(&number);
         if before == all {
-            eprintln!("{} serves again (pid {})", name(number), pid.unwrap_or_default());
+            eprintln!(
+                "{} is ready again (pid {})",
+                name(number),
+                pid.unwrap_or_default()
+            );
         } else if self.places.len() == all {
             if let Some(welcome) = &self.welcome {
                 let places: Vec<_> = self.places.values().copied().collect();
                 eprintln!("{}", welcome.at(&places));
             }
             if let Err(error) = say("ready") {
-                eprintln!("holdfast: nobody can be told that the demo is ready: {error}");
+                eprintln!("holdfast: cannot report that the demo is ready: {error}");
             }
         }
     }
 
-    /// A node has ended although nobody has told the demo to stop.
+    /// Handles an unexpected exit of a node.
     fn ended(&mut self, number: u32, status: ExitStatus) -> Result<(), NodesError> {
         let log = self.demo.folder.log(number);
-        // What was killed can be started again; what has refused to start will do so again.
+        // A killed node can be restarted; one that refused to start would only refuse again.
         if !self.places.contains_key(&number) && status.signal().is_none() {
             return Err(NodesError::Refused {
                 node: name(number),
@@ -274,7 +278,7 @@ impl Nodes<'_> {
                 log,
             });
         }
-        eprintln!("{} has ended ({status}) and is started again", name(number));
+        eprintln!("{} exited ({status}); restarting it", name(number));
         self.events.spawn(async move {
             sleep(PAUSE).await;
             Event::Again(number)
@@ -312,11 +316,11 @@ impl Nodes<'_> {
     }
 }
 
-/// Waits until a node says where it serves.
+/// Waits for a node to print its S3 address.
 async fn serving(number: u32, said: Option<ChildStdout>) -> Event {
     let mut line = String::new();
     if let Some(said) = said {
-        // What cannot be read was not said; the end of the process is noticed by itself.
+        // A read error counts as no output; the exit of the process is detected separately.
         let _ = BufReader::new(said).read_line(&mut line).await;
     }
     match line.trim().parse() {
@@ -342,5 +346,5 @@ pub(crate) fn live_no_longer_than(parent: i32) -> io::Result<()> {
     if present == Some(parent) {
         return Ok(());
     }
-    Err(io::Error::other("the demo has ended"))
+    Err(io::Error::other("the demo process has exited"))
 }

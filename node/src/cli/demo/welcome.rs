@@ -1,4 +1,4 @@
-//! What the person who started a demo is told.
+//! The welcome message of a demo.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -8,7 +8,7 @@ use super::BUCKET;
 use super::folder::name;
 use crate::config::CredentialSettings;
 
-/// What to tell the person who started a demo, once it serves.
+/// The message printed once the demo is ready.
 pub(crate) struct Welcome {
     pub(super) data: PathBuf,
     pub(super) credential: CredentialSettings,
@@ -25,7 +25,7 @@ pub(crate) struct Place {
 }
 
 impl Welcome {
-    /// The words of a demo that serves at these places, which are not none.
+    /// Formats the message for the nodes at `places`, which must not be empty.
     pub(crate) fn at(&self, places: &[Place]) -> impl fmt::Display {
         Words {
             welcome: self,
@@ -57,11 +57,15 @@ impl fmt::Display for Words<'_> {
             return Ok(());
         };
         if self.pids.is_empty() {
-            writeln!(f, "\nHoldfast serves S3 at {first}, on {}\n", data.display())?;
+            writeln!(
+                f,
+                "\nHoldfast serves S3 at {first}, with data in {}\n",
+                data.display()
+            )?;
         } else {
             writeln!(
                 f,
-                "\nHoldfast serves S3 on {} nodes, on {}\n",
+                "\nHoldfast serves S3 on {} nodes, with data in {}\n",
                 self.endpoints.len(),
                 data.display()
             )?;
@@ -85,7 +89,7 @@ impl fmt::Display for Words<'_> {
         if let Some(pid) = self.pids.first() {
             write!(
                 f,
-                "Kill a node, and the others go on; it is started again:\n\n  kill -9 {pid}\n\n"
+                "Kill a node; the others keep serving and it is restarted:\n\n  kill -9 {pid}\n\n"
             )?;
         }
         if let Ok(program) = std::env::current_exe() {
@@ -93,14 +97,14 @@ impl fmt::Display for Words<'_> {
                 [program, data.join(name(1))].map(|path| shell_word(&path.to_string_lossy()));
             write!(
                 f,
-                "See who leads and how all are:\n\n  {program} admin --data-dir {node} status\n\n"
+                "Show the leader and node status:\n\n  {program} admin --data-dir {node} status\n\n"
             )?;
         }
-        f.write_str("Ctrl-C stops it; started again it finds its data.\n")
+        f.write_str("Ctrl-C stops the demo. Its data is kept for the next run.\n")
     }
 }
 
-/// A text as one word of a shell.
+/// Quotes text as a single shell word.
 fn shell_word(text: &str) -> String {
     let plain =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.' | b'/' | b'+' | b'=');
