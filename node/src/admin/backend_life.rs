@@ -1,4 +1,4 @@
-//! `backends attach`, `drain`, `cancel` and `remove`: what is refused, and the command that begins the rest.
+//! `backends attach`, `drain`, `cancel` and `remove`: checks preconditions and proposes the state change.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::status::is_recent;
 use crate::assembly::enter_backend;
 use crate::lifecycle::chain;
 
-/// How long a backend that is said to be dead has to prove otherwise. An admin waits meanwhile.
+/// Timeout for checking whether a supposedly failed backend responds. The admin's request waits for it.
 const LAST_WORD: Duration = Duration::from_secs(5);
 
 /// The backend that an admin has named.
@@ -43,10 +43,10 @@ impl Office {
             BackendAction::Fence => self.fence(&named?).await,
             BackendAction::Abandon => self.abandon(&named?).await,
             BackendAction::Unknown => Err(Error::Invalid(
-                "this release does not know that action".to_owned(),
+                "this release does not support the requested action".to_owned(),
             )),
         }?;
-        tracing::warn!(%admin, backend = name, ?action, "an admin has changed a backend");
+        tracing::warn!(%admin, backend = name, ?action, "admin changed a backend");
         Ok(())
     }
 
@@ -60,7 +60,7 @@ impl Office {
         .await
     }
 
-    /// Makes the row. The nodes do the rest, as for every backend that the settings name.
+    /// Creates the backend record. The nodes then attach it like any other configured backend.
     async fn enter(&self, name: &str) -> Result<(), Error> {
         let (_, settings) = self
             .agreement
@@ -72,7 +72,7 @@ impl Office {
             .find(|backend| backend.name.as_str() == name);
         let backend = backend.ok_or_else(|| {
             Error::NotFound(format!(
-                "the settings name no backend {name}: add it under `backends` first"
+                "backend {name} is not in the settings: add it under `backends` first"
             ))
         })?;
         enter_backend(&self.metadata, backend)
@@ -85,19 +85,17 @@ impl Office {
             return Ok(());
         }
         let attached = self.backends.get(backend.id).ok_or_else(|| {
-            backend.refuse(
-                "cannot be reached from this node, or belongs to somebody else; the node's log says which",
-            )
+            backend.refuse("is unreachable from this node or has a foreign identity; see the node's log")
         })?;
         let failed = |error: node_backend::Error| Error::Refused(chain(&error));
         let is_missing = attached.check_identity().await.map_err(failed)? == Verdict::Missing;
         if is_missing && backend.holds.replicas > 0 && !attached.holds_attempts().await.map_err(failed)? {
             return Err(backend.refuse(
-                "should hold copies and is empty: mount its disk or correct its settings; if the bytes are gone, \
-                 `backends remove --accept-loss` and attach it anew",
+                "should hold replicas but is empty: mount its disk or correct its settings; if the data is gone, \
+                 run `backends remove --accept-loss` and attach it again",
             ));
         }
-        // Writes go on until the loss of the identity is noticed, so a place that was emptied need not be empty.
+        // Writes continue until the missing identity is noticed, so a wiped backend need not be empty.
         let sample = if is_missing {
             self.sample(&attached).await?
         } else {
@@ -105,15 +103,15 @@ impl Office {
         };
         if sample.lacks_many() {
             return Err(backend.refuse(&format!(
-                "lacks {} of {} copies that were looked for: put them back, or save the rest with `backends drain`, \
-                 then `backends remove --accept-loss` and attach it anew",
+                "is missing {} of {} sampled replicas: restore them, or save the rest with `backends drain`, then \
+                 run `backends remove --accept-loss` and attach it again",
                 sample.missing.len(),
                 sample.size
             )));
         }
         attached.restore_identity().await.map_err(failed)?;
         for missing in sample.missing {
-            // Rejected where the copy has died meanwhile, which is as good.
+            // A rejection means that the replica was deleted meanwhile, which is fine.
             let marked = self.metadata.execute(Command::MarkSuspect(missing)).await;
             marked.map_err(|error| no_outcome(&error))?;
         }
@@ -131,7 +129,7 @@ impl Office {
             .await
     }
 
-    /// Refuses a drain for whose bytes, and those of other drains, the quotas of the active backends have no room.
+    /// Refuses a drain if the quotas of the active backends cannot absorb it together with the other drains.
     fn check_room(&self, backend: &Named) -> Result<(), Error> {
         let view = self.metadata.local();
         let factor = u64::from(self.backends.policy().replication.factor);
@@ -152,18 +150,18 @@ impl Office {
                 ));
             }
         }
-        // However much is free there, a backend takes no more than one copy of everything.
+        // Regardless of free capacity, a backend holds at most one replica of each blob.
         let one_copy = all.div_ceil(factor);
         let room: u64 = staying
             .iter()
             .map(|&(stored, free)| one_copy.saturating_sub(stored).min(free))
             .sum();
-        // That there are too few backends is found by apply.
+        // The state machine rejects the case of too few backends.
         if room >= needed || (staying.len() as u64) < factor {
             return Ok(());
         }
         Err(backend.refuse(&format!(
-            "cannot be drained: {needed} bytes have to move, and the quotas of the others leave {room}"
+            "cannot be drained: {needed} bytes must move, but the quotas of the other backends allow only {room}"
         )))
     }
 
@@ -178,21 +176,22 @@ impl Office {
         if backend.row.state == BackendState::Attaching {
             let attached = self.backends.get(backend.id);
             self.set_state(backend, BackendState::Removed).await?;
-            // Only afterwards: nodes write the identity of an attaching backend again.
+            // Delete the identity only after the state change: nodes rewrite it while the backend is attaching.
             if let Some(attached) = attached
                 && let Err(error) = attached.vacate().await
             {
                 tracing::warn!(
                     backend = %backend.row.name,
                     error = chain(&error),
-                    "an identity may be left on a removed backend: delete it there"
+                    "cannot clean up a removed backend; delete its identity object manually if it remains"
                 );
             }
             return Ok(());
         }
         if backend.holds.replicas > 0 {
             return Err(backend.refuse(&format!(
-                "holds {} copies: `backends drain --remove` moves them first, `--accept-loss` gives them up",
+                "holds {} replicas: use `backends drain --remove` to move them first, or `--accept-loss` to \
+                 abandon them",
                 backend.holds.replicas
             )));
         }
@@ -204,29 +203,29 @@ impl Office {
             return self.set_state(backend, BackendState::Removed).await;
         }
         if !backend.row.is_fenced() {
-            return Err(backend.refuse("is not fenced, so more may be lost than was listed"));
+            return Err(backend.refuse("is not fenced, so more data may be lost than was listed"));
         }
         self.begin_drain(backend, DrainGoal::Abandon, 1).await
     }
 
     async fn fence(&self, backend: &Named) -> Result<(), Error> {
         match backend.row.state {
-            // It takes no replica as it is.
+            // An attaching backend accepts no replicas anyway.
             BackendState::Attaching => return Ok(()),
             BackendState::Active => self.check_dead(backend).await?,
-            // One that is draining may answer and still not give up its last copies.
+            // A draining backend may respond and still fail to return its last replicas.
             BackendState::Draining | BackendState::Removed => {}
         }
-        // Copies fall short already, and keeping its row brings none back.
+        // Blobs are already under-replicated, and keeping the backend record would not help.
         self.begin_drain(backend, DrainGoal::Fence, 1).await
     }
 
     async fn check_dead(&self, backend: &Named) -> Result<(), Error> {
         if let Some(attached) = self.backends.get(backend.id) {
             return match timeout(LAST_WORD, attached.confirm_identity()).await {
-                Ok(Ok(())) => {
-                    Err(backend.refuse("answers: `backends drain --remove` takes it out without a loss"))
-                }
+                Ok(Ok(())) => Err(backend.refuse(
+                    "is still responding: use `backends drain --remove` to remove it without data loss",
+                )),
                 _ => Ok(()),
             };
         }
@@ -238,7 +237,7 @@ impl Office {
         };
         let user = name_of(&self.metadata.local(), *user)?;
         Err(backend.refuse(&format!(
-            "cannot be reached from this node, but {user} uses it: ask that node"
+            "is unreachable from this node, but {user} can use it: run the command against that node"
         )))
     }
 
@@ -250,8 +249,8 @@ impl Office {
         });
         match self.metadata.execute(drain).await.map_err(|error| no_outcome(&error))? {
             Outcome::Rejected(Rejection::TooFewBackends) => Err(backend.refuse(&format!(
-                "is needed: copies would fall short with fewer than {keep} other active backends; add one, or lower \
-                 replication.factor"
+                "is needed: the replication factor cannot be met with fewer than {keep} other active backends; \
+                 add one, or lower replication.factor"
             ))),
             Outcome::Rejected(Rejection::BackendClosed(_)) => Err(backend.refuse("is not active")),
             outcome => backend.conclude(outcome),
@@ -271,10 +270,10 @@ impl Office {
             .map_err(|error| no_outcome(&error))?
         {
             Outcome::Rejected(Rejection::BackendClosed(_)) => {
-                Err(backend.refuse("was given up or has had its last sweep, which cannot be taken back"))
+                Err(backend.refuse("was abandoned or has had its final sweep, which cannot be undone"))
             }
             Outcome::Rejected(Rejection::BackendInUse) => {
-                Err(backend.refuse("holds attempts that wait for their deletion"))
+                Err(backend.refuse("still has garbage waiting to be deleted"))
             }
             outcome => backend.conclude(outcome),
         }
@@ -294,10 +293,10 @@ impl Named {
                 Err(Error::Refused(super::rebuild::PENDING.to_owned()))
             }
             Outcome::Rejected(Rejection::Changed) => Err(Error::Changed(format!(
-                "the state of backend {name} has changed meanwhile; look at it again"
+                "the state of backend {name} was changed concurrently; check it and retry"
             ))),
             outcome => Err(Error::Internal(format!(
-                "the change of backend {name} was answered with {outcome:?}"
+                "unexpected outcome of changing backend {name}: {outcome:?}"
             ))),
         }
     }

@@ -25,7 +25,7 @@ impl Office {
         let begun = self.backup.stream().await;
         let pieces = begun.map_err(failed)?;
         let index = pieces.about().index;
-        tracing::info!(%admin, index, "an admin makes a backup");
+        tracing::info!(%admin, index, "admin started a backup");
         Ok(Backup {
             index,
             content: pieces
@@ -36,7 +36,7 @@ impl Office {
 
     pub(super) async fn confirm_backup(&self, admin: &Admin, index: u64) -> Result<(), Error> {
         self.backup.confirm(index).await.map_err(failed)?;
-        tracing::info!(%admin, index, "an admin keeps a backup");
+        tracing::info!(%admin, index, "admin confirmed a backup");
         Ok(())
     }
 }

@@ -17,7 +17,7 @@ impl Office {
     }
 }
 
-/// `moving` is what keeps copies from leaving, `ending` what keeps an empty backend from being removed.
+/// `moving` lists what blocks moving replicas; `ending` lists what blocks removing an empty backend.
 fn drains(tables: &impl ReadTables, moving: &[Hold], ending: &[Hold]) -> Result<Vec<Drain>, Fault> {
     let is_paused = queries::job(tables, Job::Replicate.name())?.paused;
     let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! `garbage`: what waits to be deleted or swept, and the sessions and epochs that it waits for.
+//! `garbage`: pending deletions and sweeps, and the sessions and epochs that they wait for.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use raft_types::records::{BackendState, SweepPass};
 use super::office::{Heard, Office, fault, name_of};
 use crate::jobs::Job;
 
-/// Releases that are counted: they have no counter, and each is a row to read.
+/// Limit for counting pending reclaims: there is no counter, so each one costs a row read.
 const RELEASES_COUNTED: usize = 10_000;
 
 impl Office {

@@ -1,4 +1,4 @@
-//! The port of the admin surface.
+//! Implements the admin port by delegating to the started node.
 
 use std::sync::{Arc, OnceLock};
 
@@ -14,12 +14,12 @@ use futures_util::stream::BoxStream;
 
 use super::office::Office;
 
-/// Answers admins once the node has started. All clones are one.
+/// Serves admin requests once the node has started. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Administrator(Arc<OnceLock<Office>>);
 
 impl Administrator {
-    /// From now on there is somebody to ask.
+    /// Starts serving requests.
     pub(crate) fn open(&self, office: Office) {
         // A node starts once.
         let _ = self.0.set(office);
@@ -27,7 +27,8 @@ impl Administrator {
 
     fn office(&self) -> Result<&Office, Error> {
         self.0.get().ok_or_else(|| {
-            let why = "this node is starting: it has no access to the metadata before a majority of the nodes is there";
+            let why =
+                "this node is starting: metadata is unavailable until a majority of the nodes is reachable";
             Error::Unavailable(why.to_owned())
         })
     }

@@ -1,4 +1,4 @@
-//! `incidents`: broken invariants that were recorded, until an admin has looked into them.
+//! `incidents`: lists and dismisses recorded invariant violations.
 
 use api::port::admin::{Admin, Error, Incident};
 use raft_machine::{ReadTables, queries};
@@ -26,15 +26,15 @@ impl Office {
             .map_err(|error| no_outcome(&error))?
         {
             Outcome::Done => {}
-            // Somebody else was faster.
+            // Dismissed concurrently.
             Outcome::Rejected(Rejection::NoSuchRow) => return Err(not_recorded(&id)),
             outcome => {
                 return Err(Error::Internal(format!(
-                    "DismissIncident was answered with {outcome:?}"
+                    "unexpected outcome of DismissIncident: {outcome:?}"
                 )));
             }
         }
-        tracing::warn!(%admin, incident = id, detail = record.detail, "an admin has dismissed an incident");
+        tracing::warn!(%admin, incident = id, detail = record.detail, "admin dismissed an incident");
         Ok(told((row, record)))
     }
 }
@@ -54,6 +54,6 @@ fn told((row, record): (RowId, IncidentRecord)) -> Incident {
 
 fn not_recorded(id: &str) -> Error {
     Error::NotFound(format!(
-        "no incident {id} is recorded; `incidents` lists those that are"
+        "incident {id} not found; `incidents` lists the recorded ones"
     ))
 }

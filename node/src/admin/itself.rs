@@ -1,4 +1,4 @@
-//! What this node knows of itself, for people.
+//! Status of the local node, as reported to the leader and to admins.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,21 +13,21 @@ use raft_types::FeatureLevel;
 use crate::jobs::Board;
 use crate::node_report::{About, Drift};
 
-/// Differences and keys that are told at most: enough to act on, little enough to be said twice a second.
+/// Maximum number of differences and keys per report: enough to act on, small enough to send twice a second.
 const KEYS_TOLD: usize = 32;
 
-/// How this node stands to the settings of the cluster.
+/// This node's state relative to the cluster settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SettingsStanding {
-    /// Revision of those that it goes by.
+    /// Revision of the settings in effect on this node.
     pub(crate) revision: u64,
-    /// Where its file says otherwise.
+    /// Keys whose value in the configuration file differs from the cluster settings.
     pub(crate) drift: Vec<Drift>,
-    /// Keys of them that it takes over at its next start.
+    /// Keys that take effect at the next restart.
     pub(crate) awaiting_restart: Vec<String>,
 }
 
-/// The present standing, written by whoever takes settings over.
+/// Shared settings state, updated whenever settings are applied.
 pub(crate) type Standing = Arc<ArcSwap<SettingsStanding>>;
 
 /// Describes this node.
@@ -42,12 +42,12 @@ pub(crate) struct Itself {
     pub(crate) board: Arc<Board>,
 }
 
-/// The room of a file system, as it was found last.
+/// Most recently measured capacity of a file system.
 #[derive(Debug, Default)]
 struct Disk {
-    /// Free and all bytes.
+    /// Free and total bytes.
     room: Mutex<(u64, u64)>,
-    /// Somebody is looking: a disk that hangs costs one thread.
+    /// Set while a measurement runs, so that a hung disk blocks at most one thread.
     looking: AtomicBool,
 }
 
@@ -63,8 +63,8 @@ impl Itself {
         }
     }
 
-    /// How this node is, which has applied its log up to `applied` and cannot open `keys_locked` keys. Never
-    /// waits; must be called within a tokio runtime.
+    /// Builds the status of this node, given its `applied` index and the number of keys it cannot unwrap. Never blocks;
+    /// must be called within a tokio runtime.
     pub(crate) fn describe(&self, applied: u64, keys_locked: usize) -> About {
         self.look_at_disk();
         let (disk_free, disk_total) = *self.disk.room.lock();
@@ -92,14 +92,14 @@ impl Itself {
         }
     }
 
-    /// Looks anew, so that the next description knows.
+    /// Refreshes the disk capacity in the background, for the next report.
     fn look_at_disk(&self) {
         if self.disk.looking.swap(true, Ordering::Relaxed) {
             return;
         }
         let (disk, data_dir) = (Arc::clone(&self.disk), self.data_dir.clone());
         tokio::task::spawn_blocking(move || {
-            // What cannot be found out stays as it was.
+            // On error, keep the previous values.
             if let Ok(found) = rustix::fs::statvfs(&data_dir) {
                 let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
                 *disk.room.lock() = (bytes(found.f_bavail), bytes(found.f_blocks));

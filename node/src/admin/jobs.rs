@@ -1,4 +1,4 @@
-//! `jobs`: pauses from the state, all else from the leader's board.
+//! `jobs`: combines the pause flags in the replicated state with the leader's job reports.
 
 use api::port::admin::{self, Admin, ControlJob, Error, Hold, JobAction, Problem};
 use raft_machine::{ReadTables, queries};
@@ -15,7 +15,7 @@ impl Office {
         self.some_jobs(&Job::ALL).await
     }
 
-    /// What these jobs hold back, each reason with the name of its job.
+    /// The work that these jobs have deferred, each reason prefixed with the job name.
     pub(super) async fn held_by(&self, jobs: &'static [Job]) -> Result<Vec<Hold>, Error> {
         let mut all = Vec::new();
         for job in self.some_jobs(jobs).await? {
@@ -56,14 +56,14 @@ impl Office {
             .find(|job| job.name() == name)
             .ok_or_else(|| {
                 let known = Job::ALL.map(Job::name).join(", ");
-                Error::NotFound(format!("there is no job {name}; there are {known}"))
+                Error::NotFound(format!("unknown job {name}; valid jobs are {known}"))
             })?;
         let record = self.ask(move |tables| {
             require(tables, Feature::JobControl)?;
             queries::job(tables, job.name()).map_err(fault)
         });
         let change = match (action, record.await?.paused) {
-            // The reason for which it was paused first stays.
+            // Keep the original pause reason.
             (JobAction::Pause, true) => return Ok(()),
             (JobAction::Pause, false) => JobChange::Pause(format!("asked for by {admin}")),
             (JobAction::Resume, _) => JobChange::Resume,
@@ -73,24 +73,24 @@ impl Office {
             (JobAction::Run, false) => JobChange::Run,
             (JobAction::Unknown, _) => {
                 return Err(Error::Invalid(
-                    "this release does not know that action".to_owned(),
+                    "this release does not support the requested action".to_owned(),
                 ));
             }
         };
         let executed = self.metadata.execute(job.control(change)).await;
         match executed.map_err(|error| no_outcome(&error))? {
             Outcome::Done => {
-                tracing::info!(%admin, job = name, ?action, "an admin has steered a job");
+                tracing::info!(%admin, job = name, ?action, "admin sent a job control request");
                 Ok(())
             }
             outcome => Err(Error::Internal(format!(
-                "ControlJob was answered with {outcome:?}"
+                "unexpected outcome of ControlJob: {outcome:?}"
             ))),
         }
     }
 }
 
-/// A pause that is forgotten fills backends or leaves copies missing, so `status` tells of each.
+/// A forgotten pause fills backends or leaves blobs under-replicated, so `status` reports every paused job.
 pub(super) fn problems(tables: &impl ReadTables) -> Result<Vec<Problem>, Error> {
     let mut found = Vec::new();
     for name in Job::ALL.map(Job::name) {
@@ -131,7 +131,7 @@ fn describe(
             .backend
             .map(|backend| queries::backend(tables, BackendId(backend)));
         let row = row.transpose().map_err(fault)?.flatten();
-        // No pass follows a removal or a cancelled drain that would take back what the last one said.
+        // After a removal or a cancelled drain no further pass runs, so the last report is stale.
         if row.as_ref().is_some_and(|row| {
             row.state == BackendState::Removed || (job == Job::Drain && !row.is_to_be_removed())
         }) {

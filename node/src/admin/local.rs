@@ -1,4 +1,4 @@
-//! The private socket in the data directory: whoever may open it administers the node's cluster (ADR 20).
+//! The admin Unix socket in the data directory. Access to it grants admin rights on the cluster (ADR 20).
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -14,11 +14,11 @@ use tokio::net::{UnixListener, UnixStream};
 
 /// Its name in the data directory.
 const NAME: &str = "admin.sock";
-/// Under this name it is made, until nobody else can open it.
+/// Temporary name, used until the permissions are restricted.
 const NEW: &str = "admin.sock.new";
 /// Its owner may connect, and root.
 const MODE: u32 = 0o600;
-/// Pause after the system had no connection to give.
+/// Backoff after a failed `accept`.
 const BACK_OFF: Duration = Duration::from_millis(100);
 
 /// The socket. Gone from the folder once this is dropped.
@@ -28,11 +28,11 @@ pub(super) struct LocalSocket {
 }
 
 impl LocalSocket {
-    /// Listens in `data_dir`, which this process has locked: whatever socket lies there is of an earlier one.
-    /// Must be called within a tokio runtime.
+    /// Listens in `data_dir`. This process holds the directory lock, so any existing socket is stale. Must be called
+    /// within a tokio runtime.
     ///
     /// # Errors
-    /// The file system has no sockets, or no room.
+    /// The file system does not support sockets, or is full.
     pub(super) fn listen(
         data_dir: &Path,
     ) -> io::Result<(Self, impl Stream<Item = AdminStream<UnixStream>> + Send + use<>)> {
@@ -68,7 +68,7 @@ async fn accept(listener: &UnixListener) -> UnixStream {
         match listener.accept().await {
             Ok((stream, _)) => return stream,
             Err(error) => {
-                tracing::warn!(%error, "cannot accept connections of local admins");
+                tracing::warn!(%error, "cannot accept a connection on the admin socket");
                 tokio::time::sleep(BACK_OFF).await;
             }
         }
@@ -83,8 +83,8 @@ pub(crate) async fn connect(data_dir: &Path) -> io::Result<UnixStream> {
     UnixStream::connect(Folder::open(data_dir)?.short(NAME)).await
 }
 
-/// An open folder. The addresses of sockets are shorter than paths may be; through the descriptor every folder has
-/// a short name.
+/// An open directory. Socket addresses have a lower length limit than paths; `/proc/self/fd` provides a short path to
+/// any directory.
 struct Folder(File);
 
 impl Folder {

@@ -1,4 +1,4 @@
-//! `backends lost`, and what `status` says of copies.
+//! `backends lost`, and the replication problems reported by `status`.
 
 use api::port::admin::{Error, ListLosses, Loss, LossPage, Problem};
 use raft_machine::ReadTables;
@@ -8,9 +8,9 @@ use raft_types::records::{BackendRecord, BackendState, WorkKind};
 
 use super::office::{Office, backend_named, fault};
 
-/// Rows read for one answer. An object costs two, so with the longest keys the answer stays below 4 MiB.
+/// Rows read per response. An object takes two, so a response stays below 4 MiB even with the longest keys.
 const ROWS_PER_ANSWER: usize = 5_000;
-/// Rows of work that are looked at: a millisecond of reading, and more than a busy cluster has uploads under way.
+/// Work rows to scan: about a millisecond of reading, and more than the uploads in flight on a busy cluster.
 const WORK_LOOKED_AT: usize = 1_000;
 
 impl Office {
@@ -19,14 +19,17 @@ impl Office {
     }
 }
 
-/// What `status` says while anything is lost, or has fewer sound copies than it should.
+/// Problems reported by `status` while data is lost or under-replicated.
 pub(super) fn problems(tables: &impl ReadTables) -> Result<Vec<Problem>, Error> {
     let mut found = Vec::new();
     for &kind in WorkKind::ALL {
         let what = match kind {
-            WorkKind::Missing => "objects lack copies: `holdfast admin jobs` says what repair waits for",
+            WorkKind::Missing => {
+                "objects are under-replicated: `holdfast admin jobs` shows what repair is waiting for"
+            }
             WorkKind::Suspect => {
-                "copies were found missing or damaged: `holdfast admin backends lost` lists what has no other"
+                "replicas are missing or damaged: `holdfast admin backends lost` lists objects with no healthy \
+                 replica"
             }
             WorkKind::Lost => "objects were lost with a backend: `holdfast admin backends lost` lists them",
         };
@@ -38,20 +41,20 @@ pub(super) fn problems(tables: &impl ReadTables) -> Result<Vec<Problem>, Error> 
     Ok(found)
 }
 
-/// What `status` says once so many backends were given up that no object can have its copies. No work row tells that.
+/// Reports that too few backends remain to meet the replication factor. No work row records this condition.
 pub(super) fn too_few_backends(backends: &[(BackendId, BackendRecord)], factor: u32) -> Option<Problem> {
     let stays = |row: &BackendRecord| matches!(row.state, BackendState::Attaching | BackendState::Active);
     let staying = backends.iter().filter(|(_, row)| stays(row)).count();
     (staying < backends.len() && staying < factor as usize).then(|| Problem {
         node: None,
         what: format!(
-            "objects lack copies: replication.factor is {factor}, and only {staying} of the backends stay; add one, or \
-             lower the factor"
+            "objects are under-replicated: replication.factor is {factor}, but only {staying} of the backends \
+             remain; add one, or lower the factor"
         ),
     })
 }
 
-/// A copy that its upload still writes is no work yet.
+/// A replica that its upload is still writing does not count as work.
 fn has_work(tables: &impl ReadTables, kind: WorkKind) -> Result<bool, Error> {
     let rows = queries::work(tables, kind, None, WORK_LOOKED_AT).map_err(fault)?;
     Ok(rows.iter().any(|(_, work)| work.pending.is_empty()))
@@ -59,9 +62,9 @@ fn has_work(tables: &impl ReadTables, kind: WorkKind) -> Result<bool, Error> {
 
 fn page(tables: &impl ReadTables, request: &ListLosses) -> Result<LossPage, Error> {
     let from = hex::decode(&request.from)
-        .map_err(|_| Error::Invalid("no page of losses begins there".to_owned()))?;
+        .map_err(|_| Error::Invalid("invalid continuation token for the list of losses".to_owned()))?;
     let rows = queries::backends(tables).map_err(fault)?.into_iter();
-    // Two backends that are given up at once must not count on each other's copies.
+    // Two backends that are being abandoned together must not count on each other's replicas.
     let is_gone = if request.without.is_some() {
         BackendRecord::is_fenced
     } else {
@@ -77,7 +80,7 @@ fn page(tables: &impl ReadTables, request: &ListLosses) -> Result<LossPage, Erro
     let page = queries::losses(tables, &gone, &from, ROWS_PER_ANSWER).map_err(fault)?;
     let mut losses = Vec::new();
     for loss in page.losses {
-        // The uploads of a deleted bucket are nobody's.
+        // Skip uploads of deleted buckets.
         let Some(bucket) = queries::bucket(tables, loss.bucket).map_err(fault)? else {
             continue;
         };

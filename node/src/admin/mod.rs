@@ -1,4 +1,4 @@
-//! What admins ask of this node: the answers behind [`api::port::admin::AdminGateway`], and where they are asked.
+//! Admin service: the implementation of [`api::port::admin::AdminGateway`] and its listeners.
 //!
 //! ```text
 //!  cluster.admin_addr ──▶ peers::AdminDoor ──┐                          ┌─ status, nodes, backends, settings, objects, upgrade
@@ -6,9 +6,9 @@
 //!  DATA_DIR/admin.sock ──▶ LocalSocket ──────┘                          └─ empty until the node has started
 //! ```
 //!
-//! Lives here: questions about the whole cluster, answered from this node's state and from what the nodes have
-//! said to the leader; checks that need more than apply knows. May not: who is an admin (`peers`), gRPC (`api`),
-//! a change that is not a command.
+//! Cluster-wide queries are served from the local state and from the node reports collected by the leader. This module
+//! also checks preconditions that the state machine cannot. Authentication belongs in `peers` and gRPC in `api`; every
+//! change goes through a replicated command.
 
 mod backend_life;
 mod backends;
@@ -43,9 +43,9 @@ mod upgrade;
 
 use std::time::Duration;
 
-/// Longest time that a change is waited for.
+/// Maximum time to wait for a change to take effect.
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
-/// How often it is looked whether it has happened: a bit more often than nodes say how they are.
+/// Poll interval while waiting for a change; shorter than the node report interval.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(crate) use gateway::Administrator;

@@ -1,7 +1,7 @@
-//! `nodes`: who belongs to the cluster, who has a vote, who leads.
+//! `nodes`: membership, voter and leadership changes, and join tokens.
 //!
-//! An admin's wish is a command; the leader carries it out. What can never be carried out as things are is refused
-//! here, where it can be said why.
+//! A request is recorded as a command and carried out by the leader. Requests that cannot succeed in the current state
+//! are refused here, where the reason can be reported.
 
 use std::time::Duration;
 
@@ -25,7 +25,11 @@ impl Office {
             Vote::Automatic => (VoteWish::Automatic, None),
             Vote::Voter => (VoteWish::Voter, Some(MemberRole::Voter)),
             Vote::Learner => (VoteWish::Learner, Some(MemberRole::Learner)),
-            Vote::Unknown => return Err(Error::Invalid("this node does not know such a vote".to_owned())),
+            Vote::Unknown => {
+                return Err(Error::Invalid(
+                    "this release does not support the requested vote setting".to_owned(),
+                ));
+            }
         };
         let node = self.named(&request.node).await?;
         if vote == VoteWish::Learner {
@@ -51,7 +55,7 @@ impl Office {
 
     pub(super) async fn replace_node(&self, admin: &Admin, request: ReplaceNode) -> Result<(), Error> {
         if request.old == request.new {
-            return Err(Error::Invalid("a node cannot take its own place".to_owned()));
+            return Err(Error::Invalid("a node cannot replace itself".to_owned()));
         }
         let old = self.named(&request.old).await?;
         let new = self.named(&request.new).await?;
@@ -61,7 +65,7 @@ impl Office {
         self.until_gone(old, &request.old, request.wait_ms).await
     }
 
-    /// Returns who leads then.
+    /// Returns the name of the new leader.
     pub(super) async fn transfer_leadership(
         &self,
         admin: &Admin,
@@ -75,25 +79,25 @@ impl Office {
         let leader = self.metadata.handle().transfer_leadership(to, limit).await;
         let leader = leader.map_err(|error| match error {
             TransferError::NoVoter(_) => Error::Refused(format!(
-                "{} has no vote, so it cannot lead; `nodes promote` gives it one",
-                request.to.as_deref().unwrap_or("it")
+                "{} is not a voter and cannot become leader; run `nodes promote` first",
+                request.to.as_deref().unwrap_or("the target node")
             )),
             TransferError::Silent(_) => Error::Refused(format!(
-                "the leader has not heard of {} for a while, so it cannot lead",
-                request.to.as_deref().unwrap_or("it")
+                "{} has not responded to the leader recently and cannot become leader",
+                request.to.as_deref().unwrap_or("the target node")
             )),
             TransferError::Another(leader) => {
                 let leader = name_of(&self.metadata.local(), leader);
                 let leader = leader.unwrap_or_else(|_| "another node".to_owned());
-                Error::Changed(format!("{leader} leads now: an election came between"))
+                Error::Changed(format!("an election intervened: {leader} is now the leader"))
             }
             TransferError::Declined => {
-                Error::Refused("nobody has taken the leadership over in time".to_owned())
+                Error::Refused("leadership transfer timed out: no node took over".to_owned())
             }
             error => Error::Unavailable(error.to_string()),
         })?;
         let name = name_of(&self.metadata.local(), leader)?;
-        tracing::info!(%admin, leader = name, "an admin has let another node lead");
+        tracing::info!(%admin, leader = name, "admin transferred leadership");
         Ok(name)
     }
 
@@ -102,19 +106,21 @@ impl Office {
         let name = name.map_err(|error| Error::Invalid(error.to_string()))?;
         if request.uses == 0 || request.lifetime_ms == 0 {
             return Err(Error::Invalid(
-                "a token is for one use at least, and holds for a while".to_owned(),
+                "a token needs at least one use and a nonzero lifetime".to_owned(),
             ));
         }
         let (mut id, mut secret) = ([0; 16], [0; 32]);
         getrandom::fill(&mut id)
             .and_then(|()| getrandom::fill(&mut secret))
             .map_err(|error| {
-                Error::Internal(format!("the operating system gave no random numbers: {error}"))
+                Error::Internal(format!(
+                    "cannot get random bytes from the operating system: {error}"
+                ))
             })?;
         let token = JoinToken::from_drawn(id, secret);
         let issue = commands::IssueToken {
             id: token.id,
-            // The text itself goes to nobody but the admin.
+            // Only the digest is stored; the token itself is returned to the admin alone.
             secret: token.digest(),
             name,
             uses: request.uses,
@@ -153,41 +159,41 @@ impl Office {
 
     pub(super) async fn revoke_token(&self, admin: &Admin, id: &str) -> Result<(), Error> {
         let id: TokenId = id.parse().map_err(|_| {
-            let why = "that is not the id of a token: 32 digits, which stand in its text after `hfjoin-`";
+            let why = "invalid token id: expected the 32 digits that follow `hfjoin-` in the token";
             Error::Invalid(why.to_owned())
         })?;
         self.wish(admin, Command::RevokeToken(RevokeToken { id })).await
     }
 
-    /// Has a change of the members decided, and logs whose wish it was.
+    /// Executes a membership command and logs which admin requested it.
     async fn wish(&self, admin: &Admin, command: Command) -> Result<(), Error> {
         let name = command.name();
         let executed = self.metadata.execute(command).await;
         match executed.map_err(|error| no_outcome(&error))? {
             Outcome::Done => {
-                tracing::info!(%admin, change = name, "an admin changes the cluster");
+                tracing::info!(%admin, change = name, "admin requested a membership change");
                 Ok(())
             }
             Outcome::Rejected(rejection) => Err(self.refusal(&rejection)?),
-            outcome => Err(Error::Internal(format!("{name} was answered with {outcome:?}"))),
+            outcome => Err(Error::Internal(format!(
+                "unexpected outcome of {name}: {outcome:?}"
+            ))),
         }
     }
 
     fn refusal(&self, rejection: &Rejection) -> Result<Error, Error> {
         Ok(match rejection {
-            Rejection::NoSuchNode => Error::NotFound("the node is not in the cluster any more".to_owned()),
+            Rejection::NoSuchNode => Error::NotFound("the node is no longer in the cluster".to_owned()),
             Rejection::NodeLeaving(node) => {
                 let name = name_of(&self.metadata.local(), *node)?;
                 Error::Refused(format!("{name} is leaving the cluster"))
             }
-            Rejection::NobodyToVote => {
-                Error::Refused("no node would be left that may have a vote".to_owned())
-            }
+            Rejection::NobodyToVote => Error::Refused("this would leave no node eligible to vote".to_owned()),
             Rejection::NoSuchToken => {
                 Error::NotFound("there is no such token; it may have expired".to_owned())
             }
-            Rejection::TooManyTokens => Error::Refused("too many tokens stand; revoke some".to_owned()),
-            other => Error::Refused(format!("it was refused: {other:?}")),
+            Rejection::TooManyTokens => Error::Refused("too many join tokens exist; revoke some".to_owned()),
+            other => Error::Refused(format!("the request was rejected: {other:?}")),
         })
     }
 
@@ -202,8 +208,8 @@ impl Office {
         .await
     }
 
-    /// That a majority of those who vote is there when `leaver` does not vote any more, and `successor` does: the
-    /// change would wait for ever, and whoever is away by then must not be missed.
+    /// Checks that a majority of voters is reachable once `leaver` stops voting and `successor` starts. Otherwise the
+    /// change would never complete.
     async fn keeps_majority(&self, leaver: NodeId, successor: Option<NodeId>) -> Result<(), Error> {
         let overview = self.overview().await?;
         let votes = |node: NodeId| {
@@ -225,8 +231,8 @@ impl Office {
         let leaver = name_of(&view, leaver)?;
         let away: Vec<_> = away.iter().map(|member| member.name.as_str()).collect();
         Err(Error::Refused(format!(
-            "without the vote of {leaver} the cluster would have no majority: {} of {} voters would be there, and {} \
-             not; bring back or replace who is away first",
+            "without the vote of {leaver} the cluster would have no majority: {} of {} voters would be reachable \
+             (unreachable: {}); restart or replace the unreachable nodes first",
             there.len(),
             there.len() + away.len(),
             away.join(", ")
@@ -236,7 +242,8 @@ impl Office {
     async fn until_gone(&self, node: NodeId, name: &str, wait_ms: u64) -> Result<(), Error> {
         if node == self.agreement.node {
             return Err(Error::Late(format!(
-                "{name} leaves; it is the node that was asked, and cannot tell when it is gone: ask another one"
+                "{name} is leaving, but it is serving this request and cannot confirm its own removal: check on \
+                 another node"
             )));
         }
         let deadline = deadline(wait_ms);
@@ -246,7 +253,7 @@ impl Office {
         {
             if Instant::now() >= deadline {
                 return Err(Error::Late(format!(
-                    "{name} leaves, and has not left yet; `nodes list` shows when it has"
+                    "{name} is leaving but has not left yet; check with `nodes list`"
                 )));
             }
             tokio::time::sleep(LOOK_EVERY).await;
@@ -263,7 +270,7 @@ impl Office {
     ) -> Result<(), Error> {
         let deadline = deadline(wait_ms);
         loop {
-            // Leadership may move meanwhile; then nobody knows for a moment.
+            // The overview is briefly unavailable during a leader change.
             if let Ok(overview) = self.overview().await
                 && let Some(member) = overview.members.iter().find(|member| member.node == node)
                 && member.role == expected
@@ -273,10 +280,12 @@ impl Office {
             if Instant::now() >= deadline {
                 return Err(Error::Late(match expected {
                     MemberRole::Voter | MemberRole::Promoting => {
-                        format!("{name} gets its vote once it is there and has caught up")
+                        format!("{name} will become a voter once it is reachable and has caught up")
                     }
                     MemberRole::Learner => {
-                        format!("{name} loses its vote once the others can go on without it")
+                        format!(
+                            "{name} will become a learner once the other voters have a majority without it"
+                        )
                     }
                 }));
             }

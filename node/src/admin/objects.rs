@@ -8,7 +8,7 @@ use raft_types::{BlobId, BucketId, BucketName, ClusterId, Incarnation, ObjectKey
 
 use super::office::{Office, fault};
 
-/// Blobs of one answer: far below what a message holds, and most objects have one.
+/// Blobs per response: far below the message size limit. Most objects have one.
 const BLOBS_PER_ANSWER: usize = 500;
 
 impl Office {
@@ -64,7 +64,7 @@ fn find(
         Lookup::DeleteMarker(marker) => {
             let version = VersionName::of(marker.version, marker.is_null);
             Err(Error::NotFound(format!(
-                "the version {version} is a delete marker and has no bytes"
+                "version {version} is a delete marker and has no data"
             )))
         }
         Lookup::Nothing => Err(Error::NotFound("there is no such object or version".to_owned())),

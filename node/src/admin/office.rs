@@ -1,4 +1,4 @@
-//! What the answers to admins are made from.
+//! State and helpers shared by the admin request handlers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::metadata::Metadata;
 use crate::node_report::NodeReport;
 use crate::replicas::Backends;
 
-/// Longest time that one question may wait for the disk of the metadata.
+/// Timeout for one query of the metadata disk.
 const LONGEST_QUERY: Duration = Duration::from_secs(30);
 
-/// A started node, as far as admins have to do with it.
+/// The parts of a started node that admin requests use.
 #[derive(Debug)]
 pub(crate) struct Office {
     pub(crate) metadata: Metadata,
@@ -35,17 +35,17 @@ pub(crate) struct Office {
     pub(crate) backup: Backup,
 }
 
-/// What a node has said to the leader, and when.
+/// A node's latest report to the leader, and its age.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Heard {
     pub(super) age: Duration,
     pub(super) report: NodeReport,
-    /// What the leader had applied when it was told.
+    /// The leader's applied index when it received the report.
     pub(super) leader_applied: u64,
 }
 
 impl Office {
-    /// Answers a question from a state that holds everything that was acknowledged before.
+    /// Runs a query after a read barrier, so that it sees every acknowledged write.
     pub(super) async fn ask<R: Send + 'static>(
         &self,
         question: impl FnOnce(&View) -> Result<R, Error> + Send + 'static,
@@ -55,19 +55,19 @@ impl Office {
         let answered = tokio::task::spawn_blocking(move || question(view.tables()));
         match timeout(LONGEST_QUERY, answered).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(Error::Internal("the question has ended in a panic".to_owned())),
+            Ok(Err(_)) => Err(Error::Internal("the metadata query panicked".to_owned())),
             Err(_) => Err(Error::Unavailable(format!(
-                "the disk of this node's metadata has not answered for {LONGEST_QUERY:?}"
+                "this node's metadata disk did not respond within {LONGEST_QUERY:?}"
             ))),
         }
     }
 
-    /// The cluster as whoever leads sees it.
+    /// The leader's view of the cluster.
     pub(super) async fn overview(&self) -> Result<Overview, Error> {
         self.metadata.handle().overview().await.map_err(|_| no_leader())
     }
 
-    /// What the nodes have said to whoever leads, by node; nothing where no leader answers.
+    /// The latest report of each node; empty if no leader responds.
     pub(super) async fn heard(&self) -> Result<BTreeMap<NodeId, Heard>, Error> {
         let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
         let overview = self.overview().await;
@@ -91,9 +91,9 @@ pub(super) fn by_node(nodes: &[(NodeId, NodeRecord)], reports: &[Report]) -> BTr
         .collect()
 }
 
-/// Whoever asks again soon is answered.
+/// A transient error; the caller can retry.
 pub(super) fn no_leader() -> Error {
-    Error::Unavailable("nobody leads the cluster at the moment".to_owned())
+    Error::Unavailable("the cluster currently has no leader".to_owned())
 }
 
 /// Refuses what nodes of an earlier release could not apply.
@@ -102,7 +102,7 @@ pub(super) fn require(tables: &impl ReadTables, feature: Feature) -> Result<(), 
         return Ok(());
     }
     Err(Error::Refused(format!(
-        "this needs feature level {}: `holdfast admin upgrade` shows whether the cluster can be raised to it",
+        "this requires feature level {}: `holdfast admin upgrade` shows whether the cluster can be raised to it",
         feature.since()
     )))
 }
@@ -126,16 +126,13 @@ pub(super) fn name_of(tables: &impl ReadTables, node: NodeId) -> Result<String, 
     ))
 }
 
-/// The state cannot be read; whoever reads it for clients has the same trouble.
+/// Logs and converts a failure to read the state. Client requests are affected by it too.
 pub(super) fn fault(fault: Fault) -> Error {
-    tracing::error!(
-        error = &fault as &dyn std::error::Error,
-        "an admin's question was not answered"
-    );
+    tracing::error!(error = &fault as &dyn std::error::Error, "admin query failed");
     Error::Internal(chain(&fault))
 }
 
-/// A command has no outcome.
+/// Converts the error of a command whose outcome is unknown.
 pub(super) fn no_outcome(error: &ExecuteError) -> Error {
-    Error::Unavailable(format!("{}; look whether it has happened", chain(error)))
+    Error::Unavailable(format!("{}; check whether the change took effect", chain(error)))
 }

@@ -12,10 +12,10 @@ impl Office {
         let mut all = self.backends.all().into_iter();
         let Some(attached) = all.find(|attached| attached.backend.name().as_str() == name) else {
             return Err(Error::NotFound(format!(
-                "node {node} has attached no backend {name}"
+                "backend {name} is not attached on node {node}"
             )));
         };
-        tracing::info!(%admin, backend = name, "a backend is probed");
+        tracing::info!(%admin, backend = name, "probing backend");
         let found = attached
             .backend
             .probe()

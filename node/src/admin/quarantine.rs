@@ -1,4 +1,4 @@
-//! `quarantine`: what is kept of earlier lives of the cluster, until an admin says that nobody will look for it.
+//! `quarantine`: lists earlier incarnations whose data is retained, and ends their quarantine.
 
 use api::port::admin::{Admin, Error, Quarantine};
 use raft_machine::{ReadTables, queries};
@@ -29,20 +29,20 @@ impl Office {
             Outcome::Done => {}
             outcome => {
                 return Err(Error::Internal(format!(
-                    "EndQuarantine was answered with {outcome:?}"
+                    "unexpected outcome of EndQuarantine: {outcome:?}"
                 )));
             }
         }
         tracing::warn!(
             %admin,
             life,
-            "an admin has ended a quarantine: what no object refers to is deleted of this life"
+            "admin ended a quarantine; unreferenced data of that incarnation will be deleted"
         );
         self.ask(move |tables| earlier_life(tables, life)).await
     }
 }
 
-/// Refuses what would delete nothing, or not all.
+/// Refuses a request that would delete nothing, or only part of the data.
 fn may_end(tables: &impl ReadTables, life: u32) -> Result<(), Error> {
     earlier_life(tables, life)?;
     let identity = queries::identity(tables).map_err(fault)?;
@@ -53,8 +53,8 @@ fn may_end(tables: &impl ReadTables, life: u32) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::Refused(format!(
-        "the cluster is at feature level {level}, and quarantines are ended from {} on: `holdfast admin upgrade` shows \
-         whether it can be raised",
+        "the cluster is at feature level {level}, but ending a quarantine requires level {}: `holdfast admin \
+         upgrade` shows whether it can be raised",
         Feature::WholeLifeSweeps.since()
     )))
 }
@@ -63,7 +63,7 @@ fn earlier_life(tables: &impl ReadTables, life: u32) -> Result<Quarantine, Error
     let mut lives = earlier_lives(tables)?.into_iter();
     lives.find(|known| known.incarnation == life).ok_or_else(|| {
         Error::NotFound(format!(
-            "{life} is no earlier life of this cluster; `quarantine` lists those of which something is kept"
+            "{life} is not an earlier incarnation of this cluster; `quarantine` lists those with retained data"
         ))
     })
 }
@@ -77,7 +77,7 @@ fn earlier_lives(tables: &impl ReadTables) -> Result<Vec<Quarantine>, Error> {
         Quarantine {
             incarnation: life.0,
             followed_by: next.0,
-            // The replicated time stands still while a life begins.
+            // Cluster time does not advance while an incarnation is being started.
             known_until_ms: follower.began.0,
             epochs: of_life.count() as u64,
             ended_ms: record.quarantine_ended.map(|ended| ended.0),

@@ -1,4 +1,4 @@
-//! `rebuild`: what `holdfast rebuild` has found, and the operator's word that the cluster may go on with it.
+//! `rebuild`: shows the report of `holdfast rebuild`, and accepts or deletes it.
 
 use api::port::admin::{Admin, Error, Finding, FindingCount, ListFindings, Problem, Rebuild};
 use raft_machine::{ReadTables, queries};
@@ -8,10 +8,10 @@ use raft_types::{Command, Outcome};
 
 use super::office::{Office, fault, no_outcome};
 
-/// Findings of one answer: under 2 MiB with the longest keys, half of what a message may hold.
+/// Report entries per response: under 2 MiB with the longest keys, half the message size limit.
 const PAGE: usize = 1_000;
 
-/// Why something waits, for admins.
+/// Reason shown to admins for anything blocked by an unaccepted rebuild.
 pub(super) const PENDING: &str =
     "the cluster was rebuilt, and is read-only and deletes nothing until `holdfast admin rebuild accept`";
 
@@ -23,7 +23,7 @@ impl Office {
     pub(super) async fn findings(&self, request: ListFindings) -> Result<Vec<Finding>, Error> {
         let Some(&kind) = FindingKind::ALL.iter().find(|kind| kind.name() == request.kind) else {
             return Err(Error::Invalid(format!(
-                "{:?} is no kind of finding; `rebuild` shows them",
+                "unknown report entry kind {:?}; `rebuild` lists the kinds",
                 request.kind
             )));
         };
@@ -53,11 +53,11 @@ impl Office {
             .await;
         match accepted.map_err(|error| no_outcome(&error))? {
             Outcome::Done => {
-                tracing::warn!(%admin, "an admin has accepted the rebuild: writes and deletions begin");
+                tracing::warn!(%admin, "admin accepted the rebuild; writes and deletions are enabled");
             }
             outcome => {
                 return Err(Error::Internal(format!(
-                    "AcceptRebuild was answered with {outcome:?}"
+                    "unexpected outcome of AcceptRebuild: {outcome:?}"
                 )));
             }
         }
@@ -67,8 +67,8 @@ impl Office {
     pub(super) async fn forget_rebuild(&self, admin: &Admin) -> Result<Rebuild, Error> {
         let rebuild = self.rebuild().await?;
         self.refuse_before_accept().await?;
-        tracing::info!(%admin, "an admin has the findings of the rebuild forgotten");
-        // Each step takes some away, and nothing adds any.
+        tracing::info!(%admin, "admin requested deletion of the rebuild report");
+        // This terminates: each step deletes entries, and none are added.
         loop {
             let step = self
                 .metadata
@@ -79,14 +79,14 @@ impl Office {
                 Outcome::Released(_) => {}
                 outcome => {
                     return Err(Error::Internal(format!(
-                        "ForgetRebuild was answered with {outcome:?}"
+                        "unexpected outcome of ForgetRebuild: {outcome:?}"
                     )));
                 }
             }
         }
     }
 
-    /// Says in words what apply would reject.
+    /// Refuses with a readable message what the state machine would reject anyway.
     pub(super) async fn refuse_before_accept(&self) -> Result<(), Error> {
         if self
             .ask(|tables| queries::rebuild_pending(tables).map_err(fault))
@@ -98,7 +98,7 @@ impl Office {
     }
 }
 
-/// A cluster that takes no writes is not well.
+/// Reports a read-only, unaccepted rebuild as a problem.
 pub(super) fn problem(tables: &impl ReadTables) -> Result<Option<Problem>, Error> {
     let is_pending = queries::rebuild_pending(tables).map_err(fault)?;
     Ok(is_pending.then(|| Problem {
@@ -110,7 +110,7 @@ pub(super) fn problem(tables: &impl ReadTables) -> Result<Option<Problem>, Error
 fn last_rebuild(tables: &impl ReadTables) -> Result<Rebuild, Error> {
     let Some(record) = queries::rebuild(tables).map_err(fault)? else {
         return Err(Error::NotFound(
-            "this cluster was not rebuilt, or the rebuild is forgotten".to_owned(),
+            "no rebuild found: this cluster was not rebuilt, or the report was deleted".to_owned(),
         ));
     };
     let count = |&kind: &FindingKind| FindingCount {
@@ -128,14 +128,16 @@ fn last_rebuild(tables: &impl ReadTables) -> Result<Rebuild, Error> {
 
 fn meaning(kind: FindingKind) -> &'static str {
     match kind {
-        FindingKind::Object => "back by its footer; it may have been deleted, or refused by a condition",
-        FindingKind::Part => "back in an open upload, which may have been completed or aborted",
-        FindingKind::Superseded => "left out for a later write",
-        FindingKind::Skipped => "left out on the word of the backup or the operator",
-        FindingKind::Incomplete => "left out: a blob of it has no intact copy",
-        FindingKind::Unreadable => "a copy that is damaged, or whose key is gone",
-        FindingKind::Missing => "in the backup, and its bytes are gone: deleted since, or lost",
-        FindingKind::Bucket => "has an owner or name that it may not have had",
-        FindingKind::Restored => "back on the word of the backup; it may have been deleted since",
+        FindingKind::Object => {
+            "recovered from its footer; it may have been deleted, or rejected by a precondition"
+        }
+        FindingKind::Part => "recovered into an open upload, which may have been completed or aborted",
+        FindingKind::Superseded => "left out because a later write replaced it",
+        FindingKind::Skipped => "left out based on the backup or an operator's option",
+        FindingKind::Incomplete => "left out because one of its blobs has no intact replica",
+        FindingKind::Unreadable => "a replica that is damaged, or whose key is gone",
+        FindingKind::Missing => "in the backup, but its data is gone: deleted since, or lost",
+        FindingKind::Bucket => "its owner or name may differ from the original",
+        FindingKind::Restored => "restored from the backup; it may have been deleted since",
     }
 }

@@ -1,4 +1,4 @@
-//! Whether a backend still has the copies that the rows name, judged by a sample.
+//! Checks a sample of replicas to detect whether a backend has lost data.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ use super::office::{Office, fault};
 use crate::lifecycle::chain;
 use crate::replicas::AttachedBackend;
 
-/// Copies that are looked for: the loss of a fifth of all passes less than once in a million times.
+/// Sample size. The loss of a fifth of all replicas goes undetected less than once in a million checks.
 const COPIES: usize = 256;
-/// One in so many may be missing. That is too few of [`COPIES`] to raise the alarm of mass suspicion.
+/// One in this many may be missing. Out of [`COPIES`], that is too few to trigger the repair safety stop.
 const TOLERATED_PART: usize = 20;
 /// Rows that are in memory at once.
 const PAGE: usize = 1_000;
-/// Pages that are searched for copies, since no index leads from a backend to them: a few seconds.
+/// Maximum pages to scan (a few seconds), since there is no index from a backend to its replicas.
 const PAGES: usize = 1_000;
 /// Requests at once, so that a distant provider takes seconds and does not throttle.
 const AT_ONCE: usize = 16;
@@ -36,7 +36,7 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// Whether more is gone than single mishaps explain.
+    /// Whether more replicas are missing than isolated failures explain.
     pub(super) fn lacks_many(&self) -> bool {
         self.missing.len() > self.size.div_ceil(TOLERATED_PART)
     }
@@ -50,7 +50,7 @@ impl Office {
             .await
             .map_err(|_| {
                 Error::Unavailable(format!(
-                    "backend {} has not shown its copies within {LONGEST_LOOK:?}",
+                    "checking a sample of replicas on backend {} timed out after {LONGEST_LOOK:?}",
                     attached.backend.name()
                 ))
             })?

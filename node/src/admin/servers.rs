@@ -1,4 +1,4 @@
-//! Where admins are listened to.
+//! Admin listeners: the mutual TLS port and the local Unix socket.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use super::local::LocalSocket;
 use crate::http::Listener;
 use crate::peers::{AdminDoor, ListenerLimits, PeerTls, ProvenListener};
 
-/// How long calls that are under way may take when the node stops.
+/// Grace period for in-flight requests at shutdown.
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 
-/// The ports of the admins. Dropped, no connection is accepted any more.
+/// The admin listeners. Dropping this stops accepting connections.
 #[derive(Debug)]
 pub(crate) struct AdminServers {
     administrator: Administrator,
@@ -43,7 +43,7 @@ impl AdminServers {
     /// Serves admins who show a certificate.
     pub(crate) fn listen(&mut self, port: Listener, tls: Arc<PeerTls>) {
         let (port, mut streams) = ProvenListener::start(port, tls, ListenerLimits::default());
-        tracing::info!(address = %port.address(), "listening to admins");
+        tracing::info!(address = %port.address(), "listening for admin connections");
         self.port = Some(port);
         let streams = stream::poll_fn(move |context| streams.poll_recv(context));
         self.serve(streams);
@@ -60,7 +60,7 @@ impl AdminServers {
             Err(error) => tracing::warn!(
                 %error,
                 folder = %data_dir.display(),
-                "there is no socket for local admins"
+                "cannot create the local admin socket"
             ),
         }
     }
@@ -85,7 +85,7 @@ impl AdminServers {
         self.stopping.send_replace(true);
         let ended = async { while self.serving.join_next().await.is_some() {} };
         if timeout(DRAIN_LIMIT, ended).await.is_err() {
-            tracing::warn!("calls of admins are cut off");
+            tracing::warn!("aborting admin requests that are still in flight");
         }
     }
 }

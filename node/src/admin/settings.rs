@@ -1,4 +1,4 @@
-//! `settings show` and `settings apply` (H8).
+//! `settings show` and `settings apply`. Applying is a compare-and-swap, so concurrent changes are never overwritten.
 
 use std::time::Duration;
 
@@ -40,8 +40,7 @@ impl Office {
         let (present, taken_by) = self.present().await?;
         if present.revision != request.seen {
             return Err(Error::Changed(format!(
-                "the settings are not those of revision {} any more: {taken_by} has changed them, they have revision \
-                 {} now",
+                "the settings are no longer at revision {}: {taken_by} changed them, and the current revision is {}",
                 request.seen, present.revision
             )));
         }
@@ -70,12 +69,12 @@ impl Office {
         if request.mode == ApplyMode::Preview {
             return Ok(applied);
         }
-        // Whatever becomes of them, the settings are as they were.
+        // Create the buckets first, so that a failure leaves the settings unchanged.
         let made = self.agreement.make_buckets(&new).await;
         made.map_err(|error| Error::Unavailable(chain(&error)))?;
         self.replace(&present, &new).await?;
         applied.revision = self.agreement.revision().map_err(fault)?;
-        tracing::info!(%admin, revision = applied.revision, "an admin has replaced the settings of the cluster");
+        tracing::info!(%admin, revision = applied.revision, "admin replaced the cluster settings");
         let wait = Duration::from_millis(request.wait_ms).min(LONGEST_WAIT);
         applied.waiting_for = self
             .until_adopted(applied.revision, Instant::now() + wait)
@@ -83,7 +82,7 @@ impl Office {
         Ok(applied)
     }
 
-    /// The settings that hold, and who they are from.
+    /// The current settings and the node that proposed them.
     async fn present(&self) -> Result<(SettingsRecord, String), Error> {
         self.ask(|tables| {
             let present = queries::settings(tables).map_err(fault)?;
@@ -107,15 +106,15 @@ impl Office {
         match executed.map_err(|error| no_outcome(&error))? {
             Outcome::SettingsTaken(SettingsVerdict::Taken | SettingsVerdict::Equal) => Ok(()),
             Outcome::Rejected(Rejection::Changed) => Err(Error::Changed(
-                "somebody else has changed the settings at the same time; look at them again".to_owned(),
+                "the settings were changed concurrently; review them and retry".to_owned(),
             )),
             outcome => Err(Error::Internal(format!(
-                "the settings were answered with {outcome:?}"
+                "unexpected outcome of replacing the settings: {outcome:?}"
             ))),
         }
     }
 
-    /// Waits until every node that is there goes by settings of this revision. Returns those that do not.
+    /// Waits until every reachable node has applied this revision. Returns the nodes that have not.
     async fn until_adopted(&self, revision: u64, deadline: Instant) -> Result<Vec<String>, Error> {
         loop {
             let heard = self.heard().await?;

@@ -1,4 +1,4 @@
-//! `status`: how the cluster is, and what is wrong with it.
+//! `status`: cluster health, node status and open problems.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use raft_types::{BackendId, NodeId};
 use super::office::{Heard, Office, by_node, fault};
 use crate::node_report::{About, Drift};
 
-/// A node whose last report is older is not heard of any more: six of them are missing.
+/// A node counts as unreachable once its last report is this old (six missed reports).
 pub(super) const RECENT: Duration = Duration::from_secs(3);
-/// A data directory with less room than this is told of: the log alone may grow to 8 GiB while a node is away.
+/// Free space below which `status` warns. The log alone can grow to 8 GiB while a node is down.
 const LOW_DISK: u64 = 1 << 30;
 
-/// Whether whoever said something so long ago is there.
+/// Whether a node last heard from `age` ago counts as reachable.
 pub(super) fn is_recent(age: Duration) -> bool {
     age < RECENT
 }
@@ -97,7 +97,7 @@ impl Facts<'_> {
         }
     }
 
-    /// Who leads: answers, and hears of a majority of those who vote.
+    /// The leader, if it responds and can reach a majority of voters.
     fn leader(&self) -> Option<NodeId> {
         let overview = self.overview.as_ref()?;
         let voters = overview.members.iter().filter(|member| member.role.votes());
@@ -117,7 +117,7 @@ impl Facts<'_> {
                 let lag = self.lag(id, about.applied, heard.leader_applied);
                 Some(self.report(heard.age, about, lag))
             }
-            // Nobody needs to tell the node that answers how it is.
+            // The responding node knows its own status without a report.
             None if id == self.own.0 => {
                 let about = &self.own.1;
                 let committed = self.overview.as_ref().map_or(0, |overview| overview.committed);
@@ -180,8 +180,8 @@ impl Facts<'_> {
         }
     }
 
-    /// Committed entries that a node does not have by now, or had not applied when it said `applied` and others had
-    /// come to `then`.
+    /// Replication lag in entries: the larger of the committed entries that the node lacks now, and how far its
+    /// reported `applied` index was behind `then`.
     fn lag(&self, id: NodeId, applied: u64, then: u64) -> u64 {
         let committed = self.overview.as_ref().map_or(0, |overview| overview.committed);
         let matched = self.member(id).and_then(|member| member.matched);
@@ -193,11 +193,12 @@ impl Facts<'_> {
         let mut found = Vec::new();
         let mut cluster = |what: String| found.push(Problem { node: None, what });
         if self.leader().is_none() {
-            cluster("nobody leads a majority: nothing can be written, and reads wait".to_owned());
+            cluster("no leader with a majority: writes are unavailable and reads are blocked".to_owned());
         }
         if self.incidents > 0 {
             cluster(format!(
-                "{} broken invariants were recorded: a defect of Holdfast; `holdfast admin incidents` shows them",
+                "{} invariant violations were recorded, which indicates a bug in Holdfast; see `holdfast admin \
+                 incidents`",
                 self.incidents
             ));
         }
@@ -213,12 +214,12 @@ impl Facts<'_> {
 
     fn of_node(&self, node: &NodeStatus) -> Vec<String> {
         let mut found = Vec::new();
-        // Without a leader nobody is heard of; that was said already.
+        // Without a leader every node looks unreachable, and that is already reported.
         if self.overview.is_some() && !node.reachable {
             let heard = self.member(NodeId(node.id)).and_then(|member| member.heard);
             found.push(match heard {
-                Some(age) => format!("the leader has not heard of it for {} s", age.as_secs()),
-                None => "the leader has not heard of it".to_owned(),
+                Some(age) => format!("unreachable from the leader for {} s", age.as_secs()),
+                None => "unreachable from the leader".to_owned(),
             });
             return found;
         }
@@ -226,7 +227,7 @@ impl Facts<'_> {
         let Some(report) = node.report.as_ref().filter(is_new) else {
             if self.overview.is_some() {
                 found.push(
-                    "it is there and says nothing of itself: it is starting, or its jobs are stuck"
+                    "reachable but not reporting its status: it is starting, or its jobs are stuck"
                         .to_owned(),
                 );
             }
@@ -234,7 +235,7 @@ impl Facts<'_> {
         };
         if report.clock_offset_ms.unsigned_abs() > u64::try_from(TOLERANCE.as_millis()).unwrap_or(u64::MAX) {
             found.push(format!(
-                "its clock is {:.1} s off that of the node that was asked",
+                "its clock differs from the queried node's by {:.1} s",
                 report.clock_offset_ms as f64 / 1000.0
             ));
         }
@@ -252,14 +253,14 @@ impl Facts<'_> {
         }
         if !report.drift.is_empty() {
             found.push(format!(
-                "its file says otherwise than the settings of the cluster: {}",
+                "its configuration file differs from the cluster settings: {}",
                 listed(report.drift.iter().map(|difference| difference.key.as_str()))
             ));
         }
         if !report.awaiting_restart.is_empty() {
             let keys = report.awaiting_restart.iter().map(String::as_str);
             found.push(format!(
-                "it takes these settings over when it is restarted: {}",
+                "it needs a restart to apply these settings: {}",
                 listed(keys)
             ));
         }

@@ -1,4 +1,4 @@
-//! `upgrade`: which feature levels the nodes know, and what of it is switched on.
+//! `upgrade`: shows the supported and active feature levels, and finalizes an upgrade.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ impl Office {
     /// Raises the level to the newest that any node knows, once all know it.
     pub(super) async fn finalize_upgrade(&self, admin: &Admin) -> Result<Upgrade, Error> {
         let mut levels = self.levels().await?;
-        // Who has just started is heard of soon.
+        // Give nodes that have just started time to report.
         let patience = Instant::now() + RECENT;
         while levels.has_silent() && Instant::now() < patience {
             sleep(LOOK_EVERY).await;
@@ -40,7 +40,7 @@ impl Office {
             .collect();
         if !holding.is_empty() {
             return Err(Error::Refused(format!(
-                "the feature level stays at {}, since not every node is known to work at {}\n{}",
+                "the feature level stays at {} because not every node is known to support level {}\n{}",
                 levels.present,
                 levels.newest(),
                 holding.join("\n")
@@ -53,22 +53,22 @@ impl Office {
         let executed = self.metadata.execute(Command::RaiseFeatureLevel(raise)).await;
         match executed.map_err(|error| no_outcome(&error))? {
             Outcome::Done => {
-                tracing::info!(%admin, level = %levels.newest(), "an admin has raised the feature level");
+                tracing::info!(%admin, level = %levels.newest(), "admin raised the feature level");
                 self.upgrade().await
             }
             Outcome::Rejected(Rejection::LevelUnknownTo(node)) => Err(Error::Changed(format!(
-                "{} has joined or was started again meanwhile; look again",
+                "{} joined or restarted during the request; check the levels and retry",
                 name_of(&self.metadata.local(), node)?
             ))),
             outcome => Err(Error::Internal(format!(
-                "RaiseFeatureLevel was answered with {outcome:?}"
+                "unexpected outcome of RaiseFeatureLevel: {outcome:?}"
             ))),
         }
     }
 
     async fn levels(&self) -> Result<Levels, Error> {
         let reports = self.overview().await?.reports;
-        // Nobody needs to tell the node that answers what it knows.
+        // The responding node knows its own levels without a report.
         let applied = self.metadata.applied_index();
         let own = Heard {
             age: Duration::ZERO,
@@ -158,16 +158,14 @@ impl Levels {
             return None;
         }
         let Some(heard) = self.recent(node) else {
-            return Some(
-                "the leader does not hear of it; start it, or remove it from the cluster".to_owned(),
-            );
+            return Some("unreachable from the leader; start it, or remove it from the cluster".to_owned());
         };
         match known_level(heard) {
             known if known >= self.newest() => None,
             FeatureLevel(0) => {
-                Some("it runs a release that does not say which levels it knows; upgrade it".to_owned())
+                Some("its release does not report its supported levels; upgrade it".to_owned())
             }
-            known => Some(format!("its release knows none above {known}; upgrade it")),
+            known => Some(format!("its release supports no level above {known}; upgrade it")),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The life of a backend, step by step.
+//! Backend lifecycle: attach, drain, cancel, remove and abandon.
 
 use api::port::WriteConditions;
 use api::port::admin::{Admin, BackendAction, ChangeBackend, Drain, Error, ListLosses};
@@ -111,7 +111,7 @@ async fn lost(world: &World, without: Option<&str>) -> Vec<String> {
 #[tokio::test]
 async fn a_drain_shows_its_progress_can_be_cancelled_and_ends_in_one_go() {
     let world = world().await;
-    assert_refused(&world, BackendAction::Remove, "holds 2 copies").await;
+    assert_refused(&world, BackendAction::Remove, "holds 2 replicas").await;
     assert_refused(&world, BackendAction::Cancel, "is not draining").await;
     change(&world, BackendAction::DrainAndRemove).await.unwrap();
     assert_eq!(progress(&world).await.remaining_ms, None);
@@ -300,7 +300,7 @@ async fn c7_a_dead_backend_is_given_up_with_a_list_of_what_is_lost() {
     world.copy(world.blobs_of("a")[0], 1).await;
     world.put("dead", &bytes(2, 10)).await.unwrap();
     world.delete("dead").await.unwrap();
-    assert_refused(&world, BackendAction::Fence, "answers").await;
+    assert_refused(&world, BackendAction::Fence, "still responding").await;
     world.take_down(0).await;
     assert_eq!(lost(&world, Some("memory-1")).await, ["b"]);
     assert_refused(&world, BackendAction::Abandon, "not fenced").await;
@@ -308,7 +308,7 @@ async fn c7_a_dead_backend_is_given_up_with_a_list_of_what_is_lost() {
     assert_eq!(lost(&world, Some("memory-2")).await, ["a", "b"]);
     assert!(lost(&world, None).await.is_empty());
     change(&world, BackendAction::Abandon).await.unwrap();
-    assert_refused(&world, BackendAction::Cancel, "given up").await;
+    assert_refused(&world, BackendAction::Cancel, "was abandoned").await;
 
     world.bring_up(0).await;
     world.jobs.drain().await;
@@ -377,7 +377,7 @@ async fn c2_attach_refuses_a_place_that_was_emptied_and_written_to_since() {
         memory.lose(&key);
     }
     world.put("c", &bytes(1, 100)).await.unwrap();
-    assert_refused(&world, BackendAction::Attach, "lacks 2 of 3").await;
+    assert_refused(&world, BackendAction::Attach, "is missing 2 of 3").await;
     assert!(memory.bytes(IDENTITY).is_none());
     world.shutdown().await;
 }
@@ -402,7 +402,7 @@ async fn is_told(world: &World, words: &str) -> bool {
 async fn an_object_is_listed_as_lost_while_all_its_copies_are_suspect() {
     let world = World::with(Options::two_copies()).await;
     world.put("k", &bytes(1, 100)).await.unwrap();
-    assert!(!is_told(&world, "copies").await);
+    assert!(!is_told(&world, "replica").await);
     let blob = world.blobs_of("k")[0];
     for replica in world.blob(blob).replicas {
         assert!(lost(&world, None).await.is_empty());
@@ -422,7 +422,7 @@ async fn status_tells_of_a_write_that_got_too_few_copies() {
     let world = World::with(Options::two_copies()).await;
     world.take_down(1).await;
     world.put("k", &bytes(1, 100)).await.unwrap();
-    assert!(is_told(&world, "lack copies").await);
+    assert!(is_told(&world, "under-replicated").await);
     world.shutdown().await;
 }
 
@@ -430,13 +430,13 @@ async fn status_tells_of_a_write_that_got_too_few_copies() {
 async fn status_tells_when_fewer_backends_stay_than_objects_should_have_copies() {
     let world = World::with(Options::two_copies()).await;
     world.put("k", &bytes(1, 100)).await.unwrap();
-    assert!(!is_told(&world, "lack copies").await);
+    assert!(!is_told(&world, "under-replicated").await);
     world.take_down(0).await;
     for action in [BackendAction::Fence, BackendAction::Abandon] {
         change(&world, action).await.unwrap();
     }
     assert!(is_told(&world, "replication.factor is 2").await);
     world.change_policy(|policy| policy.replication.factor = 1);
-    assert!(!is_told(&world, "lack copies").await);
+    assert!(!is_told(&world, "under-replicated").await);
     world.shutdown().await;
 }

@@ -1,4 +1,4 @@
-//! Broken invariants: told, and gone once somebody has looked into them.
+//! Invariant violations are reported until they are dismissed.
 
 use api::port::admin::{Admin, Error};
 
@@ -23,7 +23,7 @@ async fn an_incident_is_told_until_it_is_dismissed() {
     );
     let told = |status: api::port::admin::ClusterStatus| {
         let mut problems = status.problems.into_iter();
-        problems.any(|problem| problem.what.contains("broken invariants"))
+        problems.any(|problem| problem.what.contains("invariant violations"))
     };
     assert!(told(office.status().await.unwrap()));
 

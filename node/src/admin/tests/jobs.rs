@@ -1,4 +1,4 @@
-//! The job board and `garbage`.
+//! Job status and control, and `garbage`.
 
 use std::time::Duration;
 

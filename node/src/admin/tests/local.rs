@@ -1,4 +1,4 @@
-//! The private socket.
+//! The admin Unix socket.
 
 use std::os::unix::fs::PermissionsExt;
 

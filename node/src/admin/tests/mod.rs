@@ -1,4 +1,4 @@
-//! Questions to a node of one, and what a status says of many.
+//! Admin requests against a single node, and status reports for multiple nodes.
 
 mod draining;
 mod incidents;

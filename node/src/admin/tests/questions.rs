@@ -1,4 +1,4 @@
-//! What is asked of the state.
+//! Read-only admin queries.
 
 use api::port::admin::{BackendState, Error, ReplicaState, Role, StatObject};
 

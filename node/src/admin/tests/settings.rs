@@ -1,4 +1,4 @@
-//! Settings that an admin looks at and replaces.
+//! Showing and replacing the cluster settings.
 
 use api::port::admin::{Admin, ApplyMode, ApplySettings, Error};
 

@@ -1,4 +1,4 @@
-//! What is made of the reports of many nodes.
+//! Cluster status derived from the reports of multiple nodes.
 
 use std::time::Duration;
 
@@ -168,13 +168,13 @@ fn each_trouble_is_told_once_and_by_the_node_that_has_it() {
     assert_eq!(
         told,
         [
-            ": 2 broken invariants were recorded: a defect of Holdfast; `holdfast admin incidents` shows them",
+            ": 2 invariant violations were recorded, which indicates a bug in Holdfast; see `holdfast admin incidents`",
             "n1: its data directory has 5 MiB left",
             "n2: it lacks the master key of 3 buckets",
-            "n2: its file says otherwise than the settings of the cluster: server.region",
-            "n2: it takes these settings over when it is restarted: backends",
+            "n2: its configuration file differs from the cluster settings: server.region",
+            "n2: it needs a restart to apply these settings: backends",
             "n2: it cannot use these backends: disk",
-            "n3: the leader has not heard of it for 12 s",
+            "n3: unreachable from the leader for 12 s",
         ]
     );
 }
@@ -188,8 +188,8 @@ fn a_node_that_was_never_heard_of_is_away_and_one_that_says_nothing_of_itself_is
     assert_eq!(
         told,
         [
-            "n1: it is there and says nothing of itself: it is starting, or its jobs are stuck",
-            "n3: the leader has not heard of it"
+            "n1: reachable but not reporting its status: it is starting, or its jobs are stuck",
+            "n3: unreachable from the leader"
         ]
     );
 }
@@ -244,7 +244,7 @@ fn without_a_leader_that_is_the_only_trouble_and_the_node_that_was_asked_tells_o
     };
     assert_eq!(
         problems(alone),
-        [": nobody leads a majority: nothing can be written, and reads wait"]
+        [": no leader with a majority: writes are unavailable and reads are blocked"]
     );
     let status = status(alone);
     let told: Vec<_> = status.nodes.iter().map(|node| node.report.is_some()).collect();
@@ -275,10 +275,7 @@ fn the_age_of_a_report_is_not_taken_for_a_clock_that_is_off() {
     let told = aged.problems.clone();
     assert_eq!(offsets(aged), [0, 3500, -1500]);
     assert_eq!(told.len(), 1, "{told:?}");
-    assert_eq!(
-        told[0].what,
-        "its clock is 3.5 s off that of the node that was asked"
-    );
+    assert_eq!(told[0].what, "its clock differs from the queried node's by 3.5 s");
 }
 
 #[test]

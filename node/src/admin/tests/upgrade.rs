@@ -1,4 +1,4 @@
-//! Feature levels: what holds one back, and that it is raised by nothing but the word of an admin.
+//! Feature levels: which nodes block an upgrade, and that only an admin raises the level.
 
 use std::time::Duration;
 
@@ -46,8 +46,8 @@ fn whoever_knows_less_than_another_or_is_not_heard_of_holds_the_next_level_back(
     assert_eq!(held(&levels(3, [3, 3, 3])), [None, None, None]);
     let [upgraded, earlier, silent] = held(&levels(2, [4, 3, 0])).try_into().unwrap();
     assert_eq!(upgraded, None);
-    assert!(earlier.unwrap().contains("none above 3"));
-    assert!(silent.unwrap().contains("does not say"));
+    assert!(earlier.unwrap().contains("no level above 3"));
+    assert!(silent.unwrap().contains("does not report"));
 
     let mut levels = levels(2, [3, 3, 3]);
     levels.heard.remove(&NodeId(2));
@@ -55,7 +55,7 @@ fn whoever_knows_less_than_another_or_is_not_heard_of_holds_the_next_level_back(
     let [upgraded, unknown, gone] = held(&levels).try_into().unwrap();
     assert_eq!(upgraded, None);
     for why in [unknown, gone] {
-        assert!(why.unwrap().contains("does not hear of it"));
+        assert!(why.unwrap().contains("unreachable from the leader"));
     }
 }
 
