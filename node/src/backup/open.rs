@@ -1,4 +1,4 @@
-//! From a backup to the copy of the state in it.
+//! Decrypts and verifies a backup, yielding the state copy inside it.
 
 use std::io::{self, Read};
 
@@ -54,12 +54,12 @@ impl<'a, R: Read> SealedReader<'a, R> {
         let kind = match kind {
             0 => Kind::More,
             1 => Kind::Last,
-            _ => return Err(damaged(format!("piece {} is of no known kind", self.number))),
+            _ => return Err(damaged(format!("piece {} has an unknown kind", self.number))),
         };
         let length = u32::from_le_bytes(length) as usize;
         if !(SEALED_OVERHEAD..=SEALED_OVERHEAD + PIECE_BYTES).contains(&length) {
             return Err(damaged(format!(
-                "piece {} would be {length} bytes long",
+                "piece {} has an invalid length of {length} bytes",
                 self.number
             )));
         }

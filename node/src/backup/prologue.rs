@@ -1,4 +1,4 @@
-//! The first bytes of a backup.
+//! The backup header (prologue): magic, format, id, MAC and checksum.
 
 use node_crypto::{ClusterSecret, Crc64Nvme, MAC_LEN, Purpose};
 
@@ -49,7 +49,7 @@ impl Prologue {
         }
         let (covered, expected) = bytes.split_at(CHECK_AT);
         if check(covered) != expected {
-            return Err(InvalidBackup::Damaged("its first bytes have changed".to_owned()));
+            return Err(InvalidBackup::Damaged("header checksum mismatch".to_owned()));
         }
         let (id, rest) = rest.split_at(ID_LEN);
         let (code, _) = rest.split_at(MAC_LEN);

@@ -1,4 +1,4 @@
-//! From a copy of the state to the pieces of a backup.
+//! Splits a state copy into the encrypted pieces of a backup.
 
 use std::io::{self, Read};
 use std::sync::Arc;

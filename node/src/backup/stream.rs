@@ -1,4 +1,4 @@
-//! A backup of a running node, as a stream.
+//! Streams a backup from a running node.
 
 use std::io;
 use std::pin::Pin;
@@ -17,29 +17,29 @@ use tokio::sync::mpsc;
 use super::seal::SealedPieces;
 use crate::metadata::Metadata;
 
-/// Pieces that wait to be taken: whoever takes them slowly holds up the reading, not the memory.
+/// Channel capacity in pieces. A slow consumer applies backpressure instead of growing memory.
 const PIECES_WAITING: usize = 2;
 
 type Pieces = mpsc::Receiver<io::Result<Option<Bytes>>>;
 
-/// Why no backup could be begun, or none counts.
+/// Failure to start or confirm a backup.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// The cluster could not be told of it.
-    #[error("the cluster could not be told of the backup")]
+    /// The backup command could not be committed.
+    #[error("cannot register the backup with the cluster")]
     Announce(#[from] ExecuteError),
     /// The cluster answered otherwise than expected.
-    #[error("the cluster answered {0:?} when it was told of a backup")]
+    #[error("unexpected outcome of registering the backup: {0:?}")]
     Refused(Outcome),
     /// None was made.
-    #[error("no backup can hold the entry {0}: the cluster has not come so far")]
+    #[error("no backup can contain log entry {0}: the cluster has not reached that index")]
     Unknown(u64),
     /// The state could not be copied.
     #[error("the state could not be copied")]
     Copy(#[from] raft::Error),
     /// No randomness.
-    #[error("the operating system gave no random numbers: {0}")]
+    #[error("cannot get random bytes from the operating system: {0}")]
     Random(getrandom::Error),
 }
 
@@ -62,7 +62,7 @@ impl Backup {
     /// # Errors
     /// Nobody leads, or the disk of the metadata is full or fails.
     pub async fn stream(&self) -> Result<BackupStream, BackupError> {
-        // Announced first: what dies from here on is kept until it is known whether the backup was made.
+        // Register the backup first, so that data deleted from now on is retained until its outcome is known.
         match self
             .metadata
             .execute(Command::BeginBackup(BeginBackup {}))
@@ -91,8 +91,8 @@ impl Backup {
         Ok(BackupStream { about, pieces })
     }
 
-    /// Notes that the backup which holds the entries to `index` lies where it is to be kept. Until then it does not
-    /// count: what an earlier one needs is not deleted for its sake. May be repeated.
+    /// Records that the backup up to log entry `index` is safely stored. Until then it does not count, and data that an
+    /// earlier backup refers to is retained. Idempotent.
     ///
     /// # Errors
     /// Nobody leads, or there can be no such backup.
@@ -114,7 +114,7 @@ async fn next_piece(pieces: Option<Pieces>) -> Option<(io::Result<Bytes>, Option
         Some(Ok(None)) => None,
         Some(Err(error)) => Some((Err(error), None)),
         None => {
-            let gone = io::Error::other("the thread that seals the backup has ended");
+            let gone = io::Error::other("the backup encryption thread exited unexpectedly");
             Some((Err(gone), None))
         }
     }

@@ -1,4 +1,4 @@
-//! What the backup knows, held against what the backends hold now.
+//! Reconciles the backup with the current contents of the backends.
 
 use node_crypto::footer::Order;
 use node_crypto::keys::KeyringContents;
@@ -15,10 +15,10 @@ use super::draft::{Draft, PAGE};
 use super::write::Slot;
 use super::{RebuildError, Remains};
 
-/// The state that a rebuild began with. Without a backup it is empty, and knows nothing against anything.
+/// The state that a rebuild starts from. Empty if there is no backup.
 pub(super) struct Backup {
     view: View,
-    /// Its life; 0 without a backup.
+    /// Incarnation of the backup; 0 without a backup.
     pub(super) life: IncarnationCounter,
 }
 
@@ -29,13 +29,13 @@ pub(super) enum Standing {
     Replica,
     /// Queued for deletion.
     Garbage,
-    /// Nobody's, and no later command could have changed that.
+    /// Unreferenced, and no later command could have committed it.
     Orphan,
     /// It may have been committed later.
     Unknown,
 }
 
-/// A version or part of the backup that goes before a write which the backup does not know.
+/// A version or part in the backup that takes precedence over a write that is not in the backup.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rival {
     /// Its first blob; a delete marker has none.
@@ -91,9 +91,9 @@ impl Backup {
         })
     }
 
-    /// What the backup holds of a key or part, if that was committed after a write began and can still be read in
-    /// `now`. That write may be a slow one that came later, or the late copy of one that was overwritten long before:
-    /// it must not win unless an operator says so.
+    /// Returns the backup's version of a key or part if it was committed after the given write began and is still
+    /// readable in `now`. The write may be a slow one that committed later, or a late replica of one overwritten long
+    /// before, so it must not win unless an operator says so.
     pub(super) fn rival(&self, slot: &Slot, order: &Order, now: &View) -> Result<Option<Rival>, Fault> {
         let began = (order.incarnation, order.read_index);
         if began >= (u64::from(self.life.0), self.view.applied_index()) {
@@ -144,7 +144,7 @@ impl Backup {
     }
 }
 
-/// A copy that is not listed becomes a suspect and no more: a listing deletes no metadata.
+/// A replica missing from the listing is only marked suspect: a listing never deletes metadata.
 fn update_blob(
     draft: &mut Draft,
     catalog: &Catalog,

@@ -1,4 +1,4 @@
-//! Buckets and their keys: from the keyring, and from the footers where nothing is encrypted.
+//! Rebuilds buckets and their keys from the keyring, or from blob footers for unencrypted data.
 
 use node_crypto::keys::{BucketEntry, KeyState, Keyring, KeyringContents, Versioning as StoredVersioning};
 use raft_machine::{Fault, ReadTables, queries};
@@ -32,7 +32,7 @@ pub(super) fn adopt_keyring(
     Ok(())
 }
 
-/// Unwraps all keys of the state, and lets those wrap that waited for proofs when the backup was made.
+/// Unwraps all keys in the state, and activates those that were still waiting for proofs at the time of the backup.
 pub(super) fn unlock(draft: &mut Draft, master: LoadMaster<'_>) -> Result<Keyring, RebuildError> {
     let contents = keys_of(&draft.view())?;
     adopt_keys(draft, &contents)?;

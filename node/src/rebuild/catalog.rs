@@ -1,4 +1,4 @@
-//! What was found on the backends, sorted on the disk.
+//! On-disk sorted catalog of the replicas and footers found on the backends.
 //!
 //! | table | key | value | kept for the next run |
 //! |---|---|---|---|
@@ -50,7 +50,7 @@ impl Listed {
 pub(super) struct Catalog(Scratch);
 
 impl Catalog {
-    /// Keeps of an earlier run only what holds whatever its backup and choices were.
+    /// Keeps from an earlier run only the results that do not depend on its backup or options.
     pub(super) fn open(scratch: Scratch) -> Result<Self, RebuildError> {
         for table in [LISTED, COPIES, FOOTERS] {
             scratch.clear(table)?;

@@ -1,4 +1,4 @@
-//! The state while it is being rebuilt.
+//! The replicated state under construction during a rebuild.
 
 use std::fmt::Display;
 
@@ -13,7 +13,7 @@ use super::{RebuildError, Remains};
 /// Rows that are read at a time.
 pub(super) const PAGE: usize = 1_000;
 
-/// Takes the steps of a rebuild, and lets no rejection pass unseen.
+/// Applies rebuild steps and surfaces every rejection.
 #[derive(Debug)]
 pub(super) struct Draft(Rebuilding);
 

@@ -1,4 +1,4 @@
-//! Why a rebuild has stopped, and what an operator can do about it.
+//! Rebuild errors and their remedies.
 
 use node_crypto::keys::{KeyringError, ProviderError};
 use raft_machine::Fault;
@@ -16,26 +16,31 @@ pub(crate) enum RebuildError {
     #[error(transparent)]
     Fault(#[from] Fault),
     #[error(
-        "backend {backend} cannot be read: {why}; run the command again when it can, or say `--without {backend}` if it is lost for ever"
+        "cannot read backend {backend}: {why}; rerun the command when it is available, or pass `--without \
+         {backend}` if it is permanently lost"
     )]
     Backend { backend: BackendName, why: String },
     #[error(
-        "backend {0} has no identity that can be read: mount it or mend its configuration, or say `--without {0}` if it is new or lost"
+        "backend {0} has no readable identity: mount it or fix its configuration, or pass `--without {0}` if it \
+         is new or lost"
     )]
     NoIdentity(BackendName),
     #[error("no backend is left to rebuild from")]
     NoBackend,
-    #[error("--without {0}: the configuration names no such backend")]
+    #[error("--without {0}: no such backend in the configuration")]
     UnknownBackend(BackendName),
     #[error(
-        "the backup knows backend {0}, and the configuration does not: name it as it was, and say `--without {0}` if it is gone"
+        "backend {0} is in the backup but not in the configuration: add it under its original name, and pass \
+         `--without {0}` if it is gone"
     )]
     UnnamedBackend(BackendName),
     #[error(
-        "backend {0} is known under another name, or its name as that of another backend: name each once, and as the backup does. If it has replaced an earlier {0}, give it a new name, keep an entry for {0}, and say `--without {0}`"
+        "backend {0} is known under another name, or its name belongs to another backend: configure each backend \
+         once, under the name it has in the backup. If it replaced an earlier {0}, give it a new name, keep an \
+         entry for {0}, and pass `--without {0}`"
     )]
     OtherBackend(BackendName),
-    #[error("{what} belongs to cluster {found}, the first backend to cluster {expected}")]
+    #[error("{what} belongs to cluster {found}, but the first backend belongs to cluster {expected}")]
     OtherCluster {
         what: String,
         found: ClusterId,
@@ -49,34 +54,40 @@ pub(crate) enum RebuildError {
         key: String,
         source: KeyringError,
     },
-    #[error("{0} is encrypted, and none of the backends that are read holds a keyring")]
+    #[error("{0} is encrypted, but no keyring was found on the scanned backends")]
     NoKeyring(String),
     #[error(
-        "--keyring-of {0}: no backend that is read holds a keyring of that life; it is deleted when its quarantine ends"
+        "--keyring-of {0}: no scanned backend has a keyring of that incarnation; a keyring is deleted when its \
+         quarantine ends"
     )]
     NoKeyringOf(u32),
     #[error(
-        "--keyring-of {0}: the backup is of a later life, which has given up what that keyring opens; take an earlier backup, or none"
+        "--keyring-of {0}: the backup is from a later incarnation, which discarded the data that this keyring \
+         decrypts; use an earlier backup, or none"
     )]
     BackupAfterKeyring(u32),
     #[error("the master key cannot be loaded: {0}")]
     Master(#[from] ProviderError),
-    #[error("the configured master key does not unwrap bucket key {0}")]
+    #[error("the configured master key cannot unwrap bucket key {0}")]
     Locked(node_crypto::KeyRef),
     #[error("the settings of the backup cannot be used: {0}")]
     Settings(String),
     #[error("the keys cannot be used: {0}")]
     Keys(String),
     #[error(
-        "{0} is not encrypted, so whoever can write to that backend may have made it. Say `--unencrypted adopt` if the cluster has stored objects before encryption was switched on, else `--unencrypted skip`"
+        "{0} is not encrypted, so anyone with write access to that backend could have forged it. Pass \
+         `--unencrypted adopt` if the cluster stored objects before encryption was enabled, otherwise \
+         `--unencrypted skip`"
     )]
     Unencrypted(String),
     #[error(
-        "bucket {0} is another one in the keyring than in the backup: the cluster went on from an earlier state than this backup; take another backup, or none"
+        "bucket {0} differs between the keyring and the backup: the cluster continued from a state older than \
+         this backup; use another backup, or none"
     )]
     OtherHistory(String),
     #[error(
-        "{blobs} blobs have more copies than replication.factor {factor} of this file would keep: set the factor that the cluster had, or say `--drop-surplus`. What was verified is not read again"
+        "{blobs} blobs have more replicas than replication.factor {factor} in this configuration would keep: set \
+         the cluster's original factor, or pass `--drop-surplus`. Verified replicas are not read again"
     )]
     Surplus { blobs: u64, factor: u32 },
     #[error("{what} contradicts the backup or another backend: {rejection:?}")]
@@ -87,6 +98,6 @@ pub(crate) enum RebuildError {
     Key(#[from] node_backend::KeyError),
     #[error(transparent)]
     NoEntropy(#[from] node_crypto::NoEntropy),
-    #[error("the rebuild cannot read {0} back; empty the data directory and begin again")]
+    #[error("the rebuild cannot read back {0}; empty the data directory and start again")]
     Lost(&'static str),
 }

@@ -1,7 +1,7 @@
-//! Reads one copy of a blob: its footer, and all its bytes.
+//! Downloads and verifies one replica: its footer and all its bytes.
 //!
-//! The row of a blob holds the checksum of its stored bytes, which no footer can tell, and repair gives up other
-//! copies on the word of a present one. So nothing is adopted unread.
+//! Every replica is read in full before it is adopted. The blob record needs the checksum of the stored bytes, which is
+//! not in the footer, and repair deletes other replicas on the assumption that a present one is intact.
 
 use bytes::Bytes;
 use node_backend::{Backend, BackendKey, ByteRange, Class, GetOptions};
@@ -16,8 +16,7 @@ use super::source::retried;
 /// A copy of at most so many bytes is read in one request, and held whole; a longer one in two, end first.
 const ONE_REQUEST: u64 = 1 << 20;
 
-/// What was learned of a copy. Kept on the disk from one run to the next, so it holds nothing in clear that the
-/// backend does not.
+/// Result of inspecting a replica. Persisted across runs, so it holds no plaintext that the backend does not.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct Inspected {
     /// The footer as it is stored; empty where it could not be opened.
@@ -44,7 +43,7 @@ pub(super) enum Flaw {
     Body(#[from] VerifyError),
 }
 
-/// Reads a copy of `size` bytes. One that shows a flaw is read once more: it may have been the wire.
+/// Reads a replica of `size` bytes. A flawed read is retried once, in case the damage happened in transit.
 ///
 /// # Errors
 /// The backend fails, so that nothing is known of the copy.

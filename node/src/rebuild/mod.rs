@@ -1,4 +1,4 @@
-//! Makes the metadata anew from what lies on the backends, on top of a backup where there is one (ADR 36).
+//! Rebuilds the metadata from the contents of the backends, on top of an optional backup (ADR 36).
 //!
 //! ```text
 //!  remains ──▶ buckets ──▶ scan ──────▶ catalog ──▶ backup ──────▶ writes ──────▶ commit
@@ -6,9 +6,8 @@
 //!  keyring     the keyring, verifies    the disk    as they lie now key is adopted
 //! ```
 //!
-//! Lives here: what is read, and which write goes before which. May not: a request that changes a backend; anything in
-//! memory per object. It all runs in one task of a stopped node, which has nothing else to do while it waits for the
-//! disk.
+//! This module decides what to read and how writes are ordered. It must not modify a backend or keep per-object state
+//! in memory. It runs as a single task on a stopped node, so it may block on the disk.
 
 mod backup;
 mod buckets;
@@ -53,29 +52,29 @@ pub(crate) use source::Source;
 /// Obtains the master key of an encryption domain; `None` where none is configured.
 pub(crate) type LoadMaster<'a> = &'a dyn Fn(DomainId) -> Result<Option<MasterKey>, ProviderError>;
 
-/// What only the operator knows.
+/// Options supplied by the operator.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Choices {
     /// Backends that are not read.
     pub(crate) without: BTreeSet<BackendName>,
-    /// The life whose keyring is used in the place of the newest.
+    /// Incarnation whose keyring is used instead of the newest.
     pub(crate) keyring_of: Option<u32>,
     /// Owners of buckets that no backup knows.
     pub(crate) owners: BTreeMap<BucketName, PrincipalName>,
     /// Writes that are left out, by their first blob.
     pub(crate) skip: BTreeSet<BlobId>,
-    /// What becomes of blobs in clear where encrypted ones are expected; unsaid, the first ends the rebuild.
+    /// How to handle unencrypted blobs where encrypted ones are expected. If unset, the first one aborts the rebuild.
     pub(crate) unencrypted: Option<Unencrypted>,
-    /// Whether copies beyond the factor of the file may be deleted; otherwise they end the rebuild.
+    /// Whether replicas beyond the configured factor may be deleted. Otherwise they abort the rebuild.
     pub(crate) drop_surplus: bool,
 }
 
-/// What becomes of a blob that no key vouches for.
+/// How to handle an unencrypted, and therefore unauthenticated, blob.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Unencrypted {
-    /// It was written before encryption was switched on.
+    /// Adopt it: it was written before encryption was enabled.
     Adopt,
-    /// It is left out, and listed.
+    /// Leave it out and list it in the report.
     Skip,
 }
 
@@ -153,7 +152,7 @@ impl Rebuild<'_> {
         })
     }
 
-    /// Takes catalog and backup for good: both hold databases open, which the commit moves or gives up.
+    /// Consumes the catalog and the backup: both hold databases open that the commit moves or discards.
     async fn fill(
         &self,
         draft: &mut Draft,
@@ -202,7 +201,7 @@ impl Rebuild<'_> {
         })
     }
 
-    /// No node starts with settings that leave out a backend in use, and only one that runs can give a backend up.
+    /// A node refuses to start if its settings omit a backend in use, and only a running node can abandon a backend.
     fn check_configured(&self, draft: &Draft) -> Result<(), RebuildError> {
         let mut rows = queries::backends(&draft.view())?.into_iter().map(|(_, row)| row);
         match rows.find(|row| row.state.takes_replicas() && !self.configured.contains(&row.name)) {

@@ -1,4 +1,4 @@
-//! What the system objects on the backends say of a lost cluster: who it was, and its keys.
+//! Reads the identity and keyring of a lost cluster from the system objects on its backends.
 
 use std::collections::BTreeSet;
 
@@ -112,7 +112,7 @@ impl Remains {
                 return Err(RebuildError::UnnamedBackend(row.name));
             }
         }
-        // Before any other life of its number is met.
+        // Register this incarnation before the scan can meet another one with the same number.
         draft.adopt(Adopt::Life(self.life), format_args!("life {}", self.life))
     }
 }

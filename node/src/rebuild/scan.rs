@@ -1,4 +1,4 @@
-//! Lists every backend, reads what the backup does not know, and enters it into the catalog.
+//! Lists every backend, reads the replicas that are not in the backup, and adds them to the catalog.
 
 use futures_util::{StreamExt, stream};
 use node_backend::{BackendKey, Entry};
@@ -217,7 +217,8 @@ fn ours<'a>(source: &'a Source, entry: &Entry) -> Option<Sighting<'a>> {
     (key.cluster == source.identity.cluster).then_some(Sighting { source, listed })
 }
 
-/// Whether replicas can name this life. They do by its number, so of two lives of one number only one counts.
+/// Whether replicas can refer to this incarnation. They refer to it by number, so of two incarnations with the same
+/// number only one is accepted.
 fn adopt_life(draft: &mut Draft, life: Incarnation) -> Result<bool, RebuildError> {
     match queries::incarnation(&draft.view(), life.counter)? {
         Some(known) => Ok(known.tag == life.tag),

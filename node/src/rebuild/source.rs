@@ -1,4 +1,4 @@
-//! A backend that a rebuild reads.
+//! Read access to a backend during a rebuild, with retries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use raft_types::BackendName;
 use super::RebuildError;
 use crate::lifecycle::chain;
 
-/// Tries of one request. A rebuild sends millions, so it has to outlast a provider's hiccup; an outage it leaves to
-/// its next run.
+/// Tries per request. A rebuild sends millions of requests, so it must ride out brief provider errors. A longer outage
+/// fails the run, which can be resumed.
 const TRIES: u32 = 6;
 /// Pause before the second try, doubled for each further one: three seconds in all.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// Longest pause that a provider may ask for.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-/// A backend that has said whose it is.
+/// A backend whose identity has been read.
 #[derive(Debug)]
 pub(crate) struct Source {
     pub(super) backend: Arc<dyn Backend>,
@@ -101,7 +101,7 @@ impl Pages<'_> {
     }
 }
 
-/// Makes a request, again where its failure may pass.
+/// Sends a request, retrying transient failures with exponential backoff.
 pub(super) async fn retried<T, F>(request: impl Fn() -> F) -> Result<T, RebuildError>
 where
     F: Future<Output = node_backend::Result<T>>,

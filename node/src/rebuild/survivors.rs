@@ -1,5 +1,5 @@
-//! Lists what stands on the word of the backup alone, readable or not: any object may have been deleted since, and any
-//! upload completed or aborted.
+//! Reports objects and parts known only from the backup, readable or not. Any of these objects may have been deleted
+//! since, and any upload completed or aborted.
 
 use bytes::Bytes;
 use raft::View;

@@ -1,4 +1,4 @@
-//! One PUT or part as the footers of its blobs tell it, in the words of the state.
+//! Reconstructs one PUT or uploaded part from the footers of its blobs, as a state machine command.
 
 use bytes::Bytes;
 use node_crypto::footer::{ChecksumAlgorithm as FooterAlgorithm, Footer, FooterFacts};

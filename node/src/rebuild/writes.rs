@@ -1,10 +1,10 @@
-//! Decides which writes come back, in one walk over the sorted footers.
+//! Decides which writes to recover, in a single pass over the sorted footers.
 //!
-//! Writes are ordered by life and by the read index at which their request began. A write is committed at a higher
-//! index than it began at, and whatever begins after that commit reads at least this index: so it sorts later,
-//! whatever the clocks say. Only between writes that overlapped is the order a guess.
+//! Writes are ordered by incarnation and by the read index at which their request began. A write commits at a higher
+//! index than it began at, and any write that begins after that commit reads at least that index, so it sorts later
+//! regardless of clocks. Only the order of overlapping writes is a guess.
 //!
-//! What does not come back gets no row. It stays in quarantine, where accepting the rebuild does not delete it.
+//! A write that is not recovered gets no row. It stays in quarantine, so accepting the rebuild does not delete it.
 
 use node_crypto::footer::Footer;
 use raft_machine::queries;
@@ -130,7 +130,8 @@ impl Walk<'_> {
         finding.detail = match verdict {
             Ok(()) => return self.draft.note(kind, finding),
             Err(Rejection::UploadExists) => "its upload had ended at the time of the backup".to_owned(),
-            // As it was the first time, such as a record that is too long. One write does not keep all others away.
+            // The original commit was rejected too, for example for an oversized record. One write must not fail the
+            // rebuild.
             Err(rejection) => format!("the state rejects it: {rejection:?}"),
         };
         self.draft.note(FindingKind::Skipped, finding)

@@ -1,4 +1,4 @@
-//! Damage, forgery, backends that fail, and runs that are cut off.
+//! Rebuilds with damaged or forged data, failing backends and interrupted runs.
 
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::memory::MemoryBackend;

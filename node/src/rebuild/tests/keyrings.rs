@@ -1,4 +1,4 @@
-//! The keyrings of several lives on one backend.
+//! Rebuilds with keyrings of several incarnations on one backend.
 
 use raft_types::IncarnationCounter;
 

@@ -1,4 +1,4 @@
-//! A world writes, and another one is rebuilt from its backends.
+//! Rebuild tests: one test cluster writes, and another is rebuilt from its backends.
 
 mod faults;
 mod keyrings;

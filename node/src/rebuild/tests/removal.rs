@@ -1,4 +1,4 @@
-//! A backend leaves a cluster that knows no epoch of its earlier life.
+//! Removing a backend from a cluster that knows no epoch of its earlier incarnation.
 
 use raft_types::commands::{DrainBackend, SetBackendState};
 use raft_types::records::{BackendState, DrainGoal};

@@ -1,4 +1,4 @@
-//! The state of a backup, then what the footers know beyond it.
+//! Rebuilds from a backup plus the footers of later writes.
 
 use api::port::Error;
 use node_backend::Operation;

@@ -1,4 +1,4 @@
-//! Backends and master key alone.
+//! Rebuilds from only the backends and the master key.
 
 use api::port::Error;
 use raft_types::commands::SetVersioning;
