@@ -1,4 +1,4 @@
-//! Admins over a stream, and a node that answers what it is told to.
+//! The admin gRPC client and server over a stream, against a scripted node.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,5 @@
-//! A backup as messages: pieces, then an end that says how long they are together. A stream that breaks has none.
+//! Backup stream framing: content pieces, then an end message with the total length. A broken stream has no end
+//! message.
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
@@ -47,10 +48,10 @@ impl BackupPieces {
         }
     }
 
-    /// The next bytes; `None` once the backup is whole.
+    /// Returns the next bytes, or `None` once the backup is complete.
     ///
     /// # Errors
-    /// It never will be.
+    /// The stream failed or ended early.
     pub async fn next(&mut self) -> Result<Option<Bytes>, CallError> {
         let broken = |why: &str| Err(CallError::Broken(why.to_owned()));
         match self.messages.message().await?.and_then(|message| message.piece) {
@@ -62,12 +63,12 @@ impl BackupPieces {
                 self.index = Some(index);
                 Ok(None)
             }
-            Some(Piece::End(_)) => broken("bytes of the backup are missing"),
-            None => broken("the backup ends before it is whole"),
+            Some(Piece::End(_)) => broken("the received backup has the wrong length"),
+            None => broken("the backup stream ended early"),
         }
     }
 
-    /// What a backup that is whole is confirmed by.
+    /// The index that confirms the backup; known once it is complete.
     pub(super) fn index(&self) -> Option<u64> {
         self.index
     }

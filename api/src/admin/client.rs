@@ -1,4 +1,4 @@
-//! Makes the calls of an admin.
+//! gRPC client for the admin API.
 
 use std::future::{Ready, ready};
 use std::io;
@@ -23,11 +23,11 @@ use crate::port::admin::{
     TransferLeadership, Upgrade,
 };
 
-/// HTTP/2 wants to know whom it talks to; nobody looks at it.
+/// HTTP/2 requires an authority; the server ignores it.
 const ORIGIN: &str = "http://admin.holdfast.internal";
-/// A node that says nothing is asked whether it is still there, this often.
+/// Interval between keepalive pings to a silent node.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
-/// How long it may take to answer that.
+/// Timeout for a keepalive response.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Talks to one node, over one stream.
@@ -37,14 +37,14 @@ pub struct AdminClient(Calls<Channel>);
 /// Why a call has no result.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// The node has said so.
+    /// The node returned an error.
     #[error(transparent)]
     Said(#[from] Error),
     /// The node runs a release that does not know this call.
-    #[error("the node runs an older release, which cannot do this")]
+    #[error("the node runs an older release that does not support this request")]
     Unknown,
     /// The stream broke; a change may or may not happen.
-    #[error("the connection to the node broke: {0}")]
+    #[error("the connection to the node failed: {0}")]
     Broken(String),
 }
 
@@ -71,7 +71,7 @@ fn with_causes(status: &Status) -> String {
 }
 
 impl AdminClient {
-    /// Talks over a stream to a node that takes its other end for an admin.
+    /// Creates a client over a stream on which the node has authenticated the caller as an admin.
     ///
     /// # Errors
     /// The other end does not speak HTTP/2.
@@ -88,15 +88,15 @@ impl AdminClient {
         }
     }
 
-    /// How the cluster and its nodes are.
+    /// Returns cluster and node status.
     ///
     /// # Errors
-    /// As every call: what the node says, or why it says nothing.
+    /// Like every call: the error returned by the node, or a transport failure.
     pub async fn status(&mut self) -> Result<ClusterStatus, CallError> {
         heard(self.0.get_status(wire::GetStatusRequest {}).await)
     }
 
-    /// Gives a node a vote, or takes it.
+    /// Promotes or demotes a node.
     ///
     /// # Errors
     /// As every call.
@@ -105,7 +105,7 @@ impl AdminClient {
         Ok(())
     }
 
-    /// Takes a node out of the cluster.
+    /// Removes a node from the cluster.
     ///
     /// # Errors
     /// As every call.
@@ -114,7 +114,7 @@ impl AdminClient {
         Ok(())
     }
 
-    /// Lets a node take the place of another.
+    /// Replaces a node with another.
     ///
     /// # Errors
     /// As every call.
@@ -123,7 +123,7 @@ impl AdminClient {
         Ok(())
     }
 
-    /// Lets another node lead. Returns which one does.
+    /// Transfers leadership and returns the new leader.
     ///
     /// # Errors
     /// As every call.
@@ -132,7 +132,7 @@ impl AdminClient {
         Ok(leader.into_inner().name)
     }
 
-    /// Makes a token with which nodes may join.
+    /// Creates a join token.
     ///
     /// # Errors
     /// As every call.
@@ -140,7 +140,7 @@ impl AdminClient {
         heard(self.0.issue_token(request.say()).await)
     }
 
-    /// The tokens that stand.
+    /// Lists the join tokens.
     ///
     /// # Errors
     /// As every call.
@@ -149,7 +149,7 @@ impl AdminClient {
         Ok(Spoken::hear(list.into_inner().tokens))
     }
 
-    /// Takes the token of this id back.
+    /// Revokes the token with this id.
     ///
     /// # Errors
     /// As every call.
@@ -167,14 +167,14 @@ impl AdminClient {
         Ok(BackupPieces::new(messages.into_inner()))
     }
 
-    /// Says that a backup whose pieces have all come is kept where it is to be: from now on it counts.
+    /// Confirms that a completely received backup is safely stored.
     ///
     /// # Errors
-    /// As every call. The backup is as good, but the cluster may delete what it needs sooner.
+    /// As every call. The backup is still valid, but the cluster may delete the data it refers to sooner.
     pub async fn confirm_backup(&mut self, pieces: &BackupPieces) -> Result<(), CallError> {
         let index = pieces
             .index()
-            .ok_or_else(|| CallError::Broken("the backup has not come to its end".to_owned()))?;
+            .ok_or_else(|| CallError::Broken("the backup is incomplete".to_owned()))?;
         self.0
             .confirm_backup(wire::ConfirmBackupRequest { index })
             .await?;
@@ -190,7 +190,7 @@ impl AdminClient {
         Ok(Spoken::hear(list.into_inner().backends))
     }
 
-    /// Begins a step in a backend's life. Returns once the cluster has taken it up; the leader carries it out.
+    /// Starts a backend lifecycle action. Returns once it is committed; the leader carries it out.
     ///
     /// # Errors
     /// As every call.
@@ -199,7 +199,7 @@ impl AdminClient {
         Ok(())
     }
 
-    /// How far the drains have come.
+    /// Returns the progress of each drain.
     ///
     /// # Errors
     /// As every call.
@@ -208,7 +208,7 @@ impl AdminClient {
         Ok(Spoken::hear(list.into_inner().drains))
     }
 
-    /// What cannot be read any more, or could not without a backend.
+    /// Lists objects and uploads that are unreadable, or would be without a given backend.
     ///
     /// # Errors
     /// As every call.
@@ -216,7 +216,7 @@ impl AdminClient {
         heard(self.0.list_losses(request.say()).await)
     }
 
-    /// Has the node try out what the provider of a backend can do.
+    /// Detects the capabilities of a backend's provider.
     ///
     /// # Errors
     /// The call has failed, or the probe.
@@ -224,7 +224,7 @@ impl AdminClient {
         heard(self.0.probe_backend(wire::ProbeBackendRequest { backend }).await)
     }
 
-    /// What the background jobs do, and what they hold back.
+    /// Lists the background jobs and their deferred work.
     ///
     /// # Errors
     /// As every call.
@@ -233,7 +233,7 @@ impl AdminClient {
         Ok(Spoken::hear(list.into_inner().jobs))
     }
 
-    /// Pauses, resumes or wakes a job.
+    /// Pauses, resumes or triggers a job.
     ///
     /// # Errors
     /// As every call.
@@ -242,7 +242,7 @@ impl AdminClient {
         Ok(())
     }
 
-    /// What waits to be deleted or swept, and why.
+    /// Returns pending deletions and sweeps, and what blocks them.
     ///
     /// # Errors
     /// As every call.
@@ -258,7 +258,7 @@ impl AdminClient {
         heard(self.0.get_settings(wire::GetSettingsRequest {}).await)
     }
 
-    /// Puts other settings in the place of those that hold, or says what that would change.
+    /// Replaces the settings, or previews the changes.
     ///
     /// # Errors
     /// As every call.
@@ -266,7 +266,7 @@ impl AdminClient {
         heard(self.0.apply_settings(request.say()).await)
     }
 
-    /// What the nodes know, and what of it is switched on.
+    /// Returns the active feature level and the levels that each node supports.
     ///
     /// # Errors
     /// As every call.
@@ -274,7 +274,7 @@ impl AdminClient {
         heard(self.0.get_upgrade(wire::GetUpgradeRequest {}).await)
     }
 
-    /// Switches on what all nodes know.
+    /// Activates the newest feature level that all nodes support.
     ///
     /// # Errors
     /// As every call.
@@ -282,7 +282,7 @@ impl AdminClient {
         heard(self.0.finalize_upgrade(wire::FinalizeUpgradeRequest {}).await)
     }
 
-    /// The earlier lives that are in quarantine, or are still being swept after that.
+    /// Lists earlier incarnations that are quarantined or still being swept.
     ///
     /// # Errors
     /// As every call.
@@ -291,7 +291,7 @@ impl AdminClient {
         Ok(Spoken::hear(list.into_inner().quarantines))
     }
 
-    /// Lets what no object refers to be deleted of an earlier life.
+    /// Ends the quarantine of an incarnation, so that its unreferenced data is deleted.
     ///
     /// # Errors
     /// As every call.
@@ -308,7 +308,7 @@ impl AdminClient {
         heard(self.0.get_rebuild(wire::GetRebuildRequest {}).await)
     }
 
-    /// A page of what it has found; empty after the last.
+    /// Returns a page of the rebuild report. An empty page marks the end.
     ///
     /// # Errors
     /// As every call.
@@ -317,7 +317,7 @@ impl AdminClient {
         Ok(Spoken::hear(list.into_inner().findings))
     }
 
-    /// Lets the rebuilt cluster take writes and delete garbage.
+    /// Accepts the rebuild, enabling writes and garbage collection.
     ///
     /// # Errors
     /// As every call.
@@ -325,7 +325,7 @@ impl AdminClient {
         heard(self.0.accept_rebuild(wire::AcceptRebuildRequest {}).await)
     }
 
-    /// Removes an accepted rebuild and its findings from the metadata. Returns it once more.
+    /// Deletes an accepted rebuild and its report from the metadata. Returns the deleted record.
     ///
     /// # Errors
     /// As every call.
@@ -333,7 +333,7 @@ impl AdminClient {
         heard(self.0.forget_rebuild(wire::ForgetRebuildRequest {}).await)
     }
 
-    /// Broken invariants that were recorded, oldest first.
+    /// Lists recorded invariant violations, oldest first.
     ///
     /// # Errors
     /// As every call.
@@ -342,7 +342,7 @@ impl AdminClient {
         Ok(Spoken::hear(list.into_inner().incidents))
     }
 
-    /// Removes the record of a broken invariant that was looked into.
+    /// Deletes an incident record.
     ///
     /// # Errors
     /// As every call.
@@ -350,7 +350,7 @@ impl AdminClient {
         heard(self.0.dismiss_incident(wire::DismissIncidentRequest { id }).await)
     }
 
-    /// What is known of an object.
+    /// Returns an object's metadata and replica locations.
     ///
     /// # Errors
     /// As every call.
@@ -363,7 +363,7 @@ fn heard<T: Spoken>(answer: Result<Response<T::Wire>, Status>) -> Result<T, Call
     Ok(T::hear(answer?.into_inner()))
 }
 
-/// A connector that has one stream. Where that breaks, whoever calls decides what to do.
+/// A connector that yields a single stream and never reconnects.
 struct Once<S>(Option<S>);
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> tower::Service<Uri> for Once<S> {

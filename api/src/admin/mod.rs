@@ -6,10 +6,10 @@
 //!  any stream to a node ──▶ AdminClient ─────┘
 //! ```
 //!
-//! Lives here: messages and statuses, and what they are in the words of the port. May not: who is an admin,
-//! sockets, TLS, a decision about the cluster.
+//! This module converts between gRPC messages and statuses and the port's types. Authentication, sockets, TLS and
+//! cluster decisions belong elsewhere.
 //!
-//! Entry points: [`serve`] answers the calls of streams that the process hands in; [`AdminClient`] makes them.
+//! Entry points: [`serve`] serves requests on streams supplied by the process; [`AdminClient`] sends them.
 
 mod backup;
 mod client;

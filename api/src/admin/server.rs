@@ -1,4 +1,4 @@
-//! Answers the calls of admins.
+//! gRPC server for the admin API.
 
 use std::io;
 use std::pin::Pin;
@@ -16,12 +16,12 @@ use crate::port::admin::{Admin, AdminGateway};
 
 /// Calls of one connection at a time. An admin makes one.
 const CALLS_PER_CONNECTION: u32 = 16;
-/// An admin that says nothing is asked whether it is still there, this often.
+/// Interval between keepalive pings to a silent client.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
-/// How long it may take to answer that.
+/// Timeout for a keepalive response.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A stream whose other end has proven to be an admin.
+/// A stream whose peer is an authenticated admin.
 #[derive(Debug)]
 pub struct AdminStream<S> {
     /// Who.
@@ -48,7 +48,7 @@ pub async fn serve<G, S>(
     if let Err(error) = served.await {
         tracing::error!(
             error = &error as &dyn std::error::Error,
-            "admins are not served any more"
+            "the admin server stopped with an error"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Calls as they come, handed to the port.
+//! The gRPC service: decodes each request and forwards it to the port.
 
 use std::pin::Pin;
 
@@ -15,10 +15,10 @@ use crate::port::admin::{Admin, AdminGateway};
 #[derive(Clone, Debug)]
 pub(super) struct AdminService<G>(pub(super) G);
 
-/// Who asks, as the stream under the call has proven.
+/// The admin that the connection authenticated.
 fn admin<T>(request: &Request<T>) -> Result<Admin, Status> {
     let admin = request.extensions().get::<Admin>().cloned();
-    admin.ok_or_else(|| Status::unauthenticated("the stream under this call proves no admin"))
+    admin.ok_or_else(|| Status::unauthenticated("the connection is not authenticated as an admin"))
 }
 
 #[tonic::async_trait]

@@ -1,4 +1,4 @@
-//! The errors of the port as gRPC statuses and back.
+//! Converts between the port's errors and gRPC statuses.
 
 use tonic::{Code, Status};
 
@@ -19,10 +19,10 @@ impl From<Error> for Status {
     }
 }
 
-/// What a node has answered, in the words of the port. `None` where the status is not one that a node gives:
-/// the connection failed, or the node does not know the call.
+/// Converts a status returned by a node to a port error. `None` for any other status: the connection failed, or the
+/// node does not implement the RPC.
 pub(super) fn said(status: &Status) -> Option<Error> {
-    // Whoever answers sends no causes: what has one was made on this side.
+    // A status from the server has no source error, so one with a source was created locally.
     if std::error::Error::source(status).is_some() {
         return None;
     }

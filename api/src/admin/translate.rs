@@ -1,7 +1,7 @@
-//! The port's types as messages and back.
+//! Converts between the port's types and protobuf messages.
 //!
-//! Every field is named once for both ways, so that one which is added to the port or to the definition and
-//! forgotten here does not compile.
+//! Each field is listed once for both directions, so a field added to the port or the proto file but not here is a
+//! compile error.
 
 use super::wire;
 use crate::port::admin;
@@ -13,7 +13,7 @@ pub(super) trait Spoken {
 
     fn say(self) -> Self::Wire;
 
-    /// What this release does not know becomes the value that stands for it.
+    /// Decodes the value. Enum values unknown to this release map to the fallback variant.
     fn hear(wire: Self::Wire) -> Self;
 }
 
@@ -77,7 +77,7 @@ macro_rules! message {
     };
 }
 
-/// The first variant stands for what a newer release says.
+/// The first variant is the fallback for values from a newer release.
 macro_rules! choice {
     ($name:ident { $unknown:ident, $($variant:ident),* $(,)? }) => {
         impl Spoken for admin::$name {

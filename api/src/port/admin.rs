@@ -1,8 +1,8 @@
-//! What those who administer a cluster need from the node.
+//! The admin port: the interface that a node provides for cluster administration.
 //!
-//! One trait, [`AdminGateway`], its types, and one closed error, [`Error`]. Whoever calls has proven to be an
-//! admin: each may do everything. The fields of the types are the names that scripts read, so they are only ever
-//! added to, like those of `proto/admin.proto`. No type but a request holds a secret.
+//! It consists of the trait [`AdminGateway`], its types, and the closed error enum [`Error`]. Callers are already
+//! authenticated, and every admin has full rights. Scripts read the field names, so fields are only ever added, as in
+//! `proto/admin.proto`. Only requests and newly issued tokens contain secrets.
 
 mod backends;
 mod backups;
@@ -42,14 +42,14 @@ pub use settings::{ApplyMode, ApplySettings, Difference, Settings, SettingsAppli
 pub use status::{ClusterStatus, NodeReport, NodeStatus, Problem, Role};
 pub use upgrade::{LevelFeature, NodeLevels, Upgrade};
 
-/// Who asks. Written into the log beside what was changed.
+/// The authenticated caller. Logged with each change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admin {
-    /// Whoever has shown the certificate of this name.
+    /// A client that presented an admin certificate with this name.
     Certified(String),
-    /// Somebody on the node's own machine who may open its private socket.
+    /// A local user with access to the node's admin socket.
     Local {
-        /// The user's number there, where the system tells it.
+        /// The uid, if the operating system reports it.
         user: Option<u32>,
     },
 }
@@ -64,95 +64,95 @@ impl fmt::Display for Admin {
     }
 }
 
-/// What an admin can ask of any node.
+/// Admin operations, available on every node.
 ///
-/// Answers are about the whole cluster, whichever node is asked. A call that changes something returns once that
-/// has happened, or with an error that says whether it may still happen. Any call may be dropped at any point; a
-/// change that was begun takes its course.
+/// Responses cover the whole cluster, whichever node is queried. A mutating call returns once the change has taken
+/// effect, or with an error that says whether it still may. Any call can be cancelled at any point; a change that has
+/// started continues.
 pub trait AdminGateway: Clone + Send + Sync + 'static {
     /// The bytes of a backup.
     type BackupContent: Stream<Item = Result<Bytes, Error>> + Send + 'static;
 
-    /// How the cluster and its nodes are. Needs no leader.
+    /// Returns cluster and node status. Works without a leader.
     fn status(&self) -> impl Future<Output = Result<ClusterStatus, Error>> + Send;
 
-    /// Gives a node a vote, or takes it.
+    /// Promotes or demotes a node.
     fn set_vote(&self, admin: Admin, request: SetVote) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// Takes a node out of the cluster.
+    /// Removes a node from the cluster.
     fn remove_node(
         &self,
         admin: Admin,
         request: RemoveNode,
     ) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// Lets a node that has joined take the place of another, which leaves.
+    /// Replaces a node with one that has already joined.
     fn replace_node(
         &self,
         admin: Admin,
         request: ReplaceNode,
     ) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// Lets another node lead. Returns which one does.
+    /// Transfers leadership and returns the new leader.
     fn transfer_leadership(
         &self,
         admin: Admin,
         request: TransferLeadership,
     ) -> impl Future<Output = Result<String, Error>> + Send;
 
-    /// Makes a token with which nodes may join.
+    /// Creates a join token.
     fn issue_token(
         &self,
         admin: Admin,
         request: IssueToken,
     ) -> impl Future<Output = Result<IssuedToken, Error>> + Send;
 
-    /// The tokens that stand.
+    /// Lists the join tokens.
     fn tokens(&self) -> impl Future<Output = Result<Vec<Token>, Error>> + Send;
 
-    /// Takes the token of this id back.
+    /// Revokes the token with this id.
     fn revoke_token(&self, admin: Admin, id: String) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Every backend that was ever attached, in the order in which they were.
     fn backends(&self) -> impl Future<Output = Result<Vec<Backend>, Error>> + Send;
 
-    /// Begins a step in a backend's life. Returns once the cluster has taken it up; the leader carries it out.
+    /// Starts a backend lifecycle action. Returns once it is committed; the leader carries it out.
     fn change_backend(
         &self,
         admin: Admin,
         request: ChangeBackend,
     ) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// How far the drains have come.
+    /// Returns the progress of each drain.
     fn drains(&self) -> impl Future<Output = Result<Vec<Drain>, Error>> + Send;
 
-    /// What cannot be read any more, or could not without a backend.
+    /// Lists objects and uploads that are unreadable, or would be without a given backend.
     fn losses(&self, request: ListLosses) -> impl Future<Output = Result<LossPage, Error>> + Send;
 
-    /// Tries out from this node what the provider of a backend can do.
+    /// Detects the capabilities of a backend's provider, from this node.
     fn probe_backend(
         &self,
         admin: Admin,
         backend: String,
     ) -> impl Future<Output = Result<Probe, Error>> + Send;
 
-    /// What the background jobs do, and what they hold back.
+    /// Lists the background jobs and their deferred work.
     fn jobs(&self) -> impl Future<Output = Result<Vec<Job>, Error>> + Send;
 
-    /// Pauses, resumes or wakes a job.
+    /// Pauses, resumes or triggers a job.
     fn control_job(
         &self,
         admin: Admin,
         request: ControlJob,
     ) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// What waits to be deleted or swept, and why.
+    /// Returns pending deletions and sweeps, and what blocks them.
     fn garbage(&self) -> impl Future<Output = Result<Garbage, Error>> + Send;
 
     /// The cluster-wide settings.
     fn settings(&self) -> impl Future<Output = Result<Settings, Error>> + Send;
 
-    /// Puts other settings in the place of those that the admin has seen, or says what that would change.
+    /// Replaces the settings if their revision is the expected one, or previews the changes.
     fn apply_settings(
         &self,
         admin: Admin,
@@ -163,20 +163,20 @@ pub trait AdminGateway: Clone + Send + Sync + 'static {
     fn backup(&self, admin: Admin)
     -> impl Future<Output = Result<Backup<Self::BackupContent>, Error>> + Send;
 
-    /// Notes that a backup is kept where it is to be. Until then it does not count, and what an earlier one needs
-    /// stays.
+    /// Confirms that a backup is safely stored. Until then it does not count, and data that an earlier backup refers to
+    /// is retained.
     fn confirm_backup(&self, admin: Admin, index: u64) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// What the nodes know, and what of it is switched on.
+    /// Returns the active feature level and the levels that each node supports.
     fn upgrade(&self) -> impl Future<Output = Result<Upgrade, Error>> + Send;
 
-    /// Switches on what all nodes know; refused while one of them knows less than another, or is not heard of.
+    /// Activates the newest feature level. Refused while any node is unreachable or does not support it.
     fn finalize_upgrade(&self, admin: Admin) -> impl Future<Output = Result<Upgrade, Error>> + Send;
 
-    /// The earlier lives that are in quarantine, or are still being swept after that.
+    /// Lists earlier incarnations that are quarantined or still being swept.
     fn quarantines(&self) -> impl Future<Output = Result<Vec<Quarantine>, Error>> + Send;
 
-    /// Lets what no object refers to be deleted of an earlier life.
+    /// Ends the quarantine of an incarnation, so that its unreferenced data is deleted.
     fn end_quarantine(
         &self,
         admin: Admin,
@@ -186,19 +186,19 @@ pub trait AdminGateway: Clone + Send + Sync + 'static {
     /// The last rebuild of the metadata from the backends.
     fn rebuild(&self) -> impl Future<Output = Result<Rebuild, Error>> + Send;
 
-    /// A page of what it has found; empty after the last.
+    /// Returns a page of the rebuild report. An empty page marks the end.
     fn findings(&self, request: ListFindings) -> impl Future<Output = Result<Vec<Finding>, Error>> + Send;
 
-    /// Lets the rebuilt cluster take writes and delete garbage.
+    /// Accepts the rebuild, enabling writes and garbage collection.
     fn accept_rebuild(&self, admin: Admin) -> impl Future<Output = Result<Rebuild, Error>> + Send;
 
-    /// Removes an accepted rebuild and its findings from the metadata. Returns it once more.
+    /// Deletes an accepted rebuild and its report from the metadata. Returns the deleted record.
     fn forget_rebuild(&self, admin: Admin) -> impl Future<Output = Result<Rebuild, Error>> + Send;
 
-    /// Broken invariants that were recorded, oldest first.
+    /// Lists recorded invariant violations, oldest first.
     fn incidents(&self) -> impl Future<Output = Result<Vec<Incident>, Error>> + Send;
 
-    /// Removes the record of one that was looked into.
+    /// Deletes an incident record.
     fn dismiss_incident(
         &self,
         admin: Admin,

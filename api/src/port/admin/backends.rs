@@ -1,10 +1,10 @@
 use serde::Serialize;
 
-/// Where a backend stands in its life.
+/// Lifecycle state of a backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BackendState {
-    /// A newer release knows.
+    /// A value from a newer release.
     #[default]
     Unknown,
     /// Nodes are reading its identity.
@@ -17,7 +17,7 @@ pub enum BackendState {
     Removed,
 }
 
-/// A place for bytes, and what lies there.
+/// A storage backend and its usage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Backend {
     /// Its name.
@@ -26,22 +26,22 @@ pub struct Backend {
     pub id: u32,
     /// `fs`, `s3` or `memory`.
     pub kind: String,
-    /// Where it stands in its life.
+    /// Lifecycle state.
     pub state: BackendState,
-    /// Copies that lie there.
+    /// Number of replicas on the backend.
     pub replicas: u64,
     /// Their bytes as stored.
     pub stored_bytes: u64,
-    /// Attempts that wait for their deletion.
+    /// Attempts waiting to be deleted.
     pub garbage: u64,
-    /// Bytes that these may occupy.
+    /// Upper bound on their size in bytes.
     pub garbage_bytes: u64,
-    /// Bytes that are held for writes under its quota.
+    /// Bytes reserved for writes under its quota.
     pub reserved_bytes: u64,
-    /// Most that stored, garbage and reserved bytes may add up to; 0 without a quota.
+    /// Limit on the sum of stored, garbage and reserved bytes; 0 if there is no quota.
     pub quota_bytes: u64,
     /// Nodes that can write to it.
     pub usable_from: Vec<String>,
-    /// Nodes that are heard of and cannot.
+    /// Reachable nodes that cannot write to it.
     pub unusable_from: Vec<String>,
 }

@@ -1,68 +1,68 @@
 use serde::Serialize;
 
-/// A step in a backend's life.
+/// A backend lifecycle action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackendAction {
-    /// A newer release knows.
+    /// A value from a newer release.
     Unknown,
-    /// Enters it again after its removal, or writes an identity that is missing.
+    /// Reattach the backend after its removal, or rewrite its missing identity.
     Attach,
-    /// Moves its copies elsewhere.
+    /// Move its replicas to other backends.
     Drain,
-    /// The same, and removes it then.
+    /// Drain the backend, then remove it.
     DrainAndRemove,
-    /// Ends a drain: it takes new objects again.
+    /// Cancel a drain, so that the backend accepts new objects again.
     Cancel,
-    /// Removes it; refused while it holds copies.
+    /// Remove the backend. Refused while it holds replicas.
     Remove,
-    /// Removes it with all that lies there, last copies too. Refused unless it is fenced.
+    /// Remove the backend with all its data, including last replicas. Refused unless it is fenced.
     Abandon,
-    /// Drains a dead one and refuses writes under way too, so that none adds to its losses. Can be cancelled.
+    /// Drain a failed backend and also reject in-flight writes to it, so that losses cannot grow. Can be cancelled.
     Fence,
 }
 
-/// Begins a step in a backend's life.
+/// Starts a backend lifecycle action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeBackend {
     /// Its name.
     pub backend: String,
-    /// The step.
+    /// The action.
     pub action: BackendAction,
 }
 
-/// How far the drain of a backend has come.
+/// Progress of a backend drain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Drain {
     /// Its name.
     pub backend: String,
     /// Whether it is removed at the end.
     pub removes: bool,
-    /// Whether its copies are forgotten instead of moved.
+    /// Whether its replicas are abandoned instead of moved.
     pub abandons: bool,
-    /// Copies that lay there at the beginning.
+    /// Replicas on the backend when the drain started.
     pub replicas: u64,
-    /// Copies that lie there now.
+    /// Replicas on the backend now.
     pub replicas_left: u64,
-    /// Their bytes at the beginning.
+    /// Bytes on the backend when the drain started.
     pub bytes: u64,
-    /// Their bytes now.
+    /// Bytes on the backend now.
     pub bytes_left: u64,
-    /// Time until the last copy has left, at the mean pace so far.
+    /// Estimated time until the last replica has moved, at the average rate so far.
     pub remaining_ms: Option<u64>,
-    /// What stands between it and its end, for people.
+    /// Human-readable reasons why the drain is waiting.
     pub waits_for: Vec<String>,
 }
 
-/// Asks for a page of what is lost.
+/// Requests a page of lost objects and uploads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListLosses {
-    /// A backend that is taken for gone.
+    /// A backend to treat as lost.
     pub without: Option<String>,
     /// Empty, or `next` of the page before.
     pub from: String,
 }
 
-/// A page of what is lost.
+/// A page of lost objects and uploads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LossPage {
     /// May be empty although more follows.
@@ -71,14 +71,14 @@ pub struct LossPage {
     pub next: Option<String>,
 }
 
-/// A version or an upload that cannot be read whole.
+/// An object version or upload that cannot be read completely.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Loss {
     /// Its bucket.
     pub bucket: String,
     /// Its key.
     pub key: String,
-    /// The version, as S3 names it; none of an upload that is not complete.
+    /// S3 version id; absent for an incomplete upload.
     pub version: Option<String>,
     /// Bytes of it that are missing.
     pub bytes: u64,

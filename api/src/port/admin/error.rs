@@ -1,26 +1,26 @@
-/// Why an admin's call did not do what it should. Closed: each surface says what each one is in its protocol.
-/// The words are for people and name what they are about.
+/// Failure of an admin call. The enum is closed, so that each protocol maps every variant. Messages are human-readable
+/// and name the affected resource.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The request makes no sense.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
     /// What it names does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// It would do harm, or cannot be done as things are. Nothing was changed.
+    /// The request is unsafe or impossible in the current state. Nothing was changed.
     #[error("{0}")]
     Refused(String),
-    /// Something else was changed since the admin has looked. Nothing was changed by this call.
+    /// Conflict with a concurrent change. This call changed nothing.
     #[error("{0}")]
     Changed(String),
-    /// It was taken, and has not happened everywhere within the time that was given. It still may.
+    /// Accepted, but not in effect everywhere before the timeout. It may still complete.
     #[error("{0}")]
     Late(String),
-    /// Nobody leads, or the node cannot answer yet. A change may or may not happen.
+    /// There is no leader, or the node is not ready. A change may or may not take effect.
     #[error("{0}")]
     Unavailable(String),
-    /// Something that should not happen did; the node's log says more.
+    /// An unexpected error; see the node's log.
     #[error("{0}")]
     Internal(String),
 }

@@ -2,33 +2,33 @@ use serde::Serialize;
 
 use super::Hold;
 
-/// What waits to be deleted or swept.
+/// Pending deletions and sweeps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Garbage {
-    /// By backend, removed ones left out.
+    /// One entry per backend, excluding removed ones.
     pub backends: Vec<BackendGarbage>,
-    /// Dead contents that are still to be taken apart; counted up to 10,000.
+    /// Deleted objects and uploads whose rows are yet to be reclaimed; counted up to 10,000.
     pub releases: u64,
-    /// Sessions that are open, or of which something is left.
+    /// Sessions that are open or still need cleanup.
     pub sessions: Vec<Session>,
-    /// What collection, release and sweeps hold back.
+    /// Work deferred by the collect, release and sweep jobs.
     pub held: Vec<Hold>,
 }
 
-/// What waits on one backend.
+/// Pending deletions and sweeps on one backend.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct BackendGarbage {
     /// Its name.
     pub backend: String,
-    /// Attempts that wait for their deletion.
+    /// Attempts waiting to be deleted.
     pub attempts: u64,
-    /// Bytes that these may occupy.
+    /// Upper bound on their size in bytes.
     pub bytes: u64,
-    /// When the oldest died, in milliseconds since 1970.
+    /// When the oldest became garbage, in milliseconds since 1970.
     pub oldest_ms: Option<u64>,
-    /// Sealed epochs that were not swept there yet.
+    /// Fenced epochs waiting for their first sweep on this backend.
     pub first_sweeps: u64,
-    /// Those that wait for their second sweep.
+    /// Fenced epochs waiting for their second sweep.
     pub second_sweeps: u64,
 }
 
@@ -39,16 +39,16 @@ pub struct Session {
     pub id: u64,
     /// Its node.
     pub node: String,
-    /// Whether it has ended.
+    /// Whether the session is fenced, that is, has ended.
     pub sealed: bool,
-    /// Of an open one: what died after this log index is kept for its reads.
+    /// For an open session: data deleted after this log index is retained for its reads.
     pub horizon: Option<u64>,
-    /// Epochs that take new attempts.
+    /// Epochs that accept new attempts.
     pub open_epochs: u64,
-    /// Epochs that wait for attempts under way.
+    /// Epochs waiting for in-flight attempts.
     pub closing_epochs: u64,
-    /// Epochs that wait for a sweep.
+    /// Fenced epochs waiting for a sweep.
     pub sealed_epochs: u64,
-    /// Epochs of an earlier life, which wait for an admin.
+    /// Epochs of an earlier incarnation, retained until an admin ends the quarantine.
     pub quarantined_epochs: u64,
 }

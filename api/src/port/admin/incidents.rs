@@ -1,13 +1,13 @@
 use serde::Serialize;
 
-/// A broken invariant that was recorded. The command that met it was rejected, and nothing was changed by it.
+/// A recorded invariant violation. The command that detected it was rejected and changed nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Incident {
     /// Where in the log it was found.
     pub id: String,
     /// Which invariant, in one word.
     pub kind: String,
-    /// What was found, with the ids concerned.
+    /// Details of the violation, with the ids involved.
     pub detail: String,
     /// When, in milliseconds since 1970.
     pub at_ms: u64,

@@ -1,39 +1,39 @@
 use serde::Serialize;
 
-/// What an admin asks of a job.
+/// An operation on a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobAction {
-    /// A newer release knows.
+    /// A value from a newer release.
     Unknown,
-    /// It begins no more work, whoever leads.
+    /// Start no new work, even after a leader change.
     Pause,
-    /// It goes on.
+    /// Resume a paused job.
     Resume,
-    /// It does not wait for its next turn.
+    /// Run now instead of waiting for the schedule.
     Run,
 }
 
-/// Pauses, resumes or wakes a job.
+/// Pauses, resumes or triggers a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControlJob {
     /// Its name.
     pub job: String,
-    /// What it is to do.
+    /// The operation.
     pub action: JobAction,
 }
 
-/// Work that is held back, or that has failed and is tried again.
+/// Work that is deferred, or that failed and will be retried.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Hold {
-    /// The backend that it is about.
+    /// The affected backend.
     pub backend: Option<String>,
-    /// Why, for people.
+    /// Human-readable reason.
     pub reason: String,
-    /// How many items at least; 0 where they were not counted.
+    /// Lower bound on the number of items; 0 if not counted.
     pub items: u64,
 }
 
-/// A background job. What it has done is counted by the leader, from its election.
+/// A background job. The leader keeps the counters, starting from its election.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Job {
     /// Its name.
@@ -44,16 +44,16 @@ pub struct Job {
     pub paused: Option<String>,
     /// Whether it is in the middle of a pass.
     pub running: bool,
-    /// Passes that have ended.
+    /// Completed passes.
     pub passes: u64,
-    /// When the last one did, in milliseconds since 1970.
+    /// When the last pass completed, in milliseconds since 1970.
     pub last_pass_ms: Option<u64>,
-    /// Items that it has dealt with.
+    /// Items processed.
     pub items: u64,
-    /// Bytes that it has moved or freed.
+    /// Bytes moved or freed.
     pub bytes: u64,
-    /// Items that are left, where it knows.
+    /// Items remaining, if known.
     pub remaining: Option<u64>,
-    /// What it holds back.
+    /// Deferred work.
     pub held: Vec<Hold>,
 }

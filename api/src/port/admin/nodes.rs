@@ -6,29 +6,29 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Vote {
-    /// A newer release knows.
+    /// A value from a newer release.
     #[default]
     Unknown,
-    /// As the leader finds it good.
+    /// The leader decides.
     Automatic,
-    /// As soon as it has caught up.
+    /// Voter, as soon as it has caught up.
     Voter,
-    /// It serves clients without one.
+    /// Non-voter; still serves clients.
     Learner,
 }
 
-/// Gives a node a vote, or takes it.
+/// Promotes or demotes a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SetVote {
     /// Its name.
     pub node: String,
-    /// What is wished for.
+    /// The requested setting.
     pub vote: Vote,
-    /// How long to wait until it is so, in milliseconds.
+    /// How long to wait for the change to take effect, in milliseconds.
     pub wait_ms: u64,
 }
 
-/// Takes a node out of the cluster.
+/// Removes a node from the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RemoveNode {
     /// Its name.
@@ -37,43 +37,43 @@ pub struct RemoveNode {
     pub wait_ms: u64,
 }
 
-/// Lets a node take the place of another, which leaves.
+/// Replaces a node with another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplaceNode {
-    /// Who leaves, dead or alive.
+    /// The node to remove; it need not be running.
     pub old: String,
-    /// Who has joined.
+    /// The replacement, which must already have joined.
     pub new: String,
     /// How long to wait until the old one is gone, in milliseconds.
     pub wait_ms: u64,
 }
 
-/// Lets another node lead.
+/// Transfers leadership to another node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransferLeadership {
-    /// Who; whoever has the most of the log where nobody is named.
+    /// The new leader. Defaults to the node with the most up-to-date log.
     pub to: Option<String>,
     /// How long the change may take, in milliseconds.
     pub wait_ms: u64,
 }
 
-/// Makes a token with which instances may join.
+/// Creates a join token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IssueToken {
-    /// The only name that may join with it.
+    /// If set, only a node with this name can use the token.
     pub name: Option<String>,
-    /// How many instances may.
+    /// Number of instances that can join with the token.
     pub uses: u32,
-    /// How long it holds, in milliseconds.
+    /// Validity period, in milliseconds.
     pub lifetime_ms: u64,
 }
 
-/// A token that was made. Nobody can be told its text again.
+/// A newly created token. Its text cannot be retrieved again.
 #[derive(Clone, Default, PartialEq, Eq, Serialize)]
 pub struct IssuedToken {
-    /// What an instance shows. A secret.
+    /// The secret that a joining instance presents.
     pub token: String,
-    /// By what it is known to the cluster.
+    /// Token id, used to list and revoke it.
     pub id: String,
     /// When it ends, in milliseconds since 1970.
     pub expires_ms: u64,
@@ -90,11 +90,11 @@ impl fmt::Debug for IssuedToken {
 /// A token as the cluster knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Token {
-    /// By what it is known.
+    /// Token id.
     pub id: String,
-    /// The only name that may join with it.
+    /// If set, only a node with this name can use the token.
     pub name: Option<String>,
-    /// How many instances still may.
+    /// Remaining uses.
     pub uses: u32,
     /// When it ends, in milliseconds since 1970.
     pub expires_ms: u64,

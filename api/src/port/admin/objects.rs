@@ -43,21 +43,21 @@ pub struct ObjectStat {
 pub struct StoredBlob {
     /// Its id, 32 hex digits.
     pub id: String,
-    /// Place of its first byte in the object.
+    /// Offset of its first byte in the object.
     pub offset: u64,
-    /// In bytes of the object.
+    /// Plaintext length in bytes.
     pub length: u64,
-    /// In bytes as stored.
+    /// Stored length in bytes.
     pub stored: u64,
     /// CRC64-NVME of the bytes as stored, 16 hex digits.
     pub crc64: String,
     /// `clear` or `aes-256-gcm`.
     pub suite: String,
-    /// Bytes that are sealed together.
+    /// Encryption chunk size in bytes.
     pub chunk_size: u64,
     /// Version of the bucket's key that wraps its data key; `None` where it is clear.
     pub key_version: Option<u32>,
-    /// Whether copies are missing.
+    /// Whether the blob is under-replicated.
     pub short: bool,
     /// Its copies.
     pub replicas: Vec<StoredReplica>,
@@ -67,12 +67,12 @@ pub struct StoredBlob {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicaState {
-    /// A newer release knows.
+    /// A value from a newer release.
     #[default]
     Unknown,
     /// It was verified, and nothing is known against it.
     Present,
-    /// Something speaks against it.
+    /// Suspected to be missing or damaged.
     Suspect,
     /// Its bytes are being deleted.
     Removing,

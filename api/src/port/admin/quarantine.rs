@@ -1,16 +1,16 @@
 use serde::Serialize;
 
-/// An earlier life of the cluster of which everything is kept, also what no object refers to.
+/// An earlier incarnation whose data is retained even if no object refers to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Quarantine {
-    /// The earlier life.
+    /// The quarantined incarnation.
     pub incarnation: u32,
-    /// The one that a restore or a recovery has begun after it.
+    /// The incarnation that a restore or recovery started after it.
     pub followed_by: u32,
-    /// Until when the cluster knows what happened in the earlier life, in milliseconds since 1970.
+    /// Time up to which the metadata covers the quarantined incarnation, in milliseconds since 1970.
     pub known_until_ms: u64,
-    /// Its epochs that the cluster knows and has not swept. There may be others.
+    /// Its known epochs that have not been swept. There may be others.
     pub epochs: u64,
-    /// When an admin has ended it, in milliseconds since 1970; `None` while it stands.
+    /// When an admin ended the quarantine, in milliseconds since 1970; `None` while it is active.
     pub ended_ms: Option<u64>,
 }

@@ -5,11 +5,11 @@ use serde::Serialize;
 pub struct Rebuild {
     /// When it was made, in milliseconds since 1970.
     pub began_ms: u64,
-    /// The last entry of the backup that it began with, if it did.
+    /// Last log index of the backup that the rebuild started from, if any.
     pub backup_index: Option<u64>,
     /// When an admin accepted it, in milliseconds since 1970. Until then the cluster is read-only.
     pub accepted_ms: Option<u64>,
-    /// What it has found, by kind.
+    /// Number of report entries of each kind.
     pub findings: Vec<FindingCount>,
 }
 
@@ -20,7 +20,7 @@ pub struct FindingCount {
     pub kind: String,
     /// How many.
     pub count: u64,
-    /// What the kind means, for people.
+    /// Human-readable description of the kind.
     pub meaning: String,
 }
 
@@ -29,31 +29,31 @@ pub struct FindingCount {
 pub struct ListFindings {
     /// Name of their kind.
     pub kind: String,
-    /// The number of the last one that is known.
+    /// Number of the last entry already received.
     pub after: Option<u64>,
 }
 
-/// Something that a rebuild has found, as far as it could tell what it is.
+/// An entry of the rebuild report. Fields that the rebuild could not determine are `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Finding {
     /// Name of its kind.
     pub kind: String,
-    /// Its place among those of the kind.
+    /// Sequence number within the kind.
     pub number: u64,
     /// Name of the bucket.
     pub bucket: Option<String>,
     /// The object's key.
     pub key: Option<String>,
-    /// Of a part: the upload, as S3 names it.
+    /// For a part: the S3 upload id.
     pub upload: Option<String>,
-    /// Of a part: its number.
+    /// For a part: the part number.
     pub part: Option<u32>,
-    /// Names the write: the id of its first blob.
+    /// Identifies the write: the id of its first blob.
     pub write: Option<String>,
     /// Length in bytes.
     pub size: Option<u64>,
     /// When it was written, in milliseconds since 1970.
     pub written_ms: Option<u64>,
-    /// What else there is to say, for people.
+    /// Human-readable details.
     pub detail: String,
 }

@@ -5,11 +5,11 @@ use serde::Serialize;
 /// The cluster-wide settings, without their secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Settings {
-    /// Index of the log entry that took them.
+    /// Index of the log entry that committed these settings.
     pub revision: u64,
-    /// When that was, in milliseconds since 1970.
+    /// When they were committed, in milliseconds since 1970.
     pub taken_ms: u64,
-    /// The node whose file they were, or through which an admin gave them.
+    /// The node whose configuration file they came from, or through which an admin applied them.
     pub taken_by: String,
     /// What differs from the defaults, as YAML.
     pub yaml: String,
@@ -18,7 +18,7 @@ pub struct Settings {
 /// A key that has two values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Difference {
-    /// Dotted path; items of lists by their names.
+    /// Dotted path; list items are identified by name.
     pub key: String,
     /// The one value; `None` where it is not set. Never a secret.
     pub before: Option<String>,
@@ -29,23 +29,23 @@ pub struct Difference {
 /// What to do with settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ApplyMode {
-    /// Say what they would change.
+    /// Report the changes without applying them.
     #[default]
     Preview,
-    /// Put them in the place of those that hold.
+    /// Replace the current settings.
     Replace,
 }
 
-/// Other settings.
+/// A request to replace the settings.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ApplySettings {
-    /// YAML of the cluster-wide part of a configuration, secrets included, variables filled in.
+    /// The cluster-wide part of a configuration as YAML, including secrets, with variables expanded.
     pub yaml: String,
     /// The revision that the admin has seen.
     pub seen: u64,
     /// What to do with them.
     pub mode: ApplyMode,
-    /// How long to wait until the nodes go by them, in milliseconds.
+    /// How long to wait for the nodes to apply the settings, in milliseconds.
     pub wait_ms: u64,
 }
 
@@ -58,15 +58,15 @@ impl fmt::Debug for ApplySettings {
     }
 }
 
-/// What became of other settings.
+/// Result of applying or previewing settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct SettingsApplied {
-    /// The revision of those that hold now.
+    /// Revision of the current settings.
     pub revision: u64,
     /// What was changed, or would be.
     pub changes: Vec<Difference>,
-    /// Those of the keys that a node takes over at its next start.
+    /// Changed keys that take effect at a node's next restart.
     pub at_restart: Vec<String>,
-    /// Nodes that do not go by them yet.
+    /// Nodes that have not applied the settings yet.
     pub waiting_for: Vec<String>,
 }

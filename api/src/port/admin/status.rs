@@ -3,54 +3,54 @@ use serde::Serialize;
 use super::nodes::Vote;
 use super::settings::Difference;
 
-/// How a cluster is, as far as the node that was asked can tell.
+/// Cluster status as seen by the queried node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ClusterStatus {
-    /// Drawn when the cluster was founded, 32 hex digits.
+    /// Cluster id, generated at creation; 32 hex digits.
     pub cluster: String,
-    /// Raised by each restore and forced recovery.
+    /// Increased by each restore and forced recovery.
     pub incarnation: u32,
-    /// Which behaviour is switched on.
+    /// The active feature level.
     pub feature_level: u32,
-    /// The node that answers.
+    /// The node that served this request.
     pub answered_by: String,
-    /// The node that leads, if one is known.
+    /// The leader, if known.
     pub leader: Option<String>,
     /// The newest term that the answering node knows.
     pub term: u64,
     /// The nodes of the cluster.
     pub nodes: Vec<NodeStatus>,
-    /// What is not as it should be; empty where all is well.
+    /// Open problems; empty if the cluster is healthy.
     pub problems: Vec<Problem>,
 }
 
-/// Something that is not as it should be.
+/// An open problem.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Problem {
     /// The node that has it; `None` where it is the cluster's.
     pub node: Option<String>,
-    /// In words.
+    /// Human-readable description.
     pub what: String,
 }
 
-/// What a node is to the cluster.
+/// Raft role of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Nobody says, or a newer release does.
+    /// Not reported, or a value from a newer release.
     #[default]
     Unknown,
-    /// It leads.
+    /// The current leader.
     Leader,
-    /// It has a vote and follows.
+    /// A voter that is not the leader.
     Follower,
-    /// It has no vote.
+    /// A non-voter.
     Learner,
-    /// It is getting a vote. Until it has it, no node that votes or is to vote should be switched off.
+    /// Being promoted to voter. Until that completes, no current or future voter should be shut down.
     Promoting,
 }
 
-/// How a node is.
+/// Status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct NodeStatus {
     /// Its name.
@@ -59,43 +59,43 @@ pub struct NodeStatus {
     pub id: u64,
     /// What it is to the cluster.
     pub role: Role,
-    /// Whether the leader hears of it.
+    /// Whether the leader can reach the node.
     pub reachable: bool,
-    /// Whether it is to have a vote.
+    /// Whether the node should be a voter.
     pub vote: Vote,
-    /// It is being taken out of the cluster.
+    /// Whether the node is being removed from the cluster.
     pub leaving: bool,
-    /// Where its peers reach it; empty where nobody has said it.
+    /// Peer address; empty if unknown.
     pub address: String,
-    /// What it said of itself last; `None` where the leader never heard of it, or nobody leads.
+    /// The node's latest report; `None` if the leader has received none, or there is no leader.
     pub report: Option<NodeReport>,
 }
 
-/// What a node said of itself.
+/// A node's self-reported status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct NodeReport {
     /// How long ago, in milliseconds.
     pub age_ms: u64,
     /// Log entries that others have applied and it had not.
     pub lag: u64,
-    /// Release that it runs.
+    /// Holdfast version of the node.
     pub version: String,
-    /// Since its process began, in milliseconds.
+    /// Process uptime, in milliseconds.
     pub uptime_ms: u64,
     /// Free bytes of the file system of its data directory.
     pub disk_free: u64,
     /// All bytes of it.
     pub disk_total: u64,
-    /// How far its clock is ahead of the leader's, in milliseconds; the way of the report is in it.
+    /// How far the node's clock is ahead of the leader's, in milliseconds. Includes the report's transit time.
     pub clock_offset_ms: i64,
-    /// Where it serves S3.
+    /// S3 listen address.
     pub s3_address: String,
-    /// Revision of the settings that it goes by.
+    /// Revision of the settings in effect on the node.
     pub settings_revision: u64,
-    /// Where its file says otherwise than the settings of the cluster: those before, the file after.
+    /// Keys whose value in the configuration file (`after`) differs from the cluster settings (`before`).
     pub drift: Vec<Difference>,
-    /// Keys of the settings that it takes over at its next start.
+    /// Settings keys that take effect at the node's next restart.
     pub awaiting_restart: Vec<String>,
-    /// Keys of buckets that are in use and that it cannot open.
+    /// Number of bucket keys in use that the node cannot unwrap.
     pub keys_locked: u64,
 }

@@ -1,15 +1,15 @@
 use serde::Serialize;
 
-/// What the nodes know, and what of it is switched on.
+/// The active feature level and the levels that each node supports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Upgrade {
-    /// What is switched on.
+    /// The active feature level.
     pub feature_level: u32,
     /// The newest level that any node knows: what the level can be raised to once all know it.
     pub newest_level: u32,
     /// The nodes of the cluster.
     pub nodes: Vec<NodeLevels>,
-    /// What the levels above the present one switch on, as far as the node that answers knows them.
+    /// Features of the levels above the active one, as far as the responding node knows them.
     pub features: Vec<LevelFeature>,
 }
 
@@ -18,13 +18,13 @@ pub struct Upgrade {
 pub struct NodeLevels {
     /// Its name.
     pub name: String,
-    /// Release that it runs; empty where that is not known.
+    /// Holdfast version of the node; empty if unknown.
     pub version: String,
     /// The oldest level with which it works; 0 where it does not say.
     pub oldest_level: u32,
     /// The newest one.
     pub newest_level: u32,
-    /// Why the level cannot be raised because of it; `None` where it does not stand in the way.
+    /// Why this node blocks raising the level; `None` if it does not.
     pub holds_back: Option<String>,
 }
 
@@ -33,6 +33,6 @@ pub struct NodeLevels {
 pub struct LevelFeature {
     /// The level.
     pub level: u32,
-    /// In words.
+    /// Human-readable description.
     pub what: String,
 }
