@@ -1,4 +1,4 @@
-//! The secrets of backends, which stay on their node.
+//! Backend credentials. They are node-local and never replicated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! From merged layers to checked values, collecting every problem on the way.
+//! Checks the merged layers against the schema and collects every problem.
 
 use std::collections::BTreeMap;
 
@@ -90,7 +90,7 @@ impl<'a> Check<'a> {
             self.report(
                 raw.tag(),
                 &join(parent, other),
-                format!("means the same as {path}; give one of them"),
+                format!("is an alias of {path}; set only one of them"),
             );
         }
         let value = self.present(key, raw, &path, voice);
@@ -225,13 +225,14 @@ impl<'a> Check<'a> {
                 read(form, expanded.as_deref().unwrap_or(text)).map_err(|why| match form {
                     Form::Secret => why,
                     // What a variable holds may be secret; the file's own text is shown instead.
-                    _ if expanded.is_some() => format!("the value of {} is wrong: {why}", shown(text)),
-                    _ => format!("{} is wrong: {why}", shown(text)),
+                    _ if expanded.is_some() => format!("the value of {} is invalid: {why}", shown(text)),
+                    _ => format!("{} is invalid: {why}", shown(text)),
                 })
             }
             (Form::Flag, Raw::Bool(_, flag)) => Ok(Value::Flag(*flag)),
             (Form::Count(..) | Form::Size(..), Raw::Num(_, number)) if !is_float(number) => {
-                let read = |text: String| read(form, &text).map_err(|why| format!("{text} is wrong: {why}"));
+                let read =
+                    |text: String| read(form, &text).map_err(|why| format!("{text} is invalid: {why}"));
                 number_text(raw).map_or_else(|| Err(expected(form).to_owned()), read)
             }
             (Form::Ratio, Raw::Num(_, number)) => {

@@ -1,4 +1,4 @@
-//! What every node of a cluster must agree on.
+//! Cluster-wide settings, which must be the same on every node.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,7 +1,6 @@
-//! Where two texts of cluster-wide settings say otherwise, key by key and without secrets.
+//! Key-by-key diff of two cluster settings documents, with secrets redacted.
 //!
-//! Items of lists are compared with the item of the same name, so that a user who was added is one difference
-//! and not one of the whole list.
+//! List items are matched by name, so adding a user is one difference instead of a change to the whole list.
 
 use super::effective::{REDACTED, written};
 use super::schema::{Change, Key, Scope};

@@ -1,4 +1,4 @@
-//! The cluster-wide settings as a text that can be read again: what the cluster keeps of a file.
+//! Serializes the cluster-wide settings to the document that the cluster stores, and parses it back.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

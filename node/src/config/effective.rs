@@ -1,4 +1,4 @@
-//! The configuration as it takes effect: defaults filled in, secrets left out.
+//! Prints the effective configuration, with defaults filled in and secrets redacted.
 
 use std::fmt::{self, Write};
 

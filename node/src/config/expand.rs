@@ -1,9 +1,8 @@
-//! `${VAR}` in a scalar.
+//! Expands `${VAR}` in scalar values.
 //!
-//! Works on parsed scalars, never on the text of the file, so that what a variable holds cannot
-//! change the structure of the file. `$$` is a dollar; a dollar before anything else stands for
-//! itself, so that secrets such as `a$b` and hashes such as `$2y$10$…` need no escape unless they
-//! hold `$$` or `${`.
+//! Expansion runs on parsed scalars, not on the file's text, so a variable cannot change the structure of the
+//! file. `$$` is a literal dollar sign, as is a dollar sign before anything but `{` or `$`. Secrets such as
+//! `a$b` and hashes such as `$2y$10$…` therefore need no escaping unless they contain `$$` or `${`.
 
 /// Finds the value of an environment variable.
 pub(crate) type Environment<'a> = &'a dyn Fn(&str) -> Result<String, EnvironmentError>;
@@ -52,7 +51,7 @@ pub(crate) fn expand(text: &str, environment: Environment<'_>) -> Result<Option<
                     &from[end + 1..]
                 }
                 None => {
-                    problems.push("a ${ is not closed; a literal dollar is written $$".to_owned());
+                    problems.push("unclosed ${; write $$ for a literal dollar sign".to_owned());
                     ""
                 }
             },
@@ -81,8 +80,8 @@ fn lookup(name: &str, environment: Environment<'_>) -> Result<String, String> {
             .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
     {
         return Err(format!(
-            "${{{name}}} does not name an environment variable (letters, digits and _; no defaults); \
-             a literal dollar is written $$"
+            "${{{name}}} is not a valid environment variable reference (letters, digits and _ only; no \
+             defaults); write $$ for a literal dollar sign"
         ));
     }
     environment(name).map_err(|error| match error {

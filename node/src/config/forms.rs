@@ -1,5 +1,5 @@
-//! How values are written: sizes, durations, addresses, in the forms that Go programs accept, since
-//! configurations written for them shall work here.
+//! Parses and formats sizes, durations and addresses. The syntax follows Go's, so that configurations written
+//! for the Go programs that Holdfast replaces keep working.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -60,24 +60,26 @@ impl From<(Ipv4Addr, u16)> for ListenAddr {
 
 /// Reads an address to listen on.
 pub(crate) fn parse_address(text: &str) -> Result<ListenAddr, &'static str> {
-    const NO_PORT: &str = "it needs a port, such as :9000";
+    const NO_PORT: &str = "expected a port, such as :9000";
     let (host, port) = text.rsplit_once(':').ok_or(NO_PORT)?;
     if port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(NO_PORT);
     }
-    let port = port.parse().map_err(|_| "a port is a number up to 65535")?;
+    let port = port
+        .parse()
+        .map_err(|_| "the port must be a number up to 65535")?;
     let host = match host.strip_prefix('[').map(|inner| inner.strip_suffix(']')) {
         Some(Some(inner)) => match inner.parse() {
             Ok(ip) => ListenHost::Ip(IpAddr::V6(ip)),
-            Err(_) => return Err("between brackets stands an IPv6 address"),
+            Err(_) => return Err("expected an IPv6 address between the brackets"),
         },
-        Some(None) => return Err("the bracket is not closed"),
+        Some(None) => return Err("missing closing bracket"),
         None if host.is_empty() || host == "*" => ListenHost::Any,
-        None if host.contains(':') => return Err("an IPv6 address stands in brackets, as in [::1]:9000"),
+        None if host.contains(':') => return Err("an IPv6 address must be in brackets, as in [::1]:9000"),
         None => match host.parse() {
             Ok(ip) => ListenHost::Ip(IpAddr::V4(ip)),
             Err(_) if is_host_name(host) => ListenHost::Name(host.to_owned()),
-            Err(_) => return Err("its host is neither an address nor a name"),
+            Err(_) => return Err("the host must be an IP address or a host name"),
         },
     };
     Ok(ListenAddr { host, port })
@@ -85,12 +87,12 @@ pub(crate) fn parse_address(text: &str) -> Result<ListenAddr, &'static str> {
 
 /// Reads an address where somebody listens: as one to listen on, with a host and a port.
 pub(crate) fn parse_endpoint(text: &str) -> Result<ListenAddr, &'static str> {
-    const NOWHERE: &str = "it names a host that others reach, such as node-1.example.com:9100";
+    const NOWHERE: &str = "expected a host that other nodes can reach, such as node-1.example.com:9100";
     let address = parse_address(text)?;
     match address.host {
         ListenHost::Any => Err(NOWHERE),
         ListenHost::Ip(ip) if ip.is_unspecified() => Err(NOWHERE),
-        _ if address.port == 0 => Err("port 0 cannot be reached"),
+        _ if address.port == 0 => Err("the port must not be 0"),
         _ => Ok(address),
     }
 }
@@ -127,19 +129,19 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
     let (number, unit) = text.split_at(digits);
     let unit = unit.trim().to_ascii_lowercase();
     if number.is_empty() {
-        return Err("it is a whole number of bytes, such as 10737418240, 256MB or 10GiB");
+        return Err("expected a whole number of bytes, such as 10737418240, 256MB or 10GiB");
     }
     let Some((_, shift)) = SIZE_UNITS
         .iter()
         .find(|(names, _)| names.contains(&unit.as_str()))
     else {
-        return Err("its unit is one of B, KB, MB, GB, TB, KiB, MiB, GiB, TiB");
+        return Err("the unit must be one of B, KB, MB, GB, TB, KiB, MiB, GiB, TiB");
     };
     number
         .parse::<u64>()
         .ok()
         .and_then(|number| number.checked_mul(1 << shift))
-        .ok_or("it is too large")
+        .ok_or("the size is too large")
 }
 
 /// Writes a number of bytes in the largest unit that is exact.
@@ -171,7 +173,7 @@ const FRACTION_DIGITS: usize = 9;
 
 /// Reads a duration: numbers with units one after the other, such as `1h30m`, `1.5s` or `768h`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, &'static str> {
-    const FORM: &str = "it is a duration with its unit, such as 500ms, 30s, 5m or 1h30m";
+    const FORM: &str = "expected a duration with a unit, such as 500ms, 30s, 5m or 1h30m";
     if text == "0" {
         return Ok(Duration::ZERO);
     }
@@ -196,7 +198,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, &'static str> {
             .find(|(name, _)| *name == unit)
             .map(|(_, nanos)| *nanos);
         let part = unit.and_then(|unit| scale(number, unit)).ok_or(FORM)?;
-        nanos = nanos.checked_add(part).ok_or("it is too long")?;
+        nanos = nanos.checked_add(part).ok_or("the duration is too long")?;
         rest = tail;
     }
     Ok(Duration::from_nanos(nanos))
@@ -253,7 +255,7 @@ pub(crate) fn parse_flag(text: &str) -> Result<bool, &'static str> {
     match text.to_ascii_lowercase().as_str() {
         "true" => Ok(true),
         "false" => Ok(false),
-        _ => Err("it is true or false"),
+        _ => Err("expected true or false"),
     }
 }
 

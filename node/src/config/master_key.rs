@@ -1,4 +1,4 @@
-//! Which master key a configuration names, and whether it can be had.
+//! Finds the configured master key and checks that it can be loaded.
 
 use std::path::PathBuf;
 
@@ -42,7 +42,7 @@ pub(super) fn find(section: &Section, problems: &mut Vec<Problem>) -> Option<Mas
     if section.gives("master_key") && section.gives("master_key_file") {
         problems.push(Problem::new(
             section.path_of("master_key"),
-            "stands beside master_key_file; give one of them",
+            "conflicts with master_key_file; set only one of them",
         ));
     }
     for (key, source) in file.iter().chain(inline.iter()) {

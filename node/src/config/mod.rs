@@ -1,4 +1,4 @@
-//! The configuration of a process: one YAML file, checked as a whole before anything starts.
+//! Process configuration: one YAML file, fully validated before anything starts.
 //!
 //! ```text
 //!  YAML files ──▶ source (figment layers) ──▶ check (schema: forms, ${VAR}, unknown keys)
@@ -7,12 +7,11 @@
 //!                                     build (rules over several keys) ──▶ Config { node, cluster }
 //! ```
 //!
-//! Lives here: what a file may say and what it means. May not: a port, a thread, a folder made; the
-//! only IO is reading the files that a configuration names, and a look at its folders ([`Places`]).
+//! This module defines the keys and their meaning. It binds no ports and creates no directories: its only I/O
+//! is reading the files that a configuration refers to and inspecting its directories ([`Places`]).
 //!
-//! Entry points: [`Loader`] reads layers and yields [`Loaded`] or every problem at once; [`Config`]
-//! is what the rest of the process is built from, split into what concerns this node alone and what
-//! the whole cluster must agree on; [`reference_page`] is the table behind
+//! [`Loader`] reads the layers and returns [`Loaded`] or all problems at once. [`Config`] is the result,
+//! split into node-local and cluster-wide parts. [`reference_page`] generates
 //! `docs/reference/configuration.md`.
 
 mod backend_secrets;
@@ -125,8 +124,8 @@ const LONGEST: usize = raft_types::limits::SETTINGS_SIZE - node_crypto::SEALED_O
 fn too_long(length: usize) -> Option<Problem> {
     (length > LONGEST).then(|| {
         let message = format!(
-            "the cluster-wide settings come to {length} bytes as the cluster keeps them, and at most {LONGEST} fit: \
-             name fewer buckets, keys and users"
+            "the cluster-wide settings take {length} bytes when stored, but the limit is {LONGEST}: \
+             configure fewer buckets, keys or users"
         );
         Problem::new("", message)
     })
@@ -248,8 +247,9 @@ impl Loader {
                 warnings.push(Warning {
                     path: path.clone(),
                     message: format!(
-                        "everybody on this machine may read it (mode {mode:04o} of {layer}): \
-                         chmod it to 0600 or 0640, or take secrets from the environment with ${{VAR}}"
+                        "is in a world-readable file (mode {mode:04o} of {layer}): chmod it to 0600 or \
+                         0640, or read secrets from the environment with \
+                         ${{VAR}}"
                     ),
                 });
             }

@@ -1,4 +1,4 @@
-//! Which known key somebody may have meant.
+//! Suggests the closest known key for an unknown one.
 
 use strsim::damerau_levenshtein;
 

@@ -1,4 +1,4 @@
-//! What one node alone is told: listeners, TLS, folders, logs, secrets.
+//! Node-local configuration: listeners, TLS, directories, logging and secrets.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// Names that no bucket may bear, because the S3 listener answers `/NAME` itself.
+    /// Reserved bucket names: the S3 listener serves `/NAME` itself.
     #[must_use]
     pub fn reserved_bucket_names(&self) -> Vec<String> {
         super::build::reserved_names(self.metrics.as_ref())

@@ -1,4 +1,4 @@
-//! The nodes of a cluster and how they know each other.
+//! Typed form of the `cluster` section: peers, their addresses and certificates.
 
 use std::path::PathBuf;
 use std::time::Duration;

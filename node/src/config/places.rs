@@ -1,7 +1,7 @@
-//! The folders that a configuration names, as they are on this machine.
+//! Checks the configured backend directories on this machine.
 //!
-//! Apart from the rest: a configuration may be checked on another machine than the one it is for, and
-//! a disk that is away while a node runs must not make a reload fail.
+//! This is separate from validation because a configuration may be checked on another machine, and because an
+//! unavailable disk must not make a reload fail.
 
 use std::fs::{self, Metadata};
 use std::io;
@@ -84,7 +84,7 @@ impl Places {
         let shown = path.display();
         let Some(found) = found else {
             let message =
-                format!("{shown} does not answer: its disk hangs, or is mounted from a machine that is away");
+                format!("timed out accessing {shown}: its disk may be hung or its network mount unreachable");
             return self.problems.push(Problem::new(key, message));
         };
         if found.as_ref().is_ok_and(Metadata::is_dir) {
@@ -93,18 +93,19 @@ impl Places {
         match found {
             Err(error) => {
                 let message = format!(
-                    "{shown}: {error}. It is not made here, since it may be a disk that is not mounted"
+                    "{shown}: {error}. The directory is not created automatically because it may be an unmounted disk"
                 );
                 self.problems.push(Problem::new(key, message));
             }
             Ok(found) if !found.is_dir() => {
-                self.problems.push(Problem::new(key, format!("{shown} is no folder")));
+                self.problems
+                    .push(Problem::new(key, format!("{shown} is not a directory")));
             }
             Ok(found) if found.mode() & OTHERS_WRITE != 0 => self.warnings.push(Warning {
                 path: key,
                 message: format!(
-                    "everybody on this machine may write to {shown} (mode {:04o}), and so put other bytes in the \
-                     place of ours; chmod it to 0700",
+                    "{shown} is world-writable (mode {:04o}), so any local user can replace stored data; \
+                     chmod it to 0700",
                     found.mode() & 0o7777
                 ),
             }),
@@ -152,8 +153,9 @@ mod tests {
         fs::create_dir(folder.path().join("there")).unwrap();
         let unusable = format!("{{name: a, path: {root}/gone}}, {{name: c, path: {root}/file}}");
         let expected = format!(
-            "backends[0].path: {root}/gone: No such file or directory (os error 2). It is not made here, since it \
-             may be a disk that is not mounted\nbackends[1].path: {root}/file is no folder"
+            "backends[0].path: {root}/gone: No such file or directory (os error 2). The directory is not \
+             created automatically because it may be an unmounted disk\nbackends[1].path: \
+             {root}/file is not a directory"
         );
         let all = places(&format!("[{unusable}]"));
         assert_eq!(all.problems().unwrap().to_string(), expected);

@@ -1,4 +1,4 @@
-//! What is wrong with a configuration, all of it at once.
+//! Configuration errors and warnings.
 
 use std::fmt;
 

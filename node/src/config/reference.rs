@@ -1,4 +1,4 @@
-//! The reference page of the configuration, written from the schema.
+//! Generates the configuration reference page from the schema.
 
 use std::fmt::Write;
 
@@ -8,27 +8,27 @@ use super::schema::{Change, Form, Key, Presence, ROOT, Scope, Standing};
 const INTRODUCTION: &str = "\
 # Configuration
 
-*Written from the schema in `node/src/config/schema`; a test compares the two. To write it anew:
+*Generated from the schema in `node/src/config/schema`; a test keeps the two in sync. To regenerate:
 `UPDATE_REFERENCE=1 cargo test -p node reference_page`.*
 
-One YAML file per node: `holdfast serve --config FILE`. `holdfast config check FILE` names every problem at once,
-`holdfast config print FILE` shows what takes effect, defaults filled in, secrets left out.
+Each node reads one YAML file: `holdfast serve --config FILE`. `holdfast config check FILE` reports all problems at once.
+`holdfast config print FILE` shows the effective configuration, with defaults filled in and secrets redacted.
 
-- `${VAR}` in a value is replaced by the environment variable; one that is not set is an error. `$$` is a dollar, and a
-  dollar before anything but `{` or `$` stands for itself. What a variable holds never changes the structure of the
-  file, and a number that comes from one is a number.
+- `${VAR}` in a value expands to the environment variable; an unset variable is an error. `$$` is a literal dollar sign,
+  as is a dollar sign before anything but `{` or `$`. A variable cannot change the structure of the file, and can supply
+  a numeric value.
 - Sizes: `10737418240`, `256MB`, `10GiB`. `KB`, `MB`, `GB`, `TB` are powers of 1024, like `KiB`, `MiB`, `GiB`, `TiB`.
 - Durations: `500ms`, `30s`, `5m`, `1h30m`, `768h`, `7d`.
 - Addresses: `:9000` (every interface), `127.0.0.1:9000`, `[::1]:9000`.
-- Access keys, secrets and names are text: in YAML, one that consists of digits is written in quotes.
-- An unknown key is an error that names the nearest known one. A key that is named without a value is as good as absent.
+- Access keys, secrets and names are strings: quote them in YAML if they consist of digits.
+- An unknown key is an error, and the message suggests the closest known key. A key without a value counts as absent.
 
-Of a key whose feature does not exist yet, ignoring it would either cost data, money or protection, then it is an error
-(**not built**), or only speed, comfort or visibility, then it is a warning (**no effect**).
+Some keys belong to features that are not implemented yet. Setting one is an error (**not built**) if ignoring it could
+cost data, money or protection, and a warning (**no effect**) if it costs only speed, convenience or visibility.
 
-*Where*: **node** keys concern the node whose file they stand in; **cluster** keys must be the same everywhere. Keys
-marked with ↻ take effect at a reload (SIGHUP), all others at the next start. The files named by `server.tls` and
-`cluster.tls` are read again at every reload.
+*Scope*: **node** keys apply to the node that reads the file; **cluster** keys must be the same on every node. Keys
+marked ↻ take effect on reload (SIGHUP), all others at the next start. The files in `server.tls` and `cluster.tls` are
+re-read on every reload.
 ";
 
 /// The text of `docs/reference/configuration.md`.
@@ -74,7 +74,7 @@ fn table(title: &str, doc: &str, keys: impl Iterator<Item = &'static Key>, page:
     if !doc.is_empty() {
         let _ = write!(page, "{doc}\n\n");
     }
-    page.push_str("| key | form | default | where | meaning |\n|---|---|---|---|---|\n");
+    page.push_str("| key | type | default | scope | description |\n|---|---|---|---|---|\n");
     for key in keys {
         let _ = writeln!(
             page,
@@ -117,7 +117,7 @@ fn form(form: Form) -> String {
             .map(|choice| format!("`{choice}`"))
             .collect::<Vec<_>>()
             .join(", "),
-        Form::Texts => "list of texts".to_owned(),
+        Form::Texts => "list of strings".to_owned(),
         Form::Section(_) => "section".to_owned(),
         Form::Sections(_) => "list of sections".to_owned(),
         Form::Any => "any".to_owned(),
@@ -156,7 +156,7 @@ fn standing(standing: Standing) -> String {
                 values.join(", ")
             )
         }
-        Standing::Gone(instead) => format!(" **Refused**: {instead}."),
+        Standing::Gone(instead) => format!(" **Rejected**: {instead}."),
     }
 }
 
@@ -181,7 +181,7 @@ mod tests {
         let stored = std::fs::read_to_string(&path).unwrap_or_default();
         assert!(
             stored == reference_page(),
-            "docs/reference/configuration.md differs from the schema; write it anew with UPDATE_REFERENCE=1"
+            "docs/reference/configuration.md differs from the schema; regenerate it with UPDATE_REFERENCE=1"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! A secret of the configuration: wiped when dropped, compared in constant time, never shown.
+//! A configuration secret: zeroized on drop, compared in constant time and never printed.
 
 use std::fmt;
 use std::sync::Arc;

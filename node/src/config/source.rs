@@ -1,7 +1,7 @@
-//! YAML files as layers of a configuration.
+//! Loads YAML files as configuration layers.
 //!
-//! A layer is parsed on its own, then figment lays one over the other and remembers which value came
-//! from which layer. Lists are replaced as a whole, sections are merged key by key.
+//! Each layer is parsed separately; figment then merges them and tracks the source of each value. Lists are
+//! replaced whole and sections are merged key by key.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -104,7 +104,7 @@ impl Layer {
             Value::Dict(_, dict) => dict,
             Value::Empty(..) => Dict::new(),
             _ => {
-                let message = format!("{name} does not hold sections such as `server:`");
+                let message = format!("{name} must be a mapping of sections such as `server:`");
                 return Err(Problem::new("", message).into());
             }
         };
@@ -171,7 +171,7 @@ fn read(path: &Path) -> std::io::Result<(String, Exposure)> {
     if text.len() as u64 > MAX_FILE_BYTES {
         return Err(std::io::Error::new(
             std::io::ErrorKind::FileTooLarge,
-            format!("it is larger than {MAX_FILE_BYTES} bytes"),
+            format!("the file is larger than {MAX_FILE_BYTES} bytes"),
         ));
     }
     Ok((text, exposure))
@@ -262,7 +262,7 @@ impl<'de> Visitor<'de> for Node<'_> {
         let mut dict = Dict::new();
         while let Some(key) = entries.next_key_seed(self.child(self.path.clone()))? {
             let Value::String(_, key) = key else {
-                self.report(&self.path, "a key of this section is not text; quote it");
+                self.report(&self.path, "a key in this section is not a string; quote it");
                 entries.next_value::<serde::de::IgnoredAny>()?;
                 continue;
             };
@@ -272,7 +272,7 @@ impl<'de> Visitor<'de> for Node<'_> {
                 format!("{}.{key}", self.path)
             };
             if dict.contains_key(&key) {
-                self.report(&path, "stands here twice");
+                self.report(&path, "is a duplicate key");
             }
             let value = entries.next_value_seed(self.child(path))?;
             dict.insert(key, value);
@@ -282,7 +282,7 @@ impl<'de> Visitor<'de> for Node<'_> {
 
     fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<Value, A::Error> {
         use serde::de::VariantAccess;
-        self.report(&self.path, "YAML tags (!name) have no meaning here");
+        self.report(&self.path, "YAML tags (!name) are not supported");
         let (_, content) = tagged.variant::<serde::de::IgnoredAny>()?;
         content.newtype_variant::<serde::de::IgnoredAny>()?;
         Ok(Value::Empty(Tag::Default, Empty::Unit))
@@ -341,10 +341,10 @@ mod tests {
         assert_eq!(
             problems(yaml),
             [
-                "server.a: stands here twice (in test.yaml)",
-                "list[0].x: stands here twice (in test.yaml)",
-                "a key of this section is not text; quote it",
-                "z: YAML tags (!name) have no meaning here (in test.yaml)",
+                "server.a: is a duplicate key (in test.yaml)",
+                "list[0].x: is a duplicate key (in test.yaml)",
+                "a key in this section is not a string; quote it",
+                "z: YAML tags (!name) are not supported (in test.yaml)",
             ]
         );
     }
@@ -361,11 +361,11 @@ mod tests {
     fn a_list_or_a_scalar_at_the_top_is_refused_and_an_empty_file_is_empty() {
         assert_eq!(
             problems("- a\n- b\n"),
-            ["test.yaml does not hold sections such as `server:`"]
+            ["test.yaml must be a mapping of sections such as `server:`"]
         );
         assert_eq!(
             problems("hello"),
-            ["test.yaml does not hold sections such as `server:`"]
+            ["test.yaml must be a mapping of sections such as `server:`"]
         );
         assert!(problems("").is_empty());
         assert!(problems("# nothing\n").is_empty());

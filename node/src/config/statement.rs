@@ -1,4 +1,4 @@
-//! The canonical text of the cluster-wide settings, from which their fingerprint is made.
+//! Canonical text of the cluster-wide settings, used to compute their fingerprint.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Checked values: what remains of the file once every form was read.
+//! The tree of parsed, type-checked configuration values.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -185,27 +185,29 @@ pub(crate) fn read(form: Form, text: &str) -> Result<Value, String> {
         if inside {
             Ok(())
         } else {
-            Err(format!("it lies between {low} and {high}"))
+            Err(format!("must be between {low} and {high}"))
         }
     };
     let value = match form {
-        Form::Text | Form::Secret | Form::Path if text.is_empty() => return Err("it is empty".to_owned()),
+        Form::Text | Form::Secret | Form::Path if text.is_empty() => {
+            return Err("must not be empty".to_owned());
+        }
         Form::Text | Form::Path if text.chars().any(char::is_control) => {
-            return Err("it has no control characters".to_owned());
+            return Err("must not contain control characters".to_owned());
         }
         Form::Text => Value::Text(text.to_owned()),
         Form::Secret => Value::Secret(Secret::new(text.to_owned())),
-        Form::Path if !text.starts_with('/') => return Err("it is an absolute path".to_owned()),
+        Form::Path if !text.starts_with('/') => return Err("expected an absolute path".to_owned()),
         Form::Path => Value::Text(text.to_owned()),
         Form::Flag => Value::Flag(forms::parse_flag(text)?),
         Form::Count(low, high) => {
-            let count = text.parse::<u64>().map_err(|_| "it is a whole number")?;
+            let count = text.parse::<u64>().map_err(|_| "expected a whole number")?;
             bound((low..=high).contains(&count), low.to_string(), high.to_string())?;
             Value::Count(count)
         }
         Form::Ratio => match text.parse::<f64>() {
             Ok(ratio) if (0.0..=1.0).contains(&ratio) => Value::Ratio(ratio),
-            _ => return Err("it is a number from 0 to 1".to_owned()),
+            _ => return Err("expected a number from 0 to 1".to_owned()),
         },
         Form::Size(low, high) => {
             let size = forms::parse_size(text)?;
@@ -229,7 +231,7 @@ pub(crate) fn read(form: Form, text: &str) -> Result<Value, String> {
         Form::Endpoint => Value::Address(forms::parse_endpoint(text)?),
         Form::Choice(choices) => match choices.iter().find(|choice| choice.eq_ignore_ascii_case(text)) {
             Some(choice) => Value::Choice(choice),
-            None => return Err(format!("it is one of {}", choices.join(", "))),
+            None => return Err(format!("expected one of {}", choices.join(", "))),
         },
         Form::Texts | Form::Section(_) | Form::Sections(_) | Form::Any => {
             return Err(expected(form).to_owned());
@@ -241,19 +243,19 @@ pub(crate) fn read(form: Form, text: &str) -> Result<Value, String> {
 /// What a value of this form looks like, for messages.
 pub(crate) fn expected(form: Form) -> &'static str {
     match form {
-        Form::Text | Form::Secret => "it is text; write numbers and words such as `true` in quotes",
-        Form::Path => "it is an absolute path",
-        Form::Flag => "it is true or false",
-        Form::Count(..) => "it is a whole number",
-        Form::Ratio => "it is a number from 0 to 1",
-        Form::Size(..) => "it is a number of bytes, such as 10737418240, 256MB or 10GiB",
-        Form::Time(..) => "it is a duration with its unit, such as 500ms, 30s, 5m or 1h30m",
-        Form::Address => "it is an address to listen on, such as \":9000\" or \"127.0.0.1:9000\"",
-        Form::Endpoint => "it is a host and a port, such as \"node-1.example.com:9100\"",
-        Form::Choice(_) => "it is one word; write numbers in quotes",
-        Form::Texts => "it is a list of texts",
-        Form::Section(_) => "it is a section with keys of its own",
-        Form::Sections(_) => "it is a list of sections, each beginning with `-`",
-        Form::Any => "it is not read",
+        Form::Text | Form::Secret => "expected a string; quote numbers and words such as `true`",
+        Form::Path => "expected an absolute path",
+        Form::Flag => "expected true or false",
+        Form::Count(..) => "expected a whole number",
+        Form::Ratio => "expected a number from 0 to 1",
+        Form::Size(..) => "expected a number of bytes, such as 10737418240, 256MB or 10GiB",
+        Form::Time(..) => "expected a duration with a unit, such as 500ms, 30s, 5m or 1h30m",
+        Form::Address => "expected a listen address, such as \":9000\" or \"127.0.0.1:9000\"",
+        Form::Endpoint => "expected a host and port, such as \"node-1.example.com:9100\"",
+        Form::Choice(_) => "expected a single word; quote numbers",
+        Form::Texts => "expected a list of strings",
+        Form::Section(_) => "expected a section (a mapping of keys)",
+        Form::Sections(_) => "expected a list of sections, each starting with `-`",
+        Form::Any => "this value is not parsed",
     }
 }

@@ -23,7 +23,7 @@ const MIN_SECRET_BYTES: usize = 8;
 /// Pairs that other programs ship with and everybody tries first.
 const WELL_KNOWN: [(&str, &str); 2] = [("minioadmin", "minioadmin"), ("rustfsadmin", "rustfsadmin")];
 
-const RESERVED: &str = "is reserved: the buckets of the configuration belong to it";
+const RESERVED: &str = "is reserved for the owner of the buckets defined in the configuration";
 
 /// Where each access key and name was seen first.
 #[derive(Default)]
@@ -48,7 +48,7 @@ pub(super) fn build(
     if seen.access_keys.is_empty() && findings.problems.is_empty() {
         findings.warning(
             "users",
-            "nobody can sign a request: there is neither a user nor a key of a bucket",
+            "no users or bucket credentials are configured, so no request can be authenticated",
         );
     }
     (buckets, users)
@@ -75,10 +75,10 @@ fn buckets(
             Err(invalid) => findings.problem(path, invalid_name(&invalid)),
             Ok(name) if reserved.iter().any(|reserved| reserved == name.as_str()) => findings.problem(
                 path,
-                "is a path that the S3 listener answers itself; choose another name",
+                "is reserved for a path served by the S3 listener; choose another name",
             ),
             Ok(name) if built.iter().any(|other| other.name == name) => {
-                findings.problem(path, "is the name of another bucket already");
+                findings.problem(path, "duplicates the name of another bucket");
             }
             Ok(name) => built.push(BucketSettings { name, credentials }),
         }
@@ -97,7 +97,7 @@ fn user(section: &Section, seen: &mut Seen, findings: &mut Findings) -> Option<U
     if is_useless(&allowed) && creation == BucketCreation::Denied && !has_problem_below(findings, section) {
         findings.problem(
             section.path_of("allowed_buckets"),
-            "names no bucket (`*` stands for all), and the user may not create one",
+            "is empty and the user cannot create buckets; list a bucket, or `*` for all",
         );
     }
     let credential = credential(section, seen, findings)?;
@@ -114,7 +114,7 @@ fn user(section: &Section, seen: &mut Seen, findings: &mut Findings) -> Option<U
         return None;
     }
     if let Some(first) = seen.users.insert(name.to_owned(), path.clone()) {
-        findings.problem(path, format!("is the name of another user already, at {first}"));
+        findings.problem(path, format!("duplicates the user name at {first}"));
         return None;
     }
     match PrincipalName::new(name) {
@@ -139,7 +139,7 @@ fn own_names(seen: &Seen, findings: &mut Findings) {
         if let Some(key) = seen.access_keys.get(name)
             && section(key) != section(path)
         {
-            let message = format!("is the access key at {key}, which would own what this user owns");
+            let message = format!("equals the access key at {key}; that key would own this user's buckets");
             findings.problem(path, message);
         }
     }
@@ -164,7 +164,7 @@ fn allowed(section: &Section, findings: &mut Findings) -> AllowedBuckets {
         if text.contains('*') {
             findings.problem(
                 path,
-                "is a pattern; only `*` alone stands for more than one bucket",
+                "patterns are not supported; use a bucket name, or `*` alone for all buckets",
             );
             continue;
         }
@@ -187,7 +187,7 @@ fn credential(section: &Section, seen: &mut Seen, findings: &mut Findings) -> Op
             findings.problem(&path, RESERVED);
         }
         if let Some(first) = seen.access_keys.get(access_key) {
-            findings.problem(&path, format!("is used already, at {first}"));
+            findings.problem(&path, format!("duplicates the access key at {first}"));
         } else {
             seen.access_keys.insert(access_key.to_owned(), path);
         }
@@ -199,7 +199,7 @@ fn credential(section: &Section, seen: &mut Seen, findings: &mut Findings) -> Op
     if WELL_KNOWN.contains(&(access_key, secret.expose())) {
         findings.problem(
             section.path_of("secret_access_key"),
-            "is a pair that other programs ship with; draw your own",
+            "is a well-known default credential; generate your own",
         );
     }
     Some(CredentialSettings {
@@ -211,16 +211,16 @@ fn credential(section: &Section, seen: &mut Seen, findings: &mut Findings) -> Op
 /// An access key stands in headers and query strings, before a slash.
 fn wrong_access_key(key: &str) -> Option<&'static str> {
     if key.len() > MAX_ACCESS_KEY_BYTES {
-        return Some("has more than 128 bytes");
+        return Some("must be at most 128 bytes");
     }
     let fine = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'/' | b',' | b'=' | b'&');
-    (!key.bytes().all(fine)).then_some("consists of visible ASCII without / , = &")
+    (!key.bytes().all(fine)).then_some("must contain only visible ASCII characters other than / , = &")
 }
 
 fn wrong_secret(secret: &Secret) -> Option<&'static str> {
     let text = secret.expose();
     if text.len() < MIN_SECRET_BYTES {
-        return Some("has fewer than 8 bytes; `openssl rand -base64 30` makes a good one");
+        return Some("must be at least 8 bytes; generate one with `openssl rand -base64 30`");
     }
-    (text.trim() != text).then_some("begins or ends with white space")
+    (text.trim() != text).then_some("must not begin or end with white space")
 }

@@ -1,4 +1,4 @@
-//! How many copies there are, where they go, and when a backend is left alone.
+//! Replication, routing and circuit breaker settings.
 
 use super::Findings;
 use crate::config::tree::Section;
@@ -22,16 +22,19 @@ pub(super) fn replication(root: &Section, findings: &mut Findings) -> Replicatio
     // A file without any is told so already.
     let backends = root.sections("backends").len().max(1);
     if write_copies > factor {
-        findings.problem(section.path_of("write_copies"), "is more than replication.factor");
+        findings.problem(
+            section.path_of("write_copies"),
+            "must not exceed replication.factor",
+        );
     } else if shortage == Shortage::Refused && write_copies as usize > backends {
         findings.problem(
             section.path_of("write_copies_strict"),
-            "would refuse every write: there are fewer backends than write_copies",
+            "would reject every write: there are fewer backends than write_copies",
         );
     } else if factor as usize > backends {
         findings.warning(
             section.path_of("factor"),
-            "is more than there are backends: objects lack copies until more are added",
+            "exceeds the number of backends: objects stay under-replicated until more are added",
         );
     }
     ReplicationSettings {

@@ -1,8 +1,7 @@
-//! From checked values to the typed configuration, with the rules that concern more than one key.
+//! Builds the typed configuration from checked values and validates rules that span several keys.
 //!
-//! Everything is looked at even when something is wrong already, so that all problems come out at
-//! once. Where a value is missing or wrong a placeholder stands in for it; whoever calls
-//! [`build`] throws the result away when there are problems.
+//! Validation continues after an error, so that all problems are reported at once. Missing or invalid values
+//! are replaced by placeholders; the caller of [`build`] discards the result if there are problems.
 
 mod access;
 mod copies;
@@ -94,7 +93,7 @@ fn cluster(root: &Section, here: &Here, findings: &mut Findings) -> ClusterSetti
     let sessions = root.section("sessions");
     let time = |section: &Section, key: &str| section.time(key).unwrap_or_default();
     if time(&garbage, "min_age") > time(&garbage, "max_age") {
-        findings.problem(garbage.path_of("min_age"), "is longer than garbage.max_age");
+        findings.problem(garbage.path_of("min_age"), "must not exceed garbage.max_age");
     }
     ClusterSettings {
         region: region(&server, findings),
@@ -144,7 +143,7 @@ fn region(server: &Section, findings: &mut Findings) -> Option<String> {
     {
         findings.problem(
             server.path_of("region"),
-            "consists of letters, digits, hyphens and underscores",
+            "must contain only letters, digits, hyphens and underscores",
         );
     }
     Some(region.to_owned())
@@ -155,7 +154,7 @@ fn domain(server: &Section, findings: &mut Findings) -> Option<String> {
     if !is_host_name(&domain) {
         findings.problem(
             server.path_of("domain"),
-            "is a name such as s3.example.com, without scheme, port or `*`",
+            "must be a host name such as s3.example.com, without scheme, port or `*`",
         );
     }
     Some(domain)

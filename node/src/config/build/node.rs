@@ -1,4 +1,4 @@
-//! The node-local part.
+//! Builds the node-local configuration.
 
 use std::path::{Path, PathBuf};
 
@@ -28,7 +28,7 @@ pub(super) fn build(root: &Section, findings: &mut Findings) -> Option<NodeConfi
         findings.problem(
             root.section("metrics").path_of("address"),
             format!(
-                "is the address of the S3 listener, {}; leave it out to serve metrics there",
+                "conflicts with the S3 listener on {}; omit it to serve metrics on that listener",
                 server.listen_addr
             ),
         );
@@ -123,11 +123,11 @@ fn tls(section: &Section, findings: &mut Findings) -> Option<TlsConfig> {
     let (cert_file, key_file) = match (section.text("cert_file"), section.text("key_file")) {
         (Some(cert), Some(key)) => (PathBuf::from(cert), PathBuf::from(key)),
         (Some(_), None) if !section.gives("key_file") => {
-            findings.problem(section.path_of("key_file"), "is required beside cert_file");
+            findings.problem(section.path_of("key_file"), "is required when cert_file is set");
             return None;
         }
         (None, Some(_)) if !section.gives("cert_file") => {
-            findings.problem(section.path_of("cert_file"), "is required beside key_file");
+            findings.problem(section.path_of("cert_file"), "is required when key_file is set");
             return None;
         }
         (None, None)
@@ -135,10 +135,7 @@ fn tls(section: &Section, findings: &mut Findings) -> Option<TlsConfig> {
                 .iter()
                 .any(|key| section.gives(key)) =>
         {
-            findings.problem(
-                &section.path,
-                "is not switched on: cert_file and key_file are missing",
-            );
+            findings.problem(&section.path, "cert_file and key_file are required to enable TLS");
             return None;
         }
         _ => return None,
@@ -174,7 +171,7 @@ fn metrics(root: &Section, findings: &mut Findings) -> Option<MetricsConfig> {
         if here.gives(key) && there.gives(same) {
             findings.problem(
                 there.path_of(same),
-                format!("means the same as {}; give one of them", here.path_of(key)),
+                format!("is an alias of {}; set only one of them", here.path_of(key)),
             );
         }
     }
@@ -207,12 +204,12 @@ fn metrics(root: &Section, findings: &mut Findings) -> Option<MetricsConfig> {
 fn wrong_metrics_path(path: &str) -> Option<&'static str> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'/' | b'-' | b'_' | b'.' | b'~');
     if !path.starts_with('/') || path.len() < 2 {
-        return Some("begins with a slash and names something, as in /metrics");
+        return Some("must be a slash followed by a name, such as /metrics");
     }
     if !path.bytes().all(plain) || path.contains("//") {
-        return Some("consists of letters, digits and -_.~ between single slashes");
+        return Some("must contain only letters, digits and -_.~ separated by single slashes");
     }
-    (first_segment(path) == "health").then_some("is a path of the health checks")
+    (first_segment(path) == "health").then_some("is reserved for health checks")
 }
 
 fn first_segment(path: &str) -> &str {

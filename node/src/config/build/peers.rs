@@ -31,7 +31,7 @@ pub(super) fn build(root: &Section, itself: &Itself<'_>, findings: &mut Findings
     if !root.gives("node_name") {
         findings.problem(
             "node_name",
-            "is required beside `cluster`: peers know this node by it",
+            "is required when `cluster` is set: peers identify this node by its name",
         );
     }
     let peers = peers(&section, findings);
@@ -42,7 +42,7 @@ pub(super) fn build(root: &Section, itself: &Itself<'_>, findings: &mut Findings
     {
         findings.problem(
             section.path_of("peers"),
-            format!("do not name this node, {name}; every node names all of them, itself included"),
+            format!("does not include this node, {name}; list every founding node, including this one"),
         );
     }
     listeners(&section, itself, findings);
@@ -50,7 +50,7 @@ pub(super) fn build(root: &Section, itself: &Itself<'_>, findings: &mut Findings
     if voters.is_multiple_of(2) {
         findings.problem(
             section.path_of("voters"),
-            "is an odd number: one vote more than an odd number bears no further loss",
+            "must be odd: an even number tolerates no more failures than the odd number below it",
         );
     }
     let join = join(&section, findings);
@@ -86,11 +86,11 @@ fn join(section: &Section, findings: &mut Findings) -> Option<JoinConfig> {
     if section.gives("peers") {
         findings.problem(
             &join.path,
-            "stands beside peers: these found a cluster, and this node joins one that is there; give one of them",
+            "conflicts with peers; set peers to create a cluster or join to enter an existing one, not both",
         );
     }
     if join.texts("addresses").is_some_and(<[_]>::is_empty) {
-        findings.problem(join.path_of("addresses"), "name no node");
+        findings.problem(join.path_of("addresses"), "must list at least one node");
     }
     let mut addresses = Vec::new();
     for (place, text) in join.texts("addresses").into_iter().flatten().enumerate() {
@@ -99,7 +99,7 @@ fn join(section: &Section, findings: &mut Findings) -> Option<JoinConfig> {
             Ok(_) => {}
             Err(why) => findings.problem(
                 format!("{}[{place}]", join.path_of("addresses")),
-                format!("{text:?} is wrong: {why}"),
+                format!("{text:?} is invalid: {why}"),
             ),
         }
     }
@@ -111,14 +111,14 @@ fn join(section: &Section, findings: &mut Findings) -> Option<JoinConfig> {
         (true, true) => {
             findings.problem(
                 join.path_of("token_file"),
-                "stands beside token; give one of them",
+                "conflicts with token; set only one of them",
             );
             None
         }
         (false, false) => {
             findings.problem(
                 join.path_of("token"),
-                "is required, or token_file; `holdfast admin nodes token` makes one",
+                "is required unless token_file is set; create one with `holdfast admin nodes token`",
             );
             None
         }
@@ -139,12 +139,11 @@ pub(super) fn sharing(root: &Section, backends: &[BackendSettings], findings: &m
             }
             | BackendKind::S3(_) => continue,
             BackendKind::Fs { .. } => format!(
-                "backend {name} is a folder that this node alone sees; with several nodes it must be one that all of \
-                 them see under this path, and say shared: true"
+                "backend {name} is a node-local directory; in a multi-node cluster, mount it at this path \
+                 on every node and set shared: true"
             ),
             BackendKind::Memory => format!(
-                "backend {name} is the memory of this process, which other nodes do not see; with several nodes it \
-                 cannot be used"
+                "backend {name} is an in-memory backend, which cannot be used in a multi-node cluster"
             ),
         };
         let section = root
@@ -164,7 +163,7 @@ fn cluster_name(section: &Section, findings: &mut Findings) -> String {
     {
         findings.problem(
             section.path_of("name"),
-            format!("is not a valid name of a cluster: {}", invalid.rule),
+            format!("is not a valid cluster name: {}", invalid.rule),
         );
     }
     name.to_owned()
@@ -190,19 +189,13 @@ fn peers(section: &Section, findings: &mut Findings) -> Vec<PeerConfig> {
             {
                 findings.problem(
                     peer.path_of("name"),
-                    format!(
-                        "is the name of another node already, at {}",
-                        other.path_of("name")
-                    ),
+                    format!("duplicates the node name at {}", other.path_of("name")),
                 );
             }
             if addr.as_ref().is_some_and(|addr| alike(addr, &before.addr)) {
                 findings.problem(
                     peer.path_of("addr"),
-                    format!(
-                        "is the address of another node already, at {}",
-                        other.path_of("addr")
-                    ),
+                    format!("duplicates the node address at {}", other.path_of("addr")),
                 );
             }
         }
@@ -232,7 +225,7 @@ fn listeners(section: &Section, itself: &Itself<'_>, findings: &mut Findings) {
         if let Some((other, _)) = taken.iter().find(|(_, other)| other.collides_with(address)) {
             findings.problem(
                 section.path_of(key),
-                format!("takes the port of {other}, {address}"),
+                format!("uses the same port as {other}, {address}"),
             );
         }
         taken.push((section.path_of(key), address));
@@ -262,7 +255,7 @@ fn advertise_addr(
     }
     findings.problem(
         section.path_of("advertise_addr"),
-        "is required: neither peers nor peer_addr says where other nodes reach this one",
+        "is required: neither peers nor peer_addr gives an address at which other nodes can reach this one",
     );
     None
 }
@@ -283,7 +276,7 @@ fn secret_file(section: &Section, findings: &mut Findings) -> Option<PathBuf> {
         if has_others && !section.gives("secret_file") {
             findings.problem(
                 path,
-                "is required where there are several nodes; `holdfast pki init` makes it",
+                "is required in a multi-node cluster; create it with `holdfast pki init`",
             );
         }
         return None;

@@ -23,14 +23,14 @@ pub(super) fn options(section: &Section, findings: &mut Findings) -> Option<S3Op
         findings.problem(section.path_of(key), REQUIRED);
     }
     for key in ["path", "shared"].iter().filter(|key| section.gives(key)) {
-        findings.problem(section.path_of(key), "belongs to a backend of type fs");
+        findings.problem(section.path_of(key), "applies only to backends of type fs");
     }
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     for key in ["region", "bucket"] {
         if section.text(key).is_some_and(|text| !text.bytes().all(fits)) {
             findings.problem(
                 section.path_of(key),
-                "consists of letters, digits, dots, hyphens and underscores",
+                "must contain only letters, digits, dots, hyphens and underscores",
             );
         }
     }
@@ -75,7 +75,7 @@ fn endpoint(section: &Section, findings: &mut Findings) -> Option<Endpoint> {
     if endpoint.is_plain() && !endpoint.is_loopback() {
         findings.warning(
             key,
-            "is plain HTTP: whoever is on the way can read requests and forge answers",
+            "uses plain HTTP: anyone on the network path can read requests and forge responses",
         );
     }
     Some(endpoint)
@@ -88,7 +88,10 @@ fn prefix(section: &Section, findings: &mut Findings) -> Option<KeyPrefix> {
     if prefix.is_none() {
         findings.problem(
             section.path_of("prefix"),
-            format!("is a path such as team/gateway, of at most {LONGEST_PREFIX} bytes, without `.`, `..` or `{FOLDER}`"),
+            format!(
+                "must be a path such as team/gateway, at most {LONGEST_PREFIX} bytes long, with no `.`, `..` \
+             or `{FOLDER}` segment"
+            ),
         );
     }
     prefix
@@ -115,7 +118,7 @@ pub(super) fn secrets(root: &Section, findings: &mut Findings) -> BackendSecrets
         {
             findings.problem(
                 section.path_of("access_key_id"),
-                "consists of printable ASCII without spaces",
+                "must contain only printable ASCII characters and no spaces",
             );
         }
         let name = section.text("name").and_then(|name| BackendName::new(name).ok());

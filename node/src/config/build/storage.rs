@@ -31,7 +31,7 @@ pub(super) fn backends(
 ) -> Vec<BackendSettings> {
     let sections = root.sections("backends");
     if matches!(root.values.get("backends"), Some((Value::Sections(items), _)) if items.is_empty()) {
-        findings.problem("backends", "names no backend; at least one is needed");
+        findings.problem("backends", "must list at least one backend");
     }
     let data_dir = data_dir.map(|path| ("data_dir".to_owned(), path.to_owned()));
     let mut folders: Vec<_> = data_dir.into_iter().collect();
@@ -45,7 +45,7 @@ pub(super) fn backends(
         let quota = section.size("quota_bytes").filter(|bytes| *bytes > 0);
         match BackendName::new(name) {
             Ok(name) if built.iter().any(|other| other.name == name) => {
-                findings.problem(section.path_of("name"), "is the name of another backend already");
+                findings.problem(section.path_of("name"), "duplicates the name of another backend");
             }
             Ok(name) => built.extend(kind.map(|kind| BackendSettings {
                 name,
@@ -71,7 +71,7 @@ fn kind(
         None if section.gives("endpoint") => "s3",
         None if section.gives("path") => "fs",
         None => {
-            findings.problem(section.path_of("type"), "is required; for a directory it is fs");
+            findings.problem(section.path_of("type"), "is required; use fs for a directory");
             return None;
         }
     };
@@ -81,17 +81,17 @@ fn kind(
             .map(BackendKind::S3);
     }
     for key in S3_KEYS.iter().filter(|key| section.gives(key)) {
-        findings.problem(section.path_of(key), "belongs to a backend of type s3");
+        findings.problem(section.path_of(key), "applies only to backends of type s3");
     }
     if kind == "fs" {
         return fs(section, folders, findings);
     }
     for key in ["path", "shared"].iter().filter(|key| section.gives(key)) {
-        findings.problem(section.path_of(key), "belongs to a backend of type fs");
+        findings.problem(section.path_of(key), "applies only to backends of type fs");
     }
     findings.warning(
         &section.path,
-        "keeps its objects in memory: they are gone when the process ends",
+        "stores objects in memory: they are lost when the process exits",
     );
     Some(BackendKind::Memory)
 }
@@ -111,12 +111,9 @@ fn fs(
     if climbs(&path) {
         findings.problem(&key, "must not contain `..`");
     } else if path == Path::new("/") {
-        findings.problem(&key, "is the root of the file system");
+        findings.problem(&key, "must not be the root directory");
     } else if let Some((other, _)) = folders.iter().find(|(_, other)| overlap(&path, other)) {
-        findings.problem(
-            &key,
-            format!("overlaps with the folder of {other}; each needs one of its own"),
-        );
+        findings.problem(&key, format!("overlaps with {other}; use separate directories"));
     }
     folders.push((key, path.clone()));
     let sharing = match section.flag("shared") {
@@ -135,14 +132,14 @@ pub(super) fn encryption(root: &Section, has_key: bool, findings: &mut Findings)
         Some(true) if !names_key && !has_key => {
             findings.problem(
                 section.path_of("enabled"),
-                "is true, but there is no master_key_file and no master_key",
+                "is true, but neither master_key_file nor master_key is set",
             );
         }
         // A key without a word about encryption may be meant either way, and one of them is plaintext.
         Some(false) if names_key && !section.gives("enabled") => {
             findings.problem(
                 section.path_of("enabled"),
-                "must be given, true or false, beside a master key",
+                "must be set explicitly to true or false when a master key is configured",
             );
         }
         _ => {}
@@ -152,7 +149,10 @@ pub(super) fn encryption(root: &Section, has_key: bool, findings: &mut Findings)
         .and_then(|size| u32::try_from(size).ok())
         .unwrap_or_default();
     if chunk_size != 0 && !chunk_size.is_power_of_two() {
-        findings.problem(section.path_of("chunk_size"), "is a power of two, such as 64KiB");
+        findings.problem(
+            section.path_of("chunk_size"),
+            "must be a power of two, such as 64KiB",
+        );
     }
     let mode = match section.flag("enabled") {
         Some(false) => EncryptionMode::Off,

@@ -1,113 +1,142 @@
-//! Sections whose feature does not exist yet, and those that never will.
+//! Schema of sections whose feature is not implemented yet or is not needed.
 
 use super::{ANY_COUNT, ANY_SIZE, ANY_TIME, Form, Key, POSITIVE_TIME};
 
 pub(super) const RATE_LIMIT: Key = Key::new(
     "rate_limit",
     Form::Section(RATE_LIMIT_KEYS),
-    "Requests per second and client.",
+    "Per-client request rate limits.",
 );
 
-const NO_RATE_LIMIT: &str = "requests are not limited yet";
+const NO_RATE_LIMIT: &str = "requests are not rate-limited yet";
 
 const RATE_LIMIT_KEYS: &[Key] = &[
-    Key::new("enabled", Form::Flag, "Whether requests are limited.").not_built(&["false"], NO_RATE_LIMIT),
+    Key::new("enabled", Form::Flag, "Enable rate limiting.").not_built(&["false"], NO_RATE_LIMIT),
     Key::new("requests_per_sec", Form::Any, "Requests per second.").no_effect(NO_RATE_LIMIT),
-    Key::new("burst", ANY_COUNT, "Requests at once.").no_effect(NO_RATE_LIMIT),
+    Key::new("burst", ANY_COUNT, "Maximum burst of requests.").no_effect(NO_RATE_LIMIT),
     Key::new(
         "trusted_proxies",
         Form::Texts,
-        "Networks whose X-Forwarded-For is believed.",
+        "Networks whose X-Forwarded-For header is trusted.",
     )
     .no_effect(NO_RATE_LIMIT),
     Key::new(
         "scope",
         Form::Choice(&["node", "cluster"]),
-        "What the limits count over.",
+        "Whether limits apply per node or across the cluster.",
     )
     .no_effect(NO_RATE_LIMIT),
     Key::new(
         "cleanup_interval",
         ANY_TIME,
-        "How often idle clients are forgotten.",
+        "How often idle clients are evicted.",
     )
     .no_effect(NO_RATE_LIMIT),
-    Key::new("cleanup_max_age", ANY_TIME, "When an idle client is forgotten.").no_effect(NO_RATE_LIMIT),
+    Key::new(
+        "cleanup_max_age",
+        ANY_TIME,
+        "Idle time after which a client is evicted.",
+    )
+    .no_effect(NO_RATE_LIMIT),
 ];
 
 pub(super) const CIRCUIT_BREAKER: Key = Key::new(
     "circuit_breaker",
     Form::Section(CIRCUIT_BREAKER_KEYS),
-    "What happens while the metadata cannot be reached.",
+    "Behaviour while the metadata is unavailable.",
 );
 
-const OWN_METADATA: &str = "the metadata lies in the node itself";
+const OWN_METADATA: &str = "metadata is stored on the node itself";
 
 const CIRCUIT_BREAKER_KEYS: &[Key] = &[
-    Key::new("failure_threshold", ANY_COUNT, "Failures in a row.").no_effect(OWN_METADATA),
-    Key::new("open_timeout", ANY_TIME, "Time until the next try.").no_effect(OWN_METADATA),
-    Key::new("cache_ttl", ANY_TIME, "How long a location is remembered.").no_effect(OWN_METADATA),
-    Key::new("parallel_broadcast", Form::Flag, "Ask all backends at once.").no_effect(OWN_METADATA),
+    Key::new(
+        "failure_threshold",
+        ANY_COUNT,
+        "Consecutive failures that open the breaker.",
+    )
+    .no_effect(OWN_METADATA),
+    Key::new("open_timeout", ANY_TIME, "Time until the next attempt.").no_effect(OWN_METADATA),
+    Key::new("cache_ttl", ANY_TIME, "How long an object's location is cached.").no_effect(OWN_METADATA),
+    Key::new(
+        "parallel_broadcast",
+        Form::Flag,
+        "Query all backends in parallel.",
+    )
+    .no_effect(OWN_METADATA),
     Key::new("degraded_reads", Form::Flag, "Serve reads from a stale replica.")
-        .not_built(&["false"], "reads without a quorum are not built yet"),
+        .not_built(&["false"], "reads without a quorum are not supported"),
 ];
 
 pub(super) const UI: Key = Key::new("ui", Form::Section(UI_KEYS), "The web interface.")
-    .no_effect("there is no web interface yet; nothing answers under its path");
+    .no_effect("there is no web interface yet; nothing is served at its path");
 
 const UI_KEYS: &[Key] = &[
-    Key::new("enabled", Form::Flag, "Whether it is served."),
-    Key::new("path", Form::Text, "Its path."),
-    Key::new("admin_key", Form::Secret, "Name to log in with.").local(),
-    Key::new("admin_secret", Form::Secret, "Password, clear or bcrypt.").local(),
-    Key::new("admin_token", Form::Secret, "Token of the admin interface.").local(),
-    Key::new("session_secret", Form::Secret, "Signs session cookies.").local(),
-    Key::new("force_secure_cookies", Form::Flag, "Cookies are always Secure."),
+    Key::new("enabled", Form::Flag, "Enable the web interface."),
+    Key::new("path", Form::Text, "URL path of the web interface."),
+    Key::new("admin_key", Form::Secret, "Login name.").local(),
+    Key::new(
+        "admin_secret",
+        Form::Secret,
+        "Password, in plain text or as a bcrypt hash.",
+    )
+    .local(),
+    Key::new("admin_token", Form::Secret, "Token for the admin API.").local(),
+    Key::new("session_secret", Form::Secret, "Key for signing session cookies.").local(),
+    Key::new(
+        "force_secure_cookies",
+        Form::Flag,
+        "Always set the Secure attribute on cookies.",
+    ),
 ];
 
 pub(super) const USAGE_FLUSH: Key = Key::new(
     "usage_flush",
     Form::Section(USAGE_FLUSH_KEYS),
-    "How often usage is written down.",
+    "How often usage counters are persisted.",
 )
-.no_effect("usage is part of every commit; there is nothing to flush");
+.no_effect("usage is recorded with every commit; there is nothing to flush");
 
 const USAGE_FLUSH_KEYS: &[Key] = &[
-    Key::new("interval", POSITIVE_TIME, "Time between two flushes."),
-    Key::new("adaptive_enabled", Form::Flag, "More often near a limit."),
-    Key::new("adaptive_threshold", Form::Ratio, "What near means."),
+    Key::new("interval", POSITIVE_TIME, "Flush interval."),
+    Key::new("adaptive_enabled", Form::Flag, "Flush more often near a limit."),
     Key::new(
-        "fast_interval",
-        POSITIVE_TIME,
-        "Time between two flushes near a limit.",
+        "adaptive_threshold",
+        Form::Ratio,
+        "Fraction of a limit at which faster flushing starts.",
     ),
+    Key::new("fast_interval", POSITIVE_TIME, "Flush interval near a limit."),
 ];
 
 pub(super) const REBALANCE: Key = Key::new(
     "rebalance",
     Form::Section(REBALANCE_KEYS),
-    "Moving objects between backends.",
+    "Rebalancing of objects between backends.",
 );
 
-const NO_REBALANCE: &str = "objects are not moved between backends yet";
+const NO_REBALANCE: &str = "objects are not rebalanced between backends yet";
 
 const REBALANCE_KEYS: &[Key] = &[
-    Key::new("enabled", Form::Flag, "Whether objects are moved.").not_built(&["false"], NO_REBALANCE),
-    Key::new("strategy", Form::Choice(&["pack", "spread"]), "Where to.").no_effect(NO_REBALANCE),
-    Key::new("interval", POSITIVE_TIME, "How often.").no_effect(NO_REBALANCE),
-    Key::new("batch_size", ANY_COUNT, "Objects at a time.").no_effect(NO_REBALANCE),
-    Key::new("threshold", Form::Ratio, "Imbalance from which on.").no_effect(NO_REBALANCE),
-    Key::new("concurrency", ANY_COUNT, "Objects at a time.").no_effect(NO_REBALANCE),
+    Key::new("enabled", Form::Flag, "Enable rebalancing.").not_built(&["false"], NO_REBALANCE),
+    Key::new(
+        "strategy",
+        Form::Choice(&["pack", "spread"]),
+        "Placement strategy.",
+    )
+    .no_effect(NO_REBALANCE),
+    Key::new("interval", POSITIVE_TIME, "Interval between runs.").no_effect(NO_REBALANCE),
+    Key::new("batch_size", ANY_COUNT, "Objects per batch.").no_effect(NO_REBALANCE),
+    Key::new("threshold", Form::Ratio, "Imbalance that triggers rebalancing.").no_effect(NO_REBALANCE),
+    Key::new("concurrency", ANY_COUNT, "Objects moved concurrently.").no_effect(NO_REBALANCE),
 ];
 
 pub(super) const CLEANUP_QUEUE: Key = Key::new(
     "cleanup_queue",
     Form::Section(CLEANUP_QUEUE_KEYS),
-    "Deletions that wait.",
+    "Queue of pending deletions.",
 );
 
 const CLEANUP_QUEUE_KEYS: &[Key] = &[
-    Key::new("concurrency", ANY_COUNT, "Deletions at a time.").no_effect("deletions are batched by backend"),
+    Key::new("concurrency", ANY_COUNT, "Concurrent deletions.").no_effect("deletions are batched by backend"),
     Key::new(
         "multipart_stale_timeout",
         POSITIVE_TIME,
@@ -119,48 +148,44 @@ const CLEANUP_QUEUE_KEYS: &[Key] = &[
 pub(super) const INTEGRITY: Key = Key::new(
     "integrity",
     Form::Section(INTEGRITY_KEYS),
-    "Checking stored bytes.",
+    "Integrity checks of stored data.",
 );
 
-const ALWAYS_VERIFIED: &str = "every byte is verified when it is written and when it is read, always";
-const NO_SCRUB: &str = "stored bytes are not read again in the background yet";
+const ALWAYS_VERIFIED: &str = "all data is always verified on write and on read";
+const NO_SCRUB: &str = "there is no background scrubbing yet";
 
 const INTEGRITY_KEYS: &[Key] = &[
-    Key::new(
-        "enabled",
-        Form::Flag,
-        "Whether stored bytes are checked in the background.",
-    )
-    .not_built(&["false"], NO_SCRUB),
-    Key::new("verify_on_read", Form::Flag, "Check when reading.").no_effect(ALWAYS_VERIFIED),
-    Key::new("verify_on_replicate", Form::Flag, "Check when copying.").no_effect(ALWAYS_VERIFIED),
-    Key::new("scrubber_interval", ANY_TIME, "Time between two rounds.").not_built(&["0s"], NO_SCRUB),
-    Key::new("scrubber_batch_size", ANY_COUNT, "Objects in a round.").no_effect(NO_SCRUB),
+    Key::new("enabled", Form::Flag, "Enable background scrubbing.").not_built(&["false"], NO_SCRUB),
+    Key::new("verify_on_read", Form::Flag, "Verify data on read.").no_effect(ALWAYS_VERIFIED),
+    Key::new("verify_on_replicate", Form::Flag, "Verify data on replication.").no_effect(ALWAYS_VERIFIED),
+    Key::new("scrubber_interval", ANY_TIME, "Interval between scrub runs.").not_built(&["0s"], NO_SCRUB),
+    Key::new("scrubber_batch_size", ANY_COUNT, "Objects per scrub run.").no_effect(NO_SCRUB),
 ];
 
-pub(super) const CACHE: Key = Key::new("cache", Form::Section(CACHE_KEYS), "Objects kept in memory.")
-    .no_effect("there is no cache of objects yet");
+pub(super) const CACHE: Key = Key::new("cache", Form::Section(CACHE_KEYS), "In-memory object cache.")
+    .no_effect("there is no object cache yet");
 
 const CACHE_KEYS: &[Key] = &[
-    Key::new("enabled", Form::Flag, "Whether objects are cached."),
-    Key::new("max_size", ANY_SIZE, "Memory for all of them."),
+    Key::new("enabled", Form::Flag, "Enable the cache."),
+    Key::new("max_size", ANY_SIZE, "Total cache size."),
     Key::new("max_object_size", ANY_SIZE, "Largest object that is cached."),
-    Key::new("ttl", ANY_TIME, "How long one is kept."),
+    Key::new("ttl", ANY_TIME, "How long an object stays cached."),
 ];
 
 pub(super) const LIFECYCLE: Key =
-    Key::new("lifecycle", Form::Any, "Objects that expire.").not_built(&[], "objects do not expire yet");
+    Key::new("lifecycle", Form::Any, "Object expiration rules.").not_built(&[], "objects do not expire yet");
 
 pub(super) const RECONCILE: Key = Key::new(
     "reconcile",
     Form::Section(RECONCILE_KEYS),
-    "Comparing metadata and backends.",
+    "Reconciliation of metadata with backends.",
 );
 
 const RECONCILE_KEYS: &[Key] = &[
-    Key::new("enabled", Form::Flag, "Whether they are compared.")
-        .not_built(&["false"], "metadata and backends are not compared yet"),
-    Key::new("interval", POSITIVE_TIME, "How often.").no_effect("metadata and backends are not compared yet"),
+    Key::new("enabled", Form::Flag, "Enable reconciliation.")
+        .not_built(&["false"], "metadata is not reconciled with backends yet"),
+    Key::new("interval", POSITIVE_TIME, "Interval between runs.")
+        .no_effect("metadata is not reconciled with backends yet"),
 ];
 
 pub(super) const NOTIFICATIONS: Key =
@@ -169,40 +194,40 @@ pub(super) const NOTIFICATIONS: Key =
 pub(super) const SECURITY: Key = Key::new(
     "security",
     Form::Section(SECURITY_KEYS),
-    "Checking what clients send.",
+    "Verification of request bodies.",
 );
 
-const STREAMED: &str = "bodies are always verified, while they stream and without being buffered";
+const STREAMED: &str = "bodies are always verified while streaming, without buffering";
 
 const SECURITY_KEYS: &[Key] = &[
     Key::new(
         "verify_content_integrity",
         Form::Flag,
-        "Check bodies against the hash that was signed.",
+        "Verify bodies against the signed hash.",
     )
     .no_effect(STREAMED),
-    Key::new("max_verify_body_size", ANY_SIZE, "Largest body that is checked.").no_effect(STREAMED),
+    Key::new("max_verify_body_size", ANY_SIZE, "Largest body that is verified.").no_effect(STREAMED),
 ];
 
 pub(super) const MASTER_CREDENTIALS: Key = Key::new(
     "master_credentials",
     Form::Any,
-    "A provider account behind the gateway, all its buckets under their own names.",
+    "Pass-through to a provider account, exposing all its buckets under their own names.",
 )
 .not_built(
     &[],
-    "accounts are not passed through yet; name a bucket under backends",
+    "accounts cannot be passed through yet; configure a bucket under backends",
 );
 
-pub(super) const BACKUP: Key = Key::new("backup", Form::Any, "Backups of the metadata.").not_built(
+pub(super) const BACKUP: Key = Key::new("backup", Form::Any, "Scheduled metadata backups.").not_built(
     &[],
-    "backups are not made by themselves yet; `holdfast admin backup` makes one",
+    "backups cannot be scheduled yet; run `holdfast admin backup`",
 );
 
 const NO_DATABASE: &str =
-    "Holdfast needs no database: it keeps its metadata itself, in data_dir. Remove this section";
+    "Holdfast needs no database: it stores its metadata in data_dir. Remove this section";
 
 pub(super) const DATABASE: Key = Key::new("database", Form::Any, "An external database.").gone(NO_DATABASE);
 
 pub(super) const REDIS: Key = Key::new("redis", Form::Any, "A shared cache of counters.")
-    .gone("Holdfast needs no Redis: nodes share what they know among themselves. Remove this section");
+    .gone("Holdfast needs no Redis: nodes share state directly. Remove this section");

@@ -1,5 +1,4 @@
-//! `metadata`: when snapshots of the metadata are built and how much of their log is kept. Tests shrink
-//! them; nobody else has a reason to.
+//! Schema of `metadata`: snapshot triggers and Raft log retention. Normally only tests change these.
 
 use super::{Form, Key, hours, millis};
 
@@ -11,42 +10,42 @@ pub(super) const METADATA: &[Key] = &[
     Key::new(
         "snapshot_entries",
         ENTRIES,
-        "Log entries after which another snapshot is built.",
+        "Number of new log entries that triggers a snapshot.",
     )
     .default("200000")
     .local(),
     Key::new(
         "snapshot_size",
         BYTES,
-        "Bytes of log after which another snapshot is built.",
+        "Size of new log entries that triggers a snapshot.",
     )
     .default("256MiB")
     .local(),
     Key::new(
         "snapshot_interval",
         Form::Time(millis(1), hours(24)),
-        "Shortest time between two snapshots.",
+        "Minimum time between snapshots.",
     )
     .default("60s")
     .local(),
     Key::new(
         "log_entries",
         ENTRIES,
-        "Log entries that are kept although a snapshot holds them, so that a node that was away catches up without one.",
+        "Number of log entries retained after a snapshot covers them, so that a lagging node can catch up without a snapshot.",
     )
     .default("1000000")
     .local(),
     Key::new(
         "log_size",
         BYTES,
-        "Bytes of log that are kept for that at most.",
+        "Maximum size of those retained entries.",
     )
     .default("1GiB")
     .local(),
     Key::new(
         "check_interval",
         Form::Time(millis(1), hours(1)),
-        "How often these limits are looked at.",
+        "How often these limits are checked.",
     )
     .default("1s")
     .local(),

@@ -1,9 +1,9 @@
-//! Every key there is: its form, default, meaning, and what becomes of it today.
+//! The configuration schema: type, default, description and implementation status of every key.
 //!
-//! One table decides what is accepted, what is printed and what the reference page says. The rule
-//! for keys whose feature does not exist yet: ignoring one that would lose, expose, overspend or
-//! leave something unprotected is an error ([`Standing::NotBuilt`]); ignoring one that costs only
-//! speed, comfort or visibility is a warning ([`Standing::NoEffect`]).
+//! Validation, `config print` and the reference page all use this table. A key whose feature is not
+//! implemented is an error if ignoring it could lose data, expose it, overspend or leave something
+//! unprotected ([`Standing::NotBuilt`]), and a warning if that costs only speed, convenience or visibility
+//! ([`Standing::NoEffect`]).
 
 mod access;
 mod cluster;
@@ -23,23 +23,23 @@ pub(crate) struct Key {
     pub(crate) name: &'static str,
     /// Other spellings that mean the same.
     pub(crate) aliases: &'static [&'static str],
-    /// What its value looks like.
+    /// Value type.
     pub(crate) form: Form,
-    /// The value that holds when none is given, as it would be written.
+    /// Default value, in configuration syntax.
     pub(crate) default: Option<&'static str>,
     /// Whether it may be left out.
     pub(crate) presence: Presence,
-    /// Whom it concerns.
+    /// Node-local or cluster-wide.
     pub(crate) scope: Scope,
     /// When a change takes effect.
     pub(crate) change: Change,
-    /// What becomes of it.
+    /// Implementation status.
     pub(crate) standing: Standing,
-    /// What it means, for the reference page.
+    /// Description for the reference page.
     pub(crate) doc: &'static str,
 }
 
-/// What a value looks like.
+/// The type of a value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Form {
     /// Text.
@@ -58,7 +58,7 @@ pub(crate) enum Form {
     Time(Duration, Duration),
     /// Where to listen.
     Address,
-    /// Where somebody listens: a host and a port.
+    /// A remote host and port.
     Endpoint,
     /// An absolute path.
     Path,
@@ -70,26 +70,26 @@ pub(crate) enum Form {
     Section(&'static [Key]),
     /// A list of sections.
     Sections(&'static [Key]),
-    /// Anything; used where nothing below is looked at.
+    /// Any value; its contents are not validated.
     Any,
 }
 
 /// Whether a key may be left out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presence {
-    /// It may.
+    /// Optional.
     Optional,
-    /// It must be given.
+    /// Required.
     Required,
-    /// It may, and being there is what it says: of a section that is left out no default holds, and
-    /// nothing is required.
+    /// An optional section that enables a feature. If it is absent, its defaults and required keys do not
+    /// apply.
     Switch,
 }
 
-/// Whom a key concerns.
+/// Whether a key is node-local or cluster-wide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// The node whose file it stands in.
+    /// Applies only to the node that reads the file.
     Node,
     /// The whole cluster; part of the settings that nodes compare.
     Cluster,
@@ -104,23 +104,23 @@ pub(crate) enum Change {
     Reload,
 }
 
-/// What becomes of a key.
+/// Implementation status of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     /// It does what its documentation says.
     Works,
-    /// It is accepted with a warning that it changes nothing, and why.
+    /// Accepted with a warning that it has no effect; holds the reason.
     NoEffect(&'static str),
-    /// Another key of its section decides; what that is.
+    /// Valid only together with another key of its section; holds the condition.
     GoesWith(&'static str),
-    /// It is refused, except for values that describe what happens anyway.
+    /// Rejected, except for values that match the current behaviour.
     NotBuilt {
-        /// Values that ask for nothing that is missing, as they would be written.
+        /// The accepted values, in configuration syntax.
         harmless: &'static [&'static str],
         /// What is missing.
         why: &'static str,
     },
-    /// It is refused for good; what to do instead.
+    /// Permanently unsupported; holds the remedy.
     Gone(&'static str),
 }
 
@@ -217,36 +217,36 @@ const fn hours(n: u64) -> Duration {
 
 const YEAR: Duration = hours(24 * 366);
 const ANY_TIME: Form = Form::Time(Duration::ZERO, YEAR);
-/// A bound that is meant to be a bound: zero would mean that nothing can ever finish.
+/// A non-zero duration: with a zero timeout nothing could finish.
 const POSITIVE_TIME: Form = Form::Time(millis(1), YEAR);
 const ANY_SIZE: Form = Form::Size(0, u64::MAX);
 const ANY_COUNT: Form = Form::Count(0, u64::MAX);
 
 /// The top of the file.
 pub(crate) const ROOT: &[Key] = &[
-    Key::new("server", Form::Section(server::SERVER), "The S3 listener, and what holds for every request."),
-    Key::new("data_dir", Form::Path, "Folder of the node's metadata. Created with mode 0700 when missing.")
+    Key::new("server", Form::Section(server::SERVER), "The S3 listener and limits that apply to every request."),
+    Key::new("data_dir", Form::Path, "Directory for the node's metadata. Created with mode 0700 if missing.")
         .default("/var/lib/holdfast")
         .local(),
-    Key::new("node_name", Form::Text, "Name of this node. A cluster of one may change it.")
+    Key::new("node_name", Form::Text, "Name of this node. Can be changed in a single-node cluster.")
         .default("node-1")
         .local(),
-    Key::new("metadata", Form::Section(metadata::METADATA), "Snapshots of the metadata, and the log that is kept beside them."),
-    Key::new("buckets", Form::Sections(access::BUCKET), "Buckets that exist from the first start on, each with keys of its own.")
+    Key::new("metadata", Form::Section(metadata::METADATA), "Metadata snapshots and Raft log retention."),
+    Key::new("buckets", Form::Sections(access::BUCKET), "Buckets created at startup, each with its own credentials.")
         .live(),
-    Key::new("users", Form::Sections(access::USER), "Users and the buckets that they may use.").live(),
-    Key::new("backends", Form::Sections(storage::BACKEND), "Where the bytes lie; at least one.").required().live(),
-    Key::new("routing_strategy", Form::Choice(&["pack", "spread"]), "Which backend a new object goes to: `pack` fills them in the order of the file, `spread` takes the one that has used the smallest share of its quota, and among those without one the emptiest.")
+    Key::new("users", Form::Sections(access::USER), "Users and the buckets they can access.").live(),
+    Key::new("backends", Form::Sections(storage::BACKEND), "Storage backends for object data; at least one is required.").required().live(),
+    Key::new("routing_strategy", Form::Choice(&["pack", "spread"]), "How a backend is chosen for a new object. `pack` fills backends in file order. `spread` picks the one with the lowest quota utilization or, among backends without a quota, the one that stores the least.")
         .default("pack")
         .live(),
-    Key::new("encryption", Form::Section(storage::ENCRYPTION), "Encryption of everything that goes to a backend. The choice holds for objects written from then on, and a bucket that was encrypted once stays encrypted."),
-    Key::new("replication", Form::Section(storage::REPLICATION), "How many copies of an object there are."),
-    Key::new("backend_circuit_breaker", Form::Section(storage::BREAKER), "When a failing backend is left alone."),
-    Key::new("garbage", Form::Section(jobs::GARBAGE), "When bytes that nothing refers to are deleted."),
-    Key::new("sessions", Form::Section(jobs::SESSIONS), "When a node that fell silent is given up, and how long a prefix of uploads stays in use."),
+    Key::new("encryption", Form::Section(storage::ENCRYPTION), "Encryption of all data written to backends. A change applies to objects written after it; a bucket that has been encrypted stays encrypted."),
+    Key::new("replication", Form::Section(storage::REPLICATION), "Number of replicas per object, and their repair."),
+    Key::new("backend_circuit_breaker", Form::Section(storage::BREAKER), "Circuit breaker that avoids failing backends."),
+    Key::new("garbage", Form::Section(jobs::GARBAGE), "Garbage collection of unreferenced data."),
+    Key::new("sessions", Form::Section(jobs::SESSIONS), "When an unresponsive node's session is fenced, and how long a write prefix (epoch) stays in use."),
     Key::new("uploads", Form::Section(jobs::UPLOADS), "Multipart uploads."),
-    Key::new("logging", Form::Section(telemetry::LOGGING), "Log lines on standard error."),
-    Key::new("metrics", Form::Section(telemetry::METRICS), "Prometheus metrics. The same as `telemetry.metrics`, as the IAM proxy writes it."),
+    Key::new("logging", Form::Section(telemetry::LOGGING), "Logging to standard error."),
+    Key::new("metrics", Form::Section(telemetry::METRICS), "Prometheus metrics. Equivalent to `telemetry.metrics`; this is the spelling of s3-iam-proxy."),
     Key::new("telemetry", Form::Section(telemetry::TELEMETRY), "Metrics and traces."),
     cluster::CLUSTER,
     later::RATE_LIMIT,

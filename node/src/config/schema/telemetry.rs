@@ -1,4 +1,4 @@
-//! `logging`, `metrics`, `telemetry`.
+//! Schema of `logging`, `metrics` and `telemetry`.
 
 use super::{Form, Key};
 
@@ -6,7 +6,7 @@ pub(super) const LOGGING: &[Key] = &[
     Key::new(
         "level",
         Form::Choice(&["trace", "debug", "info", "warn", "error"]),
-        "Least severe lines that are written. One line per request is `info`.",
+        "Minimum log level. The per-request log line is at `info`.",
     )
     .default("info")
     .local()
@@ -14,24 +14,24 @@ pub(super) const LOGGING: &[Key] = &[
     Key::new(
         "format",
         Form::Choice(&["json", "text"]),
-        "`json`: one object per line. `text`: for people.",
+        "`json`: one object per line. `text`: human-readable.",
     )
     .default("json")
     .local(),
 ];
 
 pub(super) const METRICS: &[Key] = &[
-    Key::new("enabled", Form::Flag, "Whether metrics are served.")
+    Key::new("enabled", Form::Flag, "Serve metrics.")
         .default("true")
         .local(),
     Key::new(
         "address",
         Form::Address,
-        "A listener of its own for metrics and health, without TLS. Without it they are on the S3 listener.",
+        "Separate listen address for metrics and health checks, without TLS. If unset, they are served on the S3 listener.",
     )
     .aliases(&["listen"])
     .local(),
-    Key::new("path", Form::Text, "Path of the metrics.")
+    Key::new("path", Form::Text, "URL path of the metrics endpoint.")
         .default("/metrics")
         .local(),
 ];
@@ -40,24 +40,24 @@ pub(super) const TELEMETRY: &[Key] = &[
     Key::new(
         "metrics",
         Form::Section(METRICS_AGAIN),
-        "Prometheus metrics. The same as `metrics`; a key may be given in one of the two places.",
+        "Prometheus metrics. Equivalent to `metrics`; set each key in only one of the two sections.",
     ),
-    Key::new("tracing", Form::Section(TRACING), "Traces by OTLP.")
+    Key::new("tracing", Form::Section(TRACING), "Trace export over OTLP.")
         .local()
         .no_effect("spans are not exported yet"),
 ];
 
 const METRICS_AGAIN: &[Key] = &[
-    Key::new("enabled", Form::Flag, "As `metrics.enabled`.").local(),
-    Key::new("listen", Form::Address, "As `metrics.address`.")
+    Key::new("enabled", Form::Flag, "Same as `metrics.enabled`.").local(),
+    Key::new("listen", Form::Address, "Same as `metrics.address`.")
         .aliases(&["address"])
         .local(),
-    Key::new("path", Form::Text, "As `metrics.path`.").local(),
+    Key::new("path", Form::Text, "Same as `metrics.path`.").local(),
 ];
 
 const TRACING: &[Key] = &[
-    Key::new("enabled", Form::Flag, "Whether spans are exported.").local(),
-    Key::new("endpoint", Form::Text, "Collector, `host:port`.").local(),
-    Key::new("insecure", Form::Flag, "Without TLS.").local(),
-    Key::new("sample_rate", Form::Ratio, "Share of requests that are traced.").local(),
+    Key::new("enabled", Form::Flag, "Export spans.").local(),
+    Key::new("endpoint", Form::Text, "Collector address (`host:port`).").local(),
+    Key::new("insecure", Form::Flag, "Connect without TLS.").local(),
+    Key::new("sample_rate", Form::Ratio, "Fraction of requests to trace.").local(),
 ];

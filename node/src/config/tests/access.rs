@@ -12,7 +12,7 @@ const REFUSED: &[(&str, &[&str])] = &[
     ("buckets: [{credentials: []}]", &["buckets[0].name: is required"]),
     (
         "buckets: [{name: one}, {name: one}]",
-        &["buckets[1].name: is the name of another bucket already"],
+        &["buckets[1].name: duplicates the name of another bucket"],
     ),
     (
         "buckets: [{name: one, credentials: [{access_key_id: a}]}]",
@@ -21,27 +21,29 @@ const REFUSED: &[(&str, &[&str])] = &[
     (
         "buckets: [{name: one, credentials: [{access_key_id: 12345, secret_access_key: secret-1}]}]",
         &[
-            "buckets[0].credentials[0].access_key_id: it is text; write numbers and words such as `true` in quotes",
+            "buckets[0].credentials[0].access_key_id: expected a string; quote numbers and words such as `true`",
         ],
     ),
     (
         "buckets: [{name: one, credentials: [{access_key_id: 'a/b', secret_access_key: secret-1}]}]",
-        &["buckets[0].credentials[0].access_key_id: consists of visible ASCII without / , = &"],
+        &[
+            "buckets[0].credentials[0].access_key_id: must contain only visible ASCII characters other than / , = &",
+        ],
     ),
     (
         "buckets: [{name: one, credentials: [{access_key_id: a, secret_access_key: ' padded secret'}]}]",
-        &["buckets[0].credentials[0].secret_access_key: begins or ends with white space"],
+        &["buckets[0].credentials[0].secret_access_key: must not begin or end with white space"],
     ),
     (
         "buckets: [{name: one, credentials: [{access_key_id: a, secret_access_key: tiny}]}]",
         &[
-            "buckets[0].credentials[0].secret_access_key: has fewer than 8 bytes; `openssl rand -base64 30` makes a good one",
+            "buckets[0].credentials[0].secret_access_key: must be at least 8 bytes; generate one with `openssl rand -base64 30`",
         ],
     ),
     (
         "buckets: [{name: one, credentials: [{access_key_id: minioadmin, secret_access_key: minioadmin}]}]",
         &[
-            "buckets[0].credentials[0].secret_access_key: is a pair that other programs ship with; draw your own",
+            "buckets[0].credentials[0].secret_access_key: is a well-known default credential; generate your own",
         ],
     ),
     (
@@ -55,51 +57,53 @@ const REFUSED: &[(&str, &[&str])] = &[
     (
         "buckets: [{name: one, credentials: [{access_key_id: a, secret_access_key: secret-1}]}]\n\
          users: [{access_key: a, secret_key: secret-2, allowed_buckets: ['*']}]",
-        &["users[0].access_key_id: is used already, at buckets[0].credentials[0].access_key_id"],
+        &["users[0].access_key_id: duplicates the access key at buckets[0].credentials[0].access_key_id"],
     ),
     (
         "users: [{access_key: a, access_key_id: a, secret_key: secret-1, allowed_buckets: ['*']}]",
-        &["users[0].access_key: means the same as users[0].access_key_id; give one of them"],
+        &["users[0].access_key: is an alias of users[0].access_key_id; set only one of them"],
     ),
     (
         "users: [{access_key: a, secret_key: secret-1}]",
-        &["users[0].allowed_buckets: names no bucket (`*` stands for all), and the user may not create one"],
+        &[
+            "users[0].allowed_buckets: is empty and the user cannot create buckets; list a bucket, or `*` for all",
+        ],
     ),
     (
         "users: [{access_key: a, secret_key: secret-1, allowed_buckets: '*'}]",
-        &["users[0].allowed_buckets: \"*\" is wrong: it is a list of texts"],
+        &["users[0].allowed_buckets: \"*\" is invalid: expected a list of strings"],
     ),
     (
         "users: [{access_key: a, secret_key: secret-1, allowed_buckets: [team-*, x_y]}]",
         &[
-            "users[0].allowed_buckets[0]: is a pattern; only `*` alone stands for more than one bucket",
+            "users[0].allowed_buckets[0]: patterns are not supported; use a bucket name, or `*` alone for all buckets",
             "users[0].allowed_buckets[1]: is not a valid bucket name: it consists of lower-case letters, digits, dots and hyphens",
         ],
     ),
     (
         "users: [{name: operator, access_key: a, secret_key: secret-1, allowed_buckets: ['*']}]",
-        &["users[0].name: is reserved: the buckets of the configuration belong to it"],
+        &["users[0].name: is reserved for the owner of the buckets defined in the configuration"],
     ),
     (
         "buckets: [{name: one, credentials: [{access_key_id: operator, secret_access_key: secret-1}]}]",
         &[
-            "buckets[0].credentials[0].access_key_id: is reserved: the buckets of the configuration belong to it",
+            "buckets[0].credentials[0].access_key_id: is reserved for the owner of the buckets defined in the configuration",
         ],
     ),
     (
         "buckets: [{name: one, credentials: [{access_key_id: k, secret_access_key: secret-1}]}]\n\
          users: [{name: k, access_key: a, secret_key: secret-2, allowed_buckets: ['*']}]",
         &[
-            "users[0].name: is the access key at buckets[0].credentials[0].access_key_id, which would own what this user owns",
+            "users[0].name: equals the access key at buckets[0].credentials[0].access_key_id; that key would own this user's buckets",
         ],
     ),
     (
         "users: [{name: u, access_key: a, secret_key: secret-1, allowed_buckets: ['*']}, {name: u, access_key: b, secret_key: secret-2, allowed_buckets: ['*']}]",
-        &["users[1].name: is the name of another user already, at users[0].name"],
+        &["users[1].name: duplicates the user name at users[0].name"],
     ),
     (
         "users: [{name: b, access_key: a, secret_key: secret-1, allowed_buckets: ['*']}, {access_key: b, secret_key: secret-2, allowed_buckets: ['*']}]",
-        &["users[1].access_key_id: is the name of another user already, at users[0].name"],
+        &["users[1].access_key_id: duplicates the user name at users[0].name"],
     ),
 ];
 
@@ -115,7 +119,7 @@ fn names_that_the_listener_answers_itself_are_reserved_while_it_is_shared() {
     let wrong = |extra: &str, bucket: &str| {
         problems_beside_minimal(&format!("{extra}\nbuckets: [{{name: {bucket}}}]"))
             .iter()
-            .any(|p| p.contains("answers itself"))
+            .any(|p| p.contains("served by the S3 listener"))
     };
     for name in ["health", "metrics", "admin"] {
         assert!(wrong("", name), "{name}");
@@ -165,6 +169,6 @@ fn creating_buckets_is_for_users_of_all_buckets_unless_said_otherwise() {
 fn a_configuration_that_lets_nobody_in_says_so() {
     assert_eq!(
         warnings(MINIMAL),
-        ["users: nobody can sign a request: there is neither a user nor a key of a bucket"]
+        ["users: no users or bucket credentials are configured, so no request can be authenticated"]
     );
 }

@@ -1,4 +1,4 @@
-//! No secret leaves a configuration by any way but [`Secret::expose`].
+//! Checks that secrets are exposed only through [`Secret::expose`].
 
 use super::*;
 

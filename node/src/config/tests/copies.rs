@@ -22,12 +22,12 @@ fn the_defaults_of_the_file_are_those_of_the_types() {
 fn copies_that_cannot_be_had_are_told() {
     assert_eq!(
         problems_beside_minimal("replication: {write_copies: 2}"),
-        ["replication.write_copies: is more than replication.factor"]
+        ["replication.write_copies: must not exceed replication.factor"]
     );
     assert_eq!(
         problems_beside_minimal("replication: {factor: 2, write_copies_strict: true}"),
         [
-            "replication.write_copies_strict: would refuse every write: there are fewer backends than write_copies"
+            "replication.write_copies_strict: would reject every write: there are fewer backends than write_copies"
         ]
     );
     let warnings = minimal("replication: {factor: 2}").warnings;

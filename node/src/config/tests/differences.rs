@@ -1,4 +1,4 @@
-//! What two settings say otherwise, and what is shown of one.
+//! Diffing and displaying cluster settings.
 
 use sha2::Digest;
 

@@ -1,4 +1,4 @@
-//! The configurations that are shipped or shown, so that nobody copies one that does not work.
+//! Checks that shipped and documented example configurations are valid.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The files that a configuration is read from.
+//! Reading configuration files.
 
 use super::*;
 
@@ -30,8 +30,8 @@ fn a_file_with_secrets_that_everybody_may_read_is_told() {
     ] {
         set_mode(&path, mode);
         let expected = format!(
-            "users[0].secret_key: everybody on this machine may read it (mode {mode:04o} of {}): chmod it to 0600 \
-             or 0640, or take secrets from the environment with ${{VAR}}",
+            "users[0].secret_key: is in a world-readable file (mode {mode:04o} of {}): chmod it to 0600 \
+             or 0640, or read secrets from the environment with ${{VAR}}",
             path.display()
         );
         let expected: &[String] = if told { &[expected] } else { &[] };

@@ -25,7 +25,7 @@ use super::*;
 /// Just enough to start with.
 pub(super) const MINIMAL: &str = "backends: [{name: disk, type: fs, path: /srv/holdfast}]\n";
 
-/// Variables that the seeds' files name.
+/// Environment variables used by the s3-orchestrator and s3-iam-proxy sample files.
 pub(super) fn variables(name: &str) -> Option<String> {
     let value = match name {
         "PORT" => "9123",

@@ -172,7 +172,7 @@ fn others_reach_a_node_where_it_says_or_where_it_listens() {
     assert_eq!(
         files.problems(&[]),
         [
-            "cluster.advertise_addr: is required: neither peers nor peer_addr says where other nodes reach this one"
+            "cluster.advertise_addr: is required: neither peers nor peer_addr gives an address at which other nodes can reach this one"
         ]
     );
 }
@@ -184,31 +184,35 @@ fn every_broken_section_is_refused_with_the_key_and_what_was_expected() {
     let cases: &[(&[&str], &[&str])] = &[
         (
             &["peers: [{name: node-2, addr: 'two:9100'}]"],
-            &["cluster.peers: do not name this node, node-1; every node names all of them, itself included"],
+            &[
+                "cluster.peers: does not include this node, node-1; list every founding node, including this one",
+            ],
         ),
         (
             &["peers: []"],
-            &["cluster.peers: do not name this node, node-1; every node names all of them, itself included"],
+            &[
+                "cluster.peers: does not include this node, node-1; list every founding node, including this one",
+            ],
         ),
         (
             &[
                 "peers: [{name: node-1, addr: 'one:9100'}, {name: NODE-1, addr: 'two:9100'}]",
                 &secret,
             ],
-            &["cluster.peers[1].name: is the name of another node already, at cluster.peers[0].name"],
+            &["cluster.peers[1].name: duplicates the node name at cluster.peers[0].name"],
         ),
         (
             &[
                 "peers: [{name: node-1, addr: 'one:9100'}, {name: node-2, addr: 'ONE:9100'}]",
                 &secret,
             ],
-            &["cluster.peers[1].addr: is the address of another node already, at cluster.peers[0].addr"],
+            &["cluster.peers[1].addr: duplicates the node address at cluster.peers[0].addr"],
         ),
         (
             &["peers: [{name: node-1, addr: ':9100'}]"],
             &[
-                "cluster.peers[0].addr: \":9100\" is wrong: it names a host that others reach, such as \
-                 node-1.example.com:9100",
+                "cluster.peers[0].addr: \":9100\" is invalid: expected a host that other nodes can reach, \
+                 such as node-1.example.com:9100",
             ],
         ),
         (
@@ -221,13 +225,13 @@ fn every_broken_section_is_refused_with_the_key_and_what_was_expected() {
                 &secret,
             ],
             &[
-                "cluster.peers[0].name: is not a valid node name: it consists of letters, digits, dots, hyphens and \
-                 underscores",
+                "cluster.peers[0].name: is not a valid node name: it consists of letters, digits, \
+                 dots, hyphens and underscores",
             ],
         ),
         (
             &[THREE],
-            &["cluster.secret_file: is required where there are several nodes; `holdfast pki init` makes it"],
+            &["cluster.secret_file: is required in a multi-node cluster; create it with `holdfast pki init`"],
         ),
         (
             &[THREE, "secret_file: /none/secret"],
@@ -235,26 +239,28 @@ fn every_broken_section_is_refused_with_the_key_and_what_was_expected() {
         ),
         (
             &[THREE, &secret, "voters: 4"],
-            &["cluster.voters: is an odd number: one vote more than an odd number bears no further loss"],
+            &[
+                "cluster.voters: must be odd: an even number tolerates no more failures than the odd number below it",
+            ],
         ),
         (
             &[THREE, &secret, "voters: 11"],
-            &["cluster.voters: 11 is wrong: it lies between 1 and 9"],
+            &["cluster.voters: 11 is invalid: must be between 1 and 9"],
         ),
         (
             &[THREE, &secret, "name: 'a/b'"],
             &[
-                "cluster.name: is not a valid name of a cluster: it consists of letters, digits, dots, hyphens and \
-                 underscores",
+                "cluster.name: is not a valid cluster name: it consists of letters, digits, dots, \
+                 hyphens and underscores",
             ],
         ),
         (
             &[THREE, &secret, "peer_addr: ':9000'"],
-            &["cluster.peer_addr: takes the port of server.listen_addr, :9000"],
+            &["cluster.peer_addr: uses the same port as server.listen_addr, :9000"],
         ),
         (
             &[THREE, &secret, "peer_addr: ':9200'"],
-            &["cluster.admin_addr: takes the port of cluster.peer_addr, 0.0.0.0:9200"],
+            &["cluster.admin_addr: uses the same port as cluster.peer_addr, 0.0.0.0:9200"],
         ),
         (
             &[
@@ -263,16 +269,16 @@ fn every_broken_section_is_refused_with_the_key_and_what_was_expected() {
                 "join: {token: canary-token, addresses: ['two:9100']}",
             ],
             &[
-                "cluster.join: stands beside peers: these found a cluster, and this node joins one that is there; \
-                 give one of them",
+                "cluster.join: conflicts with peers; set peers to create a cluster or join to enter an \
+                 existing one, not both",
             ],
         ),
         (
             &["advertise_addr: 'one:9100'", "join: {addresses: [nowhere]}"],
             &[
-                "cluster.join.addresses[0]: \"nowhere\" is wrong: it needs a port, such as :9000",
-                "cluster.join.token: is required, or token_file; `holdfast admin nodes token` makes one",
-                "cluster.secret_file: is required where there are several nodes; `holdfast pki init` makes it",
+                "cluster.join.addresses[0]: \"nowhere\" is invalid: expected a port, such as :9000",
+                "cluster.join.token: is required unless token_file is set; create one with `holdfast admin nodes token`",
+                "cluster.secret_file: is required in a multi-node cluster; create it with `holdfast pki init`",
             ],
         ),
         (
@@ -282,8 +288,8 @@ fn every_broken_section_is_refused_with_the_key_and_what_was_expected() {
                 "join: {token: canary-token, token_file: /run/token, addresses: []}",
             ],
             &[
-                "cluster.join.addresses: name no node",
-                "cluster.join.token_file: stands beside token; give one of them",
+                "cluster.join.addresses: must list at least one node",
+                "cluster.join.token_file: conflicts with token; set only one of them",
             ],
         ),
         (
@@ -330,7 +336,7 @@ fn without_a_name_or_certificates_nobody_would_know_the_node() {
         problems_beside_minimal("cluster: {advertise_addr: 'one:9100'}"),
         [
             "cluster.tls: is required",
-            "node_name: is required beside `cluster`: peers know this node by it",
+            "node_name: is required when `cluster` is set: peers identify this node by its name",
         ]
     );
     assert_eq!(
@@ -358,10 +364,10 @@ fn backends_that_other_nodes_do_not_see_are_refused_with_several_nodes_and_not_w
     assert_eq!(
         problems(&with(&[THREE, &files.secret()])),
         [
-            "backends[1].shared: backend own is a folder that this node alone sees; with several nodes it must be one \
-             that all of them see under this path, and say shared: true",
-            "backends[2].shared: backend ram is the memory of this process, which other nodes do not see; with \
-             several nodes it cannot be used",
+            "backends[1].shared: backend own is a node-local directory; in a multi-node cluster, mount it \
+             at this path on every node and set shared: true",
+            "backends[2].shared: backend ram is an in-memory backend, which cannot be used in a \
+             multi-node cluster",
         ]
     );
     assert_eq!(
@@ -394,7 +400,7 @@ fn certificates_that_peers_would_refuse_stop_the_check_at_their_key() {
     std::fs::copy(files.path("node-2.key"), files.path("node-1.key")).unwrap();
     let told = only(&whole);
     assert!(
-        told.starts_with("cluster.tls.cert_file: ") && told.contains("node-2, and this one is node-1"),
+        told.starts_with("cluster.tls.cert_file: ") && told.contains("node-2, but this node is node-1"),
         "{told}"
     );
 
@@ -404,7 +410,7 @@ fn certificates_that_peers_would_refuse_stop_the_check_at_their_key() {
     std::fs::copy(elsewhere.path("ca.crt"), files.path("ca.crt")).unwrap();
     let told = only(&whole);
     assert!(
-        told.starts_with("cluster.tls.cert_file: ") && told.contains("has issued it"),
+        told.starts_with("cluster.tls.cert_file: ") && told.contains("not issued by any CA in"),
         "{told}"
     );
     std::fs::remove_file(files.path("ca.crt")).unwrap();
@@ -456,7 +462,7 @@ fn a_certificate_that_ends_soon_is_warned_of() {
     let told = warnings(&whole).join("\n").replace(" 10 days", " 9 days");
     assert_eq!(
         told,
-        "cluster.tls: the certificate of this node ends in 9 days; renew it"
+        "cluster.tls: this node's certificate expires in 9 days; renew it"
     );
 }
 

@@ -1,4 +1,4 @@
-//! `config print`: the configuration as it takes effect.
+//! `config print`: the effective configuration.
 
 use super::*;
 

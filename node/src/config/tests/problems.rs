@@ -1,4 +1,4 @@
-//! What is refused, in which words.
+//! Invalid configurations and their error messages.
 
 use super::*;
 
@@ -15,94 +15,97 @@ const REFUSED: &[(&str, &[&str])] = &[
     ("xyzzy_frobnicate: 2", &["xyzzy_frobnicate: is not a known key"]),
     (
         "server: {listen_addr: '9000'}",
-        &["server.listen_addr: \"9000\" is wrong: it needs a port, such as :9000"],
+        &["server.listen_addr: \"9000\" is invalid: expected a port, such as :9000"],
     ),
     (
         "server: {listen_addr: 9000}",
-        &["server.listen_addr: it is an address to listen on, such as \":9000\" or \"127.0.0.1:9000\""],
+        &["server.listen_addr: expected a listen address, such as \":9000\" or \"127.0.0.1:9000\""],
     ),
     (
         "server: {shutdown_delay: 5}",
-        &["server.shutdown_delay: it is a duration with its unit, such as 500ms, 30s, 5m or 1h30m"],
+        &["server.shutdown_delay: expected a duration with a unit, such as 500ms, 30s, 5m or 1h30m"],
     ),
     (
         "server: {max_object_size: 10XB}",
         &[
-            "server.max_object_size: \"10XB\" is wrong: its unit is one of B, KB, MB, GB, TB, KiB, MiB, GiB, TiB",
+            "server.max_object_size: \"10XB\" is invalid: the unit must be one of B, KB, MB, GB, TB, KiB, MiB, GiB, TiB",
         ],
     ),
     (
         "server: {max_object_size: -1}",
         &[
-            "server.max_object_size: -1 is wrong: it is a whole number of bytes, such as 10737418240, 256MB or 10GiB",
+            "server.max_object_size: -1 is invalid: expected a whole number of bytes, such as 10737418240, 256MB or 10GiB",
         ],
     ),
     (
         "server: {max_object_size: 1.5}",
-        &["server.max_object_size: it is a number of bytes, such as 10737418240, 256MB or 10GiB"],
+        &["server.max_object_size: expected a number of bytes, such as 10737418240, 256MB or 10GiB"],
     ),
     (
         "server: {max_object_size: 6GiB}",
-        &["server.max_object_size: \"6GiB\" is wrong: it lies between 1 and 5GiB"],
+        &["server.max_object_size: \"6GiB\" is invalid: must be between 1 and 5GiB"],
     ),
     (
         "server: {max_connections: 0}",
-        &["server.max_connections: 0 is wrong: it lies between 1 and 1000000"],
+        &["server.max_connections: 0 is invalid: must be between 1 and 1000000"],
     ),
     (
         "server: {root_health: 1}",
-        &["server.root_health: it is true or false"],
+        &["server.root_health: expected true or false"],
     ),
     (
         "server: {root_health: maybe}",
-        &["server.root_health: \"maybe\" is wrong: it is true or false"],
+        &["server.root_health: \"maybe\" is invalid: expected true or false"],
     ),
     (
         "server: {listen_adr: ':9000', region: a, region: b}\nreplication: !new {factor: x}\nxyzzy_frobnicate: 2",
         &[
-            "server.region: stands here twice (in test.yaml)",
-            "replication: YAML tags (!name) have no meaning here (in test.yaml)",
+            "server.region: is a duplicate key (in test.yaml)",
+            "replication: YAML tags (!name) are not supported (in test.yaml)",
             "xyzzy_frobnicate: is not a known key",
             "server.listen_adr: is not a known key; did you mean listen_addr?",
         ],
     ),
-    ("server: 9000", &["server: it is a section with keys of its own"]),
-    ("server: [a]", &["server: it is a section with keys of its own"]),
+    (
+        "server: 9000",
+        &["server: expected a section (a mapping of keys)"],
+    ),
+    ("server: [a]", &["server: expected a section (a mapping of keys)"]),
     (
         "server: {region: 'us east'}",
-        &["server.region: consists of letters, digits, hyphens and underscores"],
+        &["server.region: must contain only letters, digits, hyphens and underscores"],
     ),
     (
         "server: {domain: 'https://s3.example.com'}",
-        &["server.domain: is a name such as s3.example.com, without scheme, port or `*`"],
+        &["server.domain: must be a host name such as s3.example.com, without scheme, port or `*`"],
     ),
     (
         "server: {log_level: debug}",
-        &["server.log_level: this key is called logging.level here"],
+        &["server.log_level: use logging.level instead"],
     ),
     (
         "server: {max_concurrent_requests: 10}",
         &[
-            "server.max_concurrent_requests: is not built yet: limits on requests in flight do not exist yet (server.max_connections does)",
+            "server.max_concurrent_requests: is not built yet: in-flight requests cannot be limited yet (see server.max_connections)",
         ],
     ),
     (
         "server: {tls: {cert_file: /c.pem}}",
-        &["server.tls.key_file: is required beside cert_file"],
+        &["server.tls.key_file: is required when cert_file is set"],
     ),
     (
         "server: {tls: {min_version: '1.3'}}",
-        &["server.tls: is not switched on: cert_file and key_file are missing"],
+        &["server.tls: cert_file and key_file are required to enable TLS"],
     ),
     (
         "server: {tls: {client_ca_file: /ca.pem}}",
-        &["server.tls: is not switched on: cert_file and key_file are missing"],
+        &["server.tls: cert_file and key_file are required to enable TLS"],
     ),
     (
         "server: {tls: {min_version: 1.3}}",
         &[
-            "server.tls.min_version: it is one word; write numbers in quotes",
-            "server.tls: is not switched on: cert_file and key_file are missing",
+            "server.tls.min_version: expected a single word; quote numbers",
+            "server.tls: cert_file and key_file are required to enable TLS",
         ],
     ),
     (
@@ -111,12 +114,12 @@ const REFUSED: &[(&str, &[&str])] = &[
     ),
     (
         "data_dir: data",
-        &["data_dir: \"data\" is wrong: it is an absolute path"],
+        &["data_dir: \"data\" is invalid: expected an absolute path"],
     ),
     ("data_dir: /srv/../etc", &["data_dir: must not contain `..`"]),
     (
         "data_dir: /srv/holdfast/meta",
-        &["backends[0].path: overlaps with the folder of data_dir; each needs one of its own"],
+        &["backends[0].path: overlaps with data_dir; use separate directories"],
     ),
     (
         "node_name: 'a b'",
@@ -126,45 +129,45 @@ const REFUSED: &[(&str, &[&str])] = &[
     ),
     (
         "node_name: 7",
-        &["node_name: it is text; write numbers and words such as `true` in quotes"],
+        &["node_name: expected a string; quote numbers and words such as `true`"],
     ),
     (
         "logging: {level: loud}",
-        &["logging.level: \"loud\" is wrong: it is one of trace, debug, info, warn, error"],
+        &["logging.level: \"loud\" is invalid: expected one of trace, debug, info, warn, error"],
     ),
     (
         "metrics: {path: metrics}",
-        &["metrics.path: begins with a slash and names something, as in /metrics"],
+        &["metrics.path: must be a slash followed by a name, such as /metrics"],
     ),
     (
         "metrics: {path: /health/x}",
-        &["metrics.path: is a path of the health checks"],
+        &["metrics.path: is reserved for health checks"],
     ),
     (
         "metrics: {path: '/a?b'}",
-        &["metrics.path: consists of letters, digits and -_.~ between single slashes"],
+        &["metrics.path: must contain only letters, digits and -_.~ separated by single slashes"],
     ),
     (
         "metrics: {path: /a}\ntelemetry: {metrics: {path: /a}}",
-        &["telemetry.metrics.path: means the same as metrics.path; give one of them"],
+        &["telemetry.metrics.path: is an alias of metrics.path; set only one of them"],
     ),
     (
         "metrics: {address: ':9000'}",
         &[
-            "metrics.address: is the address of the S3 listener, 0.0.0.0:9000; leave it out to serve metrics there",
+            "metrics.address: conflicts with the S3 listener on 0.0.0.0:9000; omit it to serve metrics on that listener",
         ],
     ),
     (
         "metrics: {address: ':9001', listen: ':9002'}",
-        &["metrics.listen: means the same as metrics.address; give one of them"],
+        &["metrics.listen: is an alias of metrics.address; set only one of them"],
     ),
     (
         "encryption: {enabled: true}",
-        &["encryption.enabled: is true, but there is no master_key_file and no master_key"],
+        &["encryption.enabled: is true, but neither master_key_file nor master_key is set"],
     ),
     (
         "encryption: {master_key: 'nALxelU+yBTZYKsng+5LkTb9CLJvxR104EmaM4fWXAE='}",
-        &["encryption.enabled: must be given, true or false, beside a master key"],
+        &["encryption.enabled: must be set explicitly to true or false when a master key is configured"],
     ),
     (
         "encryption: {enabled: true, master_key: 'c2hvcnQ='}",
@@ -178,28 +181,28 @@ const REFUSED: &[(&str, &[&str])] = &[
     ),
     (
         "encryption: {chunk_size: 65537}",
-        &["encryption.chunk_size: is a power of two, such as 64KiB"],
+        &["encryption.chunk_size: must be a power of two, such as 64KiB"],
     ),
     (
         "encryption: {chunk_size: 2MiB}",
-        &["encryption.chunk_size: \"2MiB\" is wrong: it lies between 4KiB and 1MiB"],
+        &["encryption.chunk_size: \"2MiB\" is invalid: must be between 4KiB and 1MiB"],
     ),
     (
         "garbage: {min_age: 2h, max_age: 1h}",
-        &["garbage.min_age: is longer than garbage.max_age"],
+        &["garbage.min_age: must not exceed garbage.max_age"],
     ),
     (
         "replication: {factor: 0}",
-        &["replication.factor: 0 is wrong: it lies between 1 and 16"],
+        &["replication.factor: 0 is invalid: must be between 1 and 16"],
     ),
     (
         "redis: {address: 'localhost:6379'}",
-        &["redis: Holdfast needs no Redis: nodes share what they know among themselves. Remove this section"],
+        &["redis: Holdfast needs no Redis: nodes share state directly. Remove this section"],
     ),
-    ("cluster: 7", &["cluster: it is a section with keys of its own"]),
+    ("cluster: 7", &["cluster: expected a section (a mapping of keys)"]),
     (
         "routing_strategy: random",
-        &["routing_strategy: \"random\" is wrong: it is one of pack, spread"],
+        &["routing_strategy: \"random\" is invalid: expected one of pack, spread"],
     ),
     (
         "server: {listen_addr: '${NOWHERE}'}",
@@ -207,7 +210,9 @@ const REFUSED: &[(&str, &[&str])] = &[
     ),
     (
         "server: {listen_addr: '${UI_ADMIN_SECRET}'}",
-        &["server.listen_addr: the value of \"${UI_ADMIN_SECRET}\" is wrong: it needs a port, such as :9000"],
+        &[
+            "server.listen_addr: the value of \"${UI_ADMIN_SECRET}\" is invalid: expected a port, such as :9000",
+        ],
     ),
 ];
 
@@ -221,26 +226,23 @@ fn every_refusal_names_the_key_and_what_was_expected() {
 const REFUSED_BACKENDS: &[(&str, &[&str])] = &[
     ("", &["backends: is required"]),
     ("backends:", &["backends: is required"]),
-    (
-        "backends: []",
-        &["backends: names no backend; at least one is needed"],
-    ),
+    ("backends: []", &["backends: must list at least one backend"]),
     (
         "backends: {name: a}",
-        &["backends: it is a list of sections, each beginning with `-`"],
+        &["backends: expected a list of sections, each starting with `-`"],
     ),
     (
         "backends: [a]",
-        &["backends[0]: it is a section with keys of its own"],
+        &["backends[0]: expected a section (a mapping of keys)"],
     ),
     ("backends: [{path: /a}]", &["backends[0].name: is required"]),
     (
         "backends: [{name: a}]",
-        &["backends[0].type: is required; for a directory it is fs"],
+        &["backends[0].type: is required; use fs for a directory"],
     ),
     (
         "backends: [{name: a, type: ftp}]",
-        &["backends[0].type: \"ftp\" is wrong: it is one of fs, s3, memory"],
+        &["backends[0].type: \"ftp\" is invalid: expected one of fs, s3, memory"],
     ),
     (
         "backends: [{name: a, type: fs}]",
@@ -248,11 +250,11 @@ const REFUSED_BACKENDS: &[(&str, &[&str])] = &[
     ),
     (
         "backends: [{name: a, path: a}]",
-        &["backends[0].path: \"a\" is wrong: it is an absolute path"],
+        &["backends[0].path: \"a\" is invalid: expected an absolute path"],
     ),
     (
         "backends: [{name: a, path: /}]",
-        &["backends[0].path: is the root of the file system"],
+        &["backends[0].path: must not be the root directory"],
     ),
     (
         "backends: [{name: a, path: /a/../b}]",
@@ -260,23 +262,23 @@ const REFUSED_BACKENDS: &[(&str, &[&str])] = &[
     ),
     (
         "backends: [{name: a, path: /a, endpoint: 'https://x', type: fs}]",
-        &["backends[0].endpoint: belongs to a backend of type s3"],
+        &["backends[0].endpoint: applies only to backends of type s3"],
     ),
     (
         "backends: [{name: a, type: memory, path: /a}]",
-        &["backends[0].path: belongs to a backend of type fs"],
+        &["backends[0].path: applies only to backends of type fs"],
     ),
     (
         "backends: [{name: a, path: /a}, {name: a, path: /b}]",
-        &["backends[1].name: is the name of another backend already"],
+        &["backends[1].name: duplicates the name of another backend"],
     ),
     (
         "backends: [{name: a, path: /a/b}, {name: b, path: /a}]",
-        &["backends[1].path: overlaps with the folder of backends[0].path; each needs one of its own"],
+        &["backends[1].path: overlaps with backends[0].path; use separate directories"],
     ),
     (
         "backends: [{name: '', path: /a}]",
-        &["backends[0].name: \"\" is wrong: it is empty"],
+        &["backends[0].name: \"\" is invalid: must not be empty"],
     ),
 ];
 
@@ -374,6 +376,6 @@ fn a_key_file_that_cannot_be_used_stops_the_start() {
     assert!(
         problems_beside_minimal(&both)
             .iter()
-            .any(|line| line.contains("stands beside master_key_file"))
+            .any(|line| line.contains("conflicts with master_key_file"))
     );
 }

@@ -1,5 +1,5 @@
-//! The configurations that people bring along: read whole, and refused only for what they rely on
-//! and do not get yet.
+//! Configurations from s3-orchestrator and s3-iam-proxy are parsed in full, and rejected only where they rely
+//! on a feature that is not implemented.
 
 use super::*;
 
@@ -15,8 +15,8 @@ fn the_orchestrators_systemd_example_is_refused_for_exactly_what_is_missing() {
         [
             "backends[0].api_request_limit: is not built yet: monthly budgets are not enforced yet",
             "backends[0].egress_byte_limit: is not built yet: monthly budgets are not enforced yet",
-            "rate_limit.enabled: is not built yet: requests are not limited yet",
-            "database: Holdfast needs no database: it keeps its metadata itself, in data_dir. Remove this section",
+            "rate_limit.enabled: is not built yet: requests are not rate-limited yet",
+            "database: Holdfast needs no database: it stores its metadata in data_dir. Remove this section",
         ]
     );
 }
@@ -48,7 +48,7 @@ fn the_iam_proxy_is_refused_for_its_provider_account_and_its_missing_backends() 
         problems(IAM),
         [
             "backends: is required",
-            "master_credentials: is not built yet: accounts are not passed through yet; name a bucket under backends",
+            "master_credentials: is not built yet: accounts cannot be passed through yet; configure a bucket under backends",
         ]
     );
 }
@@ -114,13 +114,13 @@ fn a_section_that_has_no_effect_warns_once_and_is_still_checked() {
     let yaml = &SYSTEMD[SYSTEMD.find("usage_flush:").unwrap()..SYSTEMD.find("telemetry:").unwrap()];
     assert_eq!(
         minimal(yaml).warnings[0].to_string(),
-        "usage_flush: has no effect: usage is part of every commit; there is nothing to flush"
+        "usage_flush: has no effect: usage is recorded with every commit; there is nothing to flush"
     );
     assert_eq!(
         problems_beside_minimal("usage_flush: {interval: 30, fast: 5s}\n"),
         [
             "usage_flush.fast: is not a known key; did you mean fast_interval?",
-            "usage_flush.interval: it is a duration with its unit, such as 500ms, 30s, 5m or 1h30m",
+            "usage_flush.interval: expected a duration with a unit, such as 500ms, 30s, 5m or 1h30m",
         ]
     );
 }

@@ -1,4 +1,4 @@
-//! What configurations mean.
+//! Typed settings built from valid configurations.
 
 use std::time::Duration;
 
@@ -134,7 +134,7 @@ fn memory_backends_work_and_say_what_they_are() {
         loaded
             .warnings
             .iter()
-            .any(|warning| warning.message.contains("gone when the process ends"))
+            .any(|warning| warning.message.contains("lost when the process exits"))
     );
 }
 
