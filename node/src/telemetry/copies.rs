@@ -1,4 +1,4 @@
-//! What operators are told of backends that fail and of copies that are missed.
+//! Logs and metrics for failing backends and under-replicated writes.
 
 use node_backend::breaker::CircuitState;
 use raft_types::{BackendName, BlobId};
@@ -23,10 +23,10 @@ pub(crate) fn circuit_changed(backend: &BackendName, from: CircuitState, to: Cir
         .increment(1);
     if from == CircuitState::Closed {
         let audit = counted("backend.circuit.opened");
-        tracing::warn!(audit, %backend, "a backend keeps failing and is left alone");
+        tracing::warn!(audit, %backend, "circuit breaker opened: backend keeps failing");
     } else if to == CircuitState::Closed {
         let audit = counted("backend.circuit.closed");
-        tracing::info!(audit, %backend, "a backend is used again");
+        tracing::info!(audit, %backend, "circuit breaker closed: backend is back in use");
     }
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn circuit_changed(backend: &BackendName, from: CircuitState, to: Cir
 pub(crate) fn shortage(blob: BlobId, copies: usize, wanted: usize) {
     metrics::counter!(names::WRITE_SHORTAGES).increment(1);
     let audit = counted("replication.shortage");
-    tracing::warn!(audit, %blob, copies, wanted, "a write has left copies to repair");
+    tracing::warn!(audit, %blob, copies, wanted, "write is under-replicated; repair will add the missing replicas");
 }
 
 /// Another backend takes the place of one that failed during a write.

@@ -1,7 +1,7 @@
-//! Which request a piece of code runs for, so that every line it logs says so.
+//! Tracks the current request ID so that every log line can include it.
 //!
-//! A span per request would say the same and be paid by every request that logs nothing but its one
-//! line. This costs a store on entry: the id is read only when a line is written.
+//! A span per request would do the same, but would cost every request, and most log only one line. This costs
+//! one store on entry; the ID is read only when a line is written.
 
 use std::future::Future;
 

@@ -1,4 +1,4 @@
-//! Lines on their way to standard error, so that no request waits for whoever reads them.
+//! Queues log lines for standard error, so that a slow log reader never blocks a request.
 
 use std::io::{self, Write};
 use std::mem;

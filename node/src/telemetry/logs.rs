@@ -1,4 +1,4 @@
-//! The log of the process.
+//! Logging setup.
 
 use std::fmt::Result as FmtResult;
 use std::io;
@@ -48,10 +48,10 @@ pub struct Logs {
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// Its thread could not be started.
-    #[error("cannot start the thread of the log: {0}")]
+    #[error("cannot start the logging thread: {0}")]
     Thread(io::Error),
     /// The process has one already.
-    #[error("the process has a log already")]
+    #[error("logging is already initialized")]
     Twice,
 }
 

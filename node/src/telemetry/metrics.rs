@@ -1,4 +1,4 @@
-//! The metrics of the process, in the form of Prometheus.
+//! Prometheus metrics recorder.
 
 use std::time::Duration;
 

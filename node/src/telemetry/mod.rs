@@ -1,14 +1,12 @@
-//! What the process tells about itself: log lines, metrics, panics.
+//! Logging, metrics and panic reporting.
 //!
-//! Lives here: the form of log lines and who receives them, the catalogue of metrics, what is said of
-//! each request. May not: what happened; whoever knows that says so through `tracing` and `metrics`.
+//! This module owns the log format and output, the metric catalogue and the request log. Other modules emit
+//! their own events through `tracing` and `metrics`. Entry points: [`Logs::start`], [`Metrics::install`],
+//! [`RequestLog`].
 //!
-//! Entry points: [`Logs::start`], [`Metrics::install`], [`RequestLog`].
-//!
-//! A line that is written while a request runs bears the request's id.
-//!
-//! No line holds a secret: secrets are types without `Debug`, libraries are kept to warnings, since
-//! their finer lines repeat what passes through them, and object keys appear at `debug` only.
+//! Lines logged during a request include its ID. Logs contain no secrets: secret types do not implement
+//! `Debug`, libraries are limited to warnings because their verbose output includes the data they handle, and
+//! object keys appear only at `debug`.
 
 pub(crate) mod copies;
 mod current;

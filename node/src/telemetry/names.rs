@@ -1,5 +1,5 @@
-//! The catalogue of metrics. A metric that is not in it is found by a test, and so is one that the
-//! reference page does not list.
+//! The metric catalogue. Tests check that it has every recorded metric and that the reference page matches
+//! it.
 
 use http::Method;
 
@@ -8,15 +8,15 @@ use http::Method;
 pub struct Metric {
     /// Its name.
     pub name: &'static str,
-    /// What it is.
+    /// Metric type.
     pub kind: Kind,
     /// Its labels.
     pub labels: &'static [&'static str],
-    /// What it means.
+    /// Help text.
     pub help: &'static str,
 }
 
-/// What a metric is.
+/// Metric type.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     /// Only grows.
@@ -180,143 +180,139 @@ pub const CATALOGUE: &[Metric] = &[
     counter(
         REQUESTS,
         &["method", "status_code"],
-        "S3 requests that ended; 499 when the client left before the answer.",
+        "Finished S3 requests; status 499 means the client disconnected before the response.",
     ),
     histogram(
         REQUEST_DURATION,
         &["method"],
         REQUEST_SECONDS,
-        "From a request's head to the last byte of its answer.",
+        "Time from the request headers to the last byte of the response.",
     ),
     histogram(
         REQUEST_FIRST_BYTE,
         &["method"],
         REQUEST_SECONDS,
-        "From a request's head to the first byte of its answer's body.",
+        "Time from the request headers to the first byte of the response body.",
     ),
     histogram(
         REQUEST_SIZE,
         &["method"],
         REQUEST_BYTES,
-        "Bytes of request bodies as sent, framing included.",
+        "Request body size in bytes as sent, including framing.",
     ),
     histogram(
         RESPONSE_SIZE,
         &["method"],
         REQUEST_BYTES,
-        "Bytes of the bodies of answers.",
+        "Response body size in bytes.",
     ),
-    gauge(
-        INFLIGHT_REQUESTS,
-        &["method"],
-        "S3 requests that are not answered to their end.",
-    ),
+    gauge(INFLIGHT_REQUESTS, &["method"], "S3 requests in flight."),
     counter(
         OPERATIONS,
         &["operation", "outcome"],
-        "S3 operations by AWS's names; outcome is ok, client_error, server_error or aborted.",
+        "S3 operations by AWS operation name; outcome is ok, client_error, server_error or aborted.",
     ),
     counter(
         AUTH_ERRORS,
         &["reason"],
-        "Requests whose signature was not accepted.",
+        "Requests that failed signature authentication.",
     ),
     gauge(CONNECTIONS, &[], "Open client connections."),
     gauge(
         BODY_MEMORY,
         &[],
-        "Memory that bodies under way hold; at most server.body_memory.",
+        "Memory held by bodies in flight; at most server.body_memory.",
     ),
     counter(
         TLS_HANDSHAKE_FAILURES,
         &[],
-        "TLS handshakes that failed or took too long.",
+        "TLS handshakes that failed or timed out.",
     ),
     counter(
         ACCEPT_FAILURES,
         &[],
-        "Times that the system could not give a connection, mostly for want of file descriptors.",
+        "Errors accepting a connection, usually from running out of file descriptors.",
     ),
     counter(
         PEER_HANDSHAKE_FAILURES,
         &["reason"],
-        "Connections to the peers' port that were refused; reason is certificate, tls, timeout, or crowded where one made room for another.",
+        "Rejected connections to the peer port; reason is certificate, tls, timeout or crowded (evicted by a newer handshake).",
     ),
     counter(
         ADMIN_HANDSHAKE_FAILURES,
         &["reason"],
-        "Connections to the admins' port that were refused, by the same reasons.",
+        "Rejected connections to the admin port; reason is as for the peer port.",
     ),
     gauge(
         PEER_CERTIFICATE_EXPIRY,
         &["certificate"],
-        "When a certificate ends, in seconds since 1970; certificate is own, or ca for the first CA of the peers.",
+        "Certificate expiry as a Unix timestamp; certificate is own, or ca for the first peer CA to expire.",
     ),
     counter(
         SERVICE_CRASHES,
         &[],
-        "Panics, each a mistake of ours; their stacks are in the log.",
+        "Panics. Each is a bug; the stack trace is in the log.",
     ),
     counter(
         LOG_LINES_DROPPED,
         &[],
-        "Log lines that were dropped because they could not be written fast enough.",
+        "Log lines dropped because they could not be written fast enough.",
     ),
     counter(
         CONFIG_RELOADS,
         &["status"],
-        "Reloads of the configuration; status is ok or refused.",
+        "Configuration reloads; status is ok or refused.",
     ),
     counter(
         "s3o_backend_requests_total",
         &["operation", "backend", "status"],
-        "Requests to backends that ended; status is success, error or cancelled.",
+        "Finished backend requests; status is success, error or cancelled.",
     ),
     counter(
         "s3o_backend_errors_total",
         &["operation", "backend", "reason", "class"],
-        "Those that failed; class says what can be done about it: retry, elsewhere, suspect, stop or caller.",
+        "Failed backend requests; class is how the error is handled: retry, elsewhere, suspect, stop or caller.",
     ),
     histogram(
         "s3o_backend_duration_seconds",
         &["operation", "backend"],
         BACKEND_SECONDS,
-        "Time until a backend answered; of a read until its first byte.",
+        "Backend response time; for reads, time to first byte.",
     ),
     counter(
         "s3o_backend_stored_bytes_total",
         &["backend"],
-        "Bytes that were written to backends.",
+        "Bytes written to backends.",
     ),
     counter(
         "s3o_backend_read_bytes_total",
         &["backend"],
-        "Bytes that were read from backends.",
+        "Bytes read from backends.",
     ),
     gauge(
         BACKEND_USABLE,
         &["backend"],
-        "1 where a backend that the settings name can be used from this node, 0 while it is missing or not ours.",
+        "1 if this node can use the configured backend, 0 if it is missing or does not belong to this cluster.",
     ),
     gauge(
         BREAKER_STATE,
         &["name"],
-        "The circuit breaker of a backend on this node: 0 closed, 1 open, 2 half-open.",
+        "State of a backend's circuit breaker on this node: 0 closed, 1 open, 2 half-open.",
     ),
     counter(
         BREAKER_TRANSITIONS,
         &["name", "from", "to"],
-        "Changes of a circuit breaker between `closed`, `open` and `half-open`.",
+        "Circuit breaker transitions between `closed`, `open` and `half-open`.",
     ),
     counter(
         WRITE_FAILOVERS,
         &["failed_backend"],
-        "Puts that failed and whose place another backend took within the same request.",
+        "Failed backend writes that failed over to another backend within the same request.",
     ),
     counter(
         WRITE_SHORTAGES,
         &[],
-        "Blobs that their write left with fewer copies than `replication.factor`.",
+        "Blobs written with fewer replicas than `replication.factor`.",
     ),
     counter(
         AUDIT_EVENTS,
@@ -326,226 +322,238 @@ pub const CATALOGUE: &[Metric] = &[
     gauge(
         BACKEND_REPLICAS,
         &["backend"],
-        "Replicas that the metadata counts on a backend: one for each blob, of which an object may have several.",
+        "Replicas on a backend according to the metadata, one per blob; an object can have several blobs.",
     ),
     gauge(
         QUOTA_BYTES_USED,
         &["backend"],
-        "Their bytes as stored, without those that wait for their deletion.",
+        "Stored bytes of the replicas on a backend, excluding pending deletions.",
     ),
     gauge(
         BACKEND_GARBAGE,
         &["backend"],
-        "Attempts on a backend that wait for their deletion.",
+        "Attempts on a backend that are pending deletion.",
     ),
-    gauge(QUOTA_ORPHAN_BYTES, &["backend"], "Bytes that these may occupy."),
+    gauge(
+        QUOTA_ORPHAN_BYTES,
+        &["backend"],
+        "Upper bound on the bytes used by attempts pending deletion.",
+    ),
     gauge(
         QUOTA_BYTES_RESERVED,
         &["backend"],
-        "Bytes of a quota that are held for writes, or after a crash until the second sweep.",
+        "Quota bytes reserved for writes; after a crash they are held until the second sweep.",
     ),
     gauge(
         QUOTA_BYTES_LIMIT,
         &["backend"],
-        "The quota of a backend; 0 without one.",
+        "Backend quota in bytes; 0 if there is none.",
     ),
     gauge(
         QUOTA_BYTES_AVAILABLE,
         &["backend"],
-        "The quota less what is stored, waits for its deletion or is reserved; 0 without a quota.",
+        "Quota minus stored, pending-deletion and reserved bytes; 0 if there is no quota.",
     ),
     counter(
         EARLY_REJECTIONS,
         &[],
-        "Writes refused with 507 because quotas leave no room.",
+        "Writes rejected with 507 because of insufficient quota.",
     ),
     gauge(DRAIN_ACTIVE, &[], "Backends that are draining."),
     gauge(JOB_PAUSED, &["job"], "1 while a job is paused."),
     gauge(
         BLOBS_LOST,
         &[],
-        "Blobs whose last copy was given up with its backend, counted up to 1,000.",
+        "Blobs whose last replica was abandoned with its backend, counted up to 1,000.",
     ),
     gauge(
         CLEANUP_QUEUE_DEPTH,
         &[],
-        "Attempts on all backends that wait for their deletion.",
+        "Attempts pending deletion across all backends.",
     ),
     counter(
         CLEANUP_QUEUE_PROCESSED,
         &["status"],
-        "Deletions of such attempts; status is success, or retry where it will be tried again.",
+        "Deletions of queued attempts; status is success or retry.",
     ),
     counter(
         ENCRYPTION_OPERATIONS,
         &["op"],
-        "Blobs that were sealed or opened; op is encrypt, decrypt or decrypt_range.",
+        "Blobs encrypted or decrypted; op is encrypt, decrypt or decrypt_range.",
     ),
     counter(
         ENCRYPTION_ERRORS,
         &["op", "error_type"],
-        "Blobs that could not be; error_type is encrypt_failed, unpack_failed (the data key) or decrypt_failed.",
+        "Blobs that failed to encrypt or decrypt; error_type is encrypt_failed, unpack_failed (the data key) or decrypt_failed.",
     ),
     counter(
         ENCRYPTION_UNKNOWN_KEYS,
         &[],
-        "Blobs that name a key which this node does not have.",
+        "Blobs that refer to a key this node does not have.",
     ),
     gauge(
         ENCRYPTION_KEYS_LOCKED,
         &[],
-        "Keys of buckets that no master key of this node unwraps; while there are any it is not ready.",
+        "Bucket keys that this node's master key cannot unwrap; the node is not ready while this is above 0.",
     ),
     counter(
         INTEGRITY_CHECKS,
         &["operation"],
-        "Stored blobs whose bytes were verified; operation is read: each is, while it is read.",
+        "Integrity checks of stored blobs; operation is read, since every blob is verified as it is read.",
     ),
     counter(
         INTEGRITY_ERRORS,
         &["operation"],
-        "Those whose bytes were not the ones that were stored.",
+        "Integrity checks that found corrupt data.",
     ),
     counter(
         "s3o_swept_total",
         &[],
-        "Attempts without a row that a sweep deleted.",
+        "Orphaned attempts (with no metadata row) deleted by a sweep.",
     ),
     counter(
         "s3o_attempts_left_to_sweep_total",
         &[],
-        "Attempts that could not be handed over for deletion; their epoch's sweep deletes them.",
+        "Attempts that could not be queued for deletion; the sweep of their epoch deletes them.",
     ),
     counter(
         "s3o_replicas_suspected_total",
         &[],
-        "Replicas whose bytes were missing or wrong when they were read.",
+        "Replicas found missing or corrupt on read.",
     ),
     gauge(
         BLOBS_SHORT,
         &[],
-        "Blobs that were committed with too few copies and still lack some; told by the leader.",
+        "Blobs committed with too few replicas that are still under-replicated; reported by the leader.",
     ),
     gauge(
         BLOBS_SUSPECT,
         &[],
-        "Blobs with a copy that was found missing or damaged; told by the leader.",
+        "Blobs with a replica found missing or corrupt; reported by the leader.",
     ),
     gauge(
         BLOBS_HELD,
         &["job"],
-        "Blobs that the last pass of repair or replicate could not help; `holdfast admin jobs` says why.",
+        "Blobs that the last repair or replicate pass could not fix; see `holdfast admin jobs` for the reason.",
     ),
     gauge(
         MASS_SUSPICION,
         &[],
-        "1 while repair is paused because too many copies were suspected within an hour.",
+        "1 while the repair safety stop is active: too many replicas became suspect within an hour.",
     ),
-    counter(COPIES_CREATED, &[], "Copies that jobs made."),
-    counter(COPIED_BYTES, &[], "Their bytes as stored."),
+    counter(COPIES_CREATED, &[], "Replicas created by background jobs."),
+    counter(
+        COPIED_BYTES,
+        &[],
+        "Stored bytes of the replicas created by background jobs.",
+    ),
     counter(
         COPY_ERRORS,
         &[],
-        "Reads, writes and commands that failed while jobs worked on copies.",
+        "Failed reads, writes and commands in jobs that work on replicas.",
     ),
     counter(
         COPIES_REMOVED,
         &[],
-        "Copies that were removed as surplus, replaced suspects included.",
+        "Surplus replicas removed, including suspect replicas that were replaced.",
     ),
+    counter(COPIES_DRAINED, &[], "Replicas moved off draining backends."),
     counter(
-        COPIES_DRAINED,
+        DRAINED_BYTES,
         &[],
-        "Copies that were taken off draining backends.",
+        "Stored bytes of the replicas moved off draining backends.",
     ),
-    counter(DRAINED_BYTES, &[], "Their bytes as stored."),
     counter(
         "s3o_job_failures_total",
         &["job"],
-        "Rounds of background jobs that failed; the next round tries again.",
+        "Failed background job runs; the next run retries.",
     ),
     gauge(
         CLOCK_AHEAD,
         &[],
-        "How far the replicated time is ahead of this node's clock; 0 where it is not. What stays is left of a wrong clock.",
+        "How far cluster time is ahead of this node's clock, or 0. A persistent value means a clock is or was wrong.",
     ),
     gauge(
         CONFIG_DRIFT,
         &[],
-        "Nodes whose configuration file says otherwise than the settings of the cluster.",
+        "Nodes whose configuration file differs from the cluster settings.",
     ),
     counter(
         "s3o_sessions_replaced_total",
         &[],
-        "Sessions that were opened because the one before was sealed while the node ran.",
+        "Sessions reopened because the previous one was fenced while the node was running.",
     ),
-    counter("holdfast_raft_log_syncs_total", &[], "Syncs of the log to disk."),
+    counter(
+        "holdfast_raft_log_syncs_total",
+        &[],
+        "Syncs of the Raft log to disk.",
+    ),
     histogram(
         "holdfast_raft_log_sync_seconds",
         &[],
         DISK_SECONDS,
-        "How long each took.",
+        "Duration of Raft log syncs.",
     ),
     histogram(
         "holdfast_raft_log_writes_per_sync",
         &[],
         BATCH,
-        "Appends and votes that one sync completed.",
+        "Appends and votes completed per sync.",
     ),
     counter(
         "holdfast_raft_log_appended_entries_total",
         &[],
-        "Entries appended to the log.",
+        "Entries appended to the Raft log.",
     ),
-    counter("holdfast_raft_log_appended_bytes_total", &[], "Their bytes."),
-    gauge("holdfast_raft_log_entries", &[], "Entries in the log."),
+    counter(
+        "holdfast_raft_log_appended_bytes_total",
+        &[],
+        "Bytes appended to the Raft log.",
+    ),
+    gauge("holdfast_raft_log_entries", &[], "Entries in the Raft log."),
     gauge(
         "holdfast_raft_log_bytes",
         &[],
-        "Bytes in the log; estimated for what was there before the start.",
+        "Bytes in the Raft log; estimated for entries written before startup.",
     ),
     counter(
         "holdfast_raft_applied_commands_total",
         &[],
-        "Commands applied to the state.",
+        "Commands applied to the state machine.",
     ),
     histogram(
         "holdfast_raft_apply_seconds",
         &[],
         DISK_SECONDS,
-        "How long one batch of entries took to apply.",
+        "Time to apply one batch of entries.",
     ),
     histogram(
         "holdfast_raft_commands_per_apply",
         &[],
         BATCH,
-        "Commands in one batch.",
+        "Commands per applied batch.",
     ),
     gauge(
         "holdfast_raft_applied_index",
         &[],
         "Index of the last entry applied.",
     ),
-    counter(
-        "holdfast_raft_snapshots_built_total",
-        &[],
-        "Snapshots of the state that were built.",
-    ),
+    counter("holdfast_raft_snapshots_built_total", &[], "Snapshots built."),
     histogram(
         "holdfast_raft_snapshot_build_seconds",
         &[],
         LONG_SECONDS,
-        "How long each took.",
+        "Time to build a snapshot.",
     ),
     counter(
         "holdfast_raft_snapshots_installed_total",
         &[],
-        "Snapshots that were installed.",
+        "Snapshots installed.",
     ),
     gauge(
         "holdfast_raft_snapshot_index",
         &[],
-        "Index that the current snapshot covers.",
+        "Last log index covered by the current snapshot.",
     ),
     counter(
         "holdfast_raft_proposed_commands_total",
@@ -555,61 +563,49 @@ pub const CATALOGUE: &[Metric] = &[
     counter(
         "holdfast_raft_overloaded_commands_total",
         &[],
-        "Commands refused because too many were in flight.",
+        "Commands rejected because too many were in flight.",
     ),
     gauge("holdfast_raft_commands_in_flight", &[], "Commands in flight."),
     histogram(
         "holdfast_raft_commands_per_entry",
         &[],
         BATCH,
-        "Commands in one entry of the log.",
+        "Commands per log entry.",
     ),
     counter(
         "holdfast_raft_barrier_rounds_total",
         &[],
-        "Rounds in which the leader confirmed that it leads.",
+        "Leadership confirmation rounds.",
     ),
     histogram(
         "holdfast_raft_reads_per_round",
         &[],
         BATCH,
-        "Reads that one such round served.",
+        "Reads served per leadership confirmation round.",
     ),
     gauge(
         "holdfast_raft_clock_offset_seconds",
         &[],
-        "How far this node's clock is ahead of the median of nodes' and backends' clocks; 0 with fewer than three.",
+        "Offset of this node's clock from the median of node and backend clocks, positive if ahead; 0 with fewer than three clocks.",
     ),
     gauge(
         "holdfast_raft_clock_trusted",
         &[],
-        "1 while this node may tell the time: its clock is near the median, or there are too few to compare.",
+        "1 while this node's clock is trusted: it is near the median, or there are too few clocks to compare.",
     ),
-    gauge("holdfast_raft_leader", &[], "1 while this node leads."),
-    gauge("holdfast_raft_term", &[], "The current term."),
+    gauge("holdfast_raft_leader", &[], "1 while this node is the leader."),
+    gauge("holdfast_raft_term", &[], "Current Raft term."),
     gauge(
         BUILD_INFO,
         &["version"],
-        "Always 1; its label says which version runs.",
+        "Always 1; the label gives the running version.",
     ),
-    gauge(
-        PROCESS_RESIDENT_MEMORY,
-        &[],
-        "Memory of the process that is in RAM.",
-    ),
+    gauge(PROCESS_RESIDENT_MEMORY, &[], "Resident memory size in bytes."),
     gauge(PROCESS_OPEN_FDS, &[], "Open file descriptors."),
-    gauge(
-        PROCESS_MAX_FDS,
-        &[],
-        "File descriptors that the process may open.",
-    ),
+    gauge(PROCESS_MAX_FDS, &[], "Maximum number of open file descriptors."),
     gauge(PROCESS_THREADS, &[], "Threads."),
-    gauge(PROCESS_CPU_SECONDS, &[], "CPU time that the process used."),
-    gauge(
-        PROCESS_START_TIME,
-        &[],
-        "When the process started, in seconds since 1970.",
-    ),
+    gauge(PROCESS_CPU_SECONDS, &[], "CPU time used by the process."),
+    gauge(PROCESS_START_TIME, &[], "Process start time as a Unix timestamp."),
 ];
 
 #[cfg(test)]
@@ -723,7 +719,7 @@ mod tests {
 
     /// The part of the page that follows from the catalogue.
     fn table() -> String {
-        let mut page = "| metric | kind | labels | meaning |\n|---|---|---|---|\n".to_owned();
+        let mut page = "| metric | type | labels | description |\n|---|---|---|---|\n".to_owned();
         for Metric {
             name,
             kind,
@@ -766,7 +762,7 @@ mod tests {
             }
             assert!(
                 listed == expected,
-                "docs/reference/metrics.md differs from the code in {name}; write it anew with UPDATE_REFERENCE=1"
+                "docs/reference/metrics.md differs from the code in {name}; regenerate it with UPDATE_REFERENCE=1"
             );
         }
         // What the page says elsewhere about metrics must be there too.

@@ -1,4 +1,4 @@
-//! Panics: mistakes of ours that end a request or a task, never silently.
+//! Panic reporting. A panic ends its request or task and is always logged.
 
 use std::backtrace::Backtrace;
 use std::panic::{self, PanicHookInfo};

@@ -1,4 +1,4 @@
-//! What the operating system knows of this process, read when somebody asks for metrics.
+//! Process metrics, read from the operating system on each scrape.
 
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -1,4 +1,4 @@
-//! What is said of each S3 request: one line, and what it counts for.
+//! Log line and metrics for each S3 request.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What is counted of sealing and opening blobs, under the names of the orchestrator's encryption.
+//! Encryption metrics, using the metric names of s3-orchestrator.
 
 use super::names;
 

@@ -1,5 +1,5 @@
-//! What the orchestrator measures, by its own names, and where that is found here. The table of the
-//! reference page is written from this list.
+//! Maps the metrics of s3-orchestrator to their Holdfast equivalents. The table on the reference page is
+//! generated from this list.
 
 #![allow(
     clippy::unwrap_used,
@@ -12,25 +12,25 @@ use std::fmt::Write as _;
 
 use super::names::CATALOGUE;
 
-/// What becomes of a metric of the orchestrator.
+/// How an s3-orchestrator metric maps to Holdfast.
 enum Fate {
     /// It is served with the same name, kind and labels.
     Same,
     /// It is served with the same name and kind; what differs in its labels, and why.
     Differs(&'static str),
-    /// Something else tells it.
+    /// Another metric provides the information.
     Instead(&'static str),
     /// It comes with the feature that it measures.
     Later(&'static str),
-    /// There is nothing here that it could measure.
+    /// Not applicable to Holdfast.
     Without(&'static str),
 }
 
 use Fate::{Differs, Instead, Later, Same, Without};
 
 const BUDGETS: &str = "monthly budgets";
-const NO_RUNS: &str = "copies are mended continuously, not in runs";
-const LIMITS: &str = "limits on requests";
+const NO_RUNS: &str = "replicas are repaired continuously, not in runs";
+const LIMITS: &str = "request limits";
 const REBALANCING: &str = "rebalancing";
 
 /// Each: its name without `s3o_`, its labels, and what becomes of it.
@@ -38,7 +38,7 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     (
         "build_info",
         &["version", "go_version"],
-        Differs("without `go_version`: there is no Go in it"),
+        Differs("without `go_version`"),
     ),
     ("requests_total", &["method", "status_code"], Same),
     ("request_duration_seconds", &["method"], Same),
@@ -54,7 +54,7 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     (
         "manager_requests_total",
         &["operation", "backend", "status"],
-        Instead("`s3o_operations_total`: a request concerns no single backend"),
+        Instead("`s3o_operations_total`: a request is not tied to one backend"),
     ),
     (
         "manager_duration_seconds",
@@ -68,12 +68,12 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     (
         "objects_count",
         &["backend"],
-        Instead("`s3o_backend_replicas`, which counts blobs: an object of several parts has several"),
+        Instead("`s3o_backend_replicas`, which counts blobs: a multipart object has several"),
     ),
     (
         "active_multipart_uploads",
         &["backend"],
-        Without("an upload is on no backend, its parts are"),
+        Without("only the parts of an upload are stored on backends"),
     ),
     ("usage_api_requests", &["backend"], Later(BUDGETS)),
     ("usage_egress_bytes", &["backend"], Later(BUDGETS)),
@@ -110,12 +110,12 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     (
         "replication_health_copies_total",
         &[],
-        Instead("`s3o_replication_copies_created_total`, whatever the cause"),
+        Instead("`s3o_replication_copies_created_total`, which covers all causes"),
     ),
     (
         "over_replication_pending",
         &[],
-        Instead("`s3o_replication_held`: a surplus that can be removed is removed when it is found"),
+        Instead("`s3o_replication_held`: removable surplus replicas are removed as soon as they are found"),
     ),
     ("over_replication_removed_total", &[], Same),
     (
@@ -135,7 +135,7 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     (
         "degraded_cache_hits_total",
         &[],
-        Without("locations are not cached: the metadata is here"),
+        Without("locations are not cached because metadata is local"),
     ),
     (
         "degraded_write_rejections_total",
@@ -145,12 +145,12 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     (
         "write_failover_total",
         &["operation", "failed_backend", "success_backend"],
-        Differs("with `failed_backend` alone: it is counted when the other put begins"),
+        Differs("with only `failed_backend`: it is counted when the replacement write starts"),
     ),
     (
         "cleanup_queue_enqueued_total",
         &["reason"],
-        Without("what dies is deleted by one rule, whatever it died of"),
+        Without("all unreferenced data is deleted the same way, regardless of cause"),
     ),
     ("cleanup_queue_processed_total", &["status"], Same),
     ("cleanup_queue_depth", &[], Same),
@@ -167,25 +167,25 @@ const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
     (
         "key_rotation_objects_total",
         &["status"],
-        Later("rotation of master keys"),
+        Later("master key rotation"),
     ),
     (
         "encrypt_existing_objects_total",
         &["status"],
-        Later("encrypting what is stored"),
+        Later("encryption of existing objects"),
     ),
     (
         "decrypt_existing_objects_total",
         &["status"],
-        Later("encrypting what is stored"),
+        Later("encryption of existing objects"),
     ),
     ("integrity_checks_total", &["operation"], Same),
     ("integrity_errors_total", &["operation"], Same),
-    ("cache_hits_total", &[], Later("a cache of objects")),
-    ("cache_misses_total", &[], Later("a cache of objects")),
-    ("cache_evictions_total", &[], Later("a cache of objects")),
-    ("cache_size_bytes", &[], Later("a cache of objects")),
-    ("cache_entries", &[], Later("a cache of objects")),
+    ("cache_hits_total", &[], Later("an object cache")),
+    ("cache_misses_total", &[], Later("an object cache")),
+    ("cache_evictions_total", &[], Later("an object cache")),
+    ("cache_size_bytes", &[], Later("an object cache")),
+    ("cache_entries", &[], Later("an object cache")),
     (
         "redis_operations_total",
         &["operation", "status"],
@@ -238,7 +238,7 @@ fn each_name_of_the_orchestrator_means_the_same_here_or_is_not_used() {
 
 /// The part of the page that follows from the list.
 pub(super) fn table() -> String {
-    let mut page = "| there | here |\n|---|---|\n".to_owned();
+    let mut page = "| s3-orchestrator | Holdfast |\n|---|---|\n".to_owned();
     for (name, labels, fate) in ORCHESTRATOR {
         let labels = match labels {
             [] => String::new(),
@@ -248,8 +248,8 @@ pub(super) fn table() -> String {
             Same => "the same".to_owned(),
             Differs(how) => format!("the same, {how}"),
             Instead(other) => (*other).to_owned(),
-            Later(feature) => format!("not yet: comes with {feature}"),
-            Without(why) => format!("nothing: {why}"),
+            Later(feature) => format!("not yet: requires {feature}"),
+            Without(why) => format!("not applicable: {why}"),
         };
         writeln!(page, "| `s3o_{name}{labels}` | {here} |").unwrap();
     }
