@@ -1,20 +1,20 @@
-//! The seam between the shell of the process and what it runs.
+//! The interface between the process supervisor and the node that it runs.
 //!
-//! The shell owns the configuration, listeners, signals and logs; it knows nothing of metadata,
-//! backends or S3. What it runs is put together by an [`Assemble`] and steered by a [`Lifecycle`].
+//! The supervisor owns the configuration, listeners, signals and logs, and knows nothing of metadata,
+//! backends or S3. It builds the node with an [`Assemble`] and controls it through a [`Lifecycle`].
 //!
-//! The order of one process:
-//! 1. the configuration is whole, the listeners are bound and answer `/health` (200) and
-//!    `/health/ready` (503), S3 requests with 503;
-//! 2. [`Assemble::assemble`] opens, recovers and starts everything, and returns once requests can be
-//!    served; from here on S3 requests reach [`Assembled::s3`];
-//! 3. [`Lifecycle::reload_certificates`] and, if the configuration is whole, [`Lifecycle::reconfigure`] at each
-//!    reload;
-//! 4. on SIGTERM `/health/ready` is 503 at once and [`Lifecycle::prepare_stop`] is called, while
-//!    requests are served for `server.shutdown_delay`; then the listeners drain;
-//! 5. [`Lifecycle::stop`], after the last request or `server.drain_timeout`; then the process exits.
+//! A process goes through these steps:
+//! 1. The configuration is validated and the listeners are bound. `/health` returns 200; `/health/ready` and
+//!    S3 requests return 503.
+//! 2. [`Assemble::assemble`] opens, recovers and starts everything, and returns once requests can be served.
+//!    From then on S3 requests reach [`Assembled::s3`].
+//! 3. Each reload calls [`Lifecycle::reload_certificates`] and, if the configuration is valid,
+//!    [`Lifecycle::reconfigure`].
+//! 4. On SIGTERM, `/health/ready` returns 503 immediately and [`Lifecycle::prepare_stop`] is called. Requests
+//!    are served for `server.shutdown_delay`, then the listeners drain.
+//! 5. [`Lifecycle::stop`] runs after the last request or `server.drain_timeout`, and the process exits.
 //!
-//! When [`Lifecycle::failed`] resolves, the process exits at once with a failure.
+//! When [`Lifecycle::failed`] resolves, the process exits immediately with a failure.
 
 use std::error::Error;
 use std::fmt;

@@ -1,7 +1,7 @@
-//! What a node says of itself to whoever leads, again and again.
+//! The periodic report that each node sends to the leader.
 //!
-//! What jobs act on stays true once it was, so a report that is old or was taken by an earlier leader is
-//! worth what it was then. What is [`About`] the node is for people, who are told how old it is.
+//! The facts that jobs act on stay true once they are true, so an old report, or one received by an earlier
+//! leader, is still safe to use. [`About`] is for display only and is shown with its age.
 
 use std::collections::BTreeMap;
 

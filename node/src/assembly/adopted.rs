@@ -1,8 +1,7 @@
-//! The settings that a running node goes by: those of the cluster, as far as they can change without a start.
+//! Applies changes to the cluster settings on a running node.
 //!
-//! They change when a file of any node was changed and read again, or when an admin replaces them. Every node
-//! notices by itself and takes them over; what it cannot take over while it runs is told (`holdfast admin
-//! status`).
+//! The settings change when a node reloads a modified file or an admin replaces them. Each node detects this
+//! independently. Changes that need a restart are listed by `holdfast admin status`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,7 +36,7 @@ pub(super) enum AdoptError {
     #[error(transparent)]
     Buckets(#[from] BucketsError),
     /// They could not be compared with others.
-    #[error("the settings cannot be compared")]
+    #[error("cannot compare the settings")]
     Compare(#[from] Problems),
 }
 
@@ -158,7 +157,7 @@ impl Adopted {
             drift: drift.into_iter().map(Drift::from).collect(),
             awaiting_restart: later.map(|change| change.key).collect(),
         }));
-        tracing::info!(revision, "these settings of the cluster are in use");
+        tracing::info!(revision, "applied cluster settings");
         Ok(())
     }
 }
@@ -168,8 +167,8 @@ fn admission_under(settings: &ClusterSettings) -> Admission {
     match unshared(settings) {
         None => Admission::Open,
         Some(backend) => Admission::Closed(format!(
-            "backend {} is seen by one node alone; with several nodes every backend must be one that all of them see, \
-             and a folder must say shared: true",
+            "backend {} is node-local; in a multi-node cluster every node must be able to access every \
+             backend, and a directory needs shared: true",
             backend.name
         )),
     }
@@ -197,7 +196,7 @@ impl KeepAdopted {
                 let failed = adopted.follow().await.err().map(|error| chain(&error));
                 // Said once for each cause.
                 if let Some(why) = failed.as_ref().filter(|why| told.as_ref() != Some(*why)) {
-                    tracing::error!(error = why, "the settings of the cluster are not taken over here");
+                    tracing::error!(error = why, "cannot apply the cluster settings on this node");
                 }
                 told = failed;
                 tokio::time::sleep(INTERVAL).await;

@@ -1,4 +1,5 @@
-//! Attaches the configured backends: row first, then the identity, then active (DESIGN 3.4).
+//! Attaches the configured backends: creates the backend record, writes the identity to the backend, then
+//! marks the record active.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -57,11 +58,11 @@ pub(crate) enum AttachError {
     },
     /// The settings still name a backend that an operator has removed.
     #[error(
-        "backend {0} was removed: take it out of the settings, or run `holdfast admin backends attach {0}`"
+        "backend {0} was removed: delete it from the settings, or run `holdfast admin backends attach {0}`"
     )]
     Removed(BackendName),
     /// The name stands for a backend of another kind.
-    #[error("backend {name} was attached as {attached}, and is configured as {configured}")]
+    #[error("backend {name} was attached as {attached} but is configured as {configured}")]
     OtherKind {
         /// Its name.
         name: BackendName,
@@ -79,7 +80,7 @@ pub(crate) enum AttachError {
         attached: String,
     },
     /// A command did not get through.
-    #[error("backend {name}: a command did not get through")]
+    #[error("backend {name}: metadata command failed")]
     Execute {
         /// Its name.
         name: BackendName,
@@ -87,7 +88,7 @@ pub(crate) enum AttachError {
         source: ExecuteError,
     },
     /// A command was answered otherwise than expected.
-    #[error("backend {name}: {command} was answered with {outcome:?}")]
+    #[error("backend {name}: {command} returned unexpected outcome {outcome:?}")]
     Refused {
         /// Its name.
         name: BackendName,
@@ -100,7 +101,7 @@ pub(crate) enum AttachError {
     #[error(transparent)]
     Fault(#[from] Fault),
     /// The prefix of the row is impossible.
-    #[error("backend {name}: its prefix is impossible")]
+    #[error("backend {name}: invalid prefix")]
     Prefix {
         /// Its name.
         name: BackendName,
@@ -108,7 +109,7 @@ pub(crate) enum AttachError {
         source: node_backend::KeyError,
     },
     /// No randomness for a nonce.
-    #[error("the operating system gave no random numbers: {0}")]
+    #[error("cannot get random bytes from the operating system: {0}")]
     Random(getrandom::Error),
 }
 
@@ -154,11 +155,11 @@ pub(crate) struct Attacher<'a> {
 }
 
 impl Attacher<'_> {
-    /// Attaches every backend that can be used from here. One that cannot keeps what lies elsewhere from
-    /// nobody (M2).
+    /// Attaches every backend that this node can use. An unusable backend does not block access to data on
+    /// the others.
     ///
     /// # Errors
-    /// None of them can be used or will come back by itself, or the state stands in the way.
+    /// No backend is usable or expected to recover on its own, or the metadata prevents attaching.
     pub(super) async fn attach_all(&self, backends: &[BackendSettings]) -> Result<(), AttachError> {
         let mut usable = 0;
         let mut is_provider_away = false;
@@ -172,7 +173,7 @@ impl Attacher<'_> {
             let Ok(attached) = timeout(LONGEST_ATTACH, self.attach(settings)).await else {
                 tracing::error!(
                     backend = %settings.name,
-                    "a backend does not answer: what lies only there cannot be read until it does"
+                    "backend is not responding: data stored only there is unreadable until it recovers"
                 );
                 is_provider_away |= is_provider;
                 silent.push(settings);
@@ -184,8 +185,8 @@ impl Attacher<'_> {
                     tracing::error!(
                         backend = %settings.name,
                         error = chain(&error),
-                        "a backend cannot be used: nothing is written to it, and what lies only there cannot be \
-                         read, until it is there"
+                        "backend is unusable: until it is available, it receives no writes and data \
+                         stored only there is unreadable"
                     );
                     is_provider_away |= is_provider && error.is_outage();
                     first.get_or_insert(error);
@@ -282,7 +283,7 @@ impl Attacher<'_> {
             && row.state != BackendState::Attaching
             && let Err(error) = remove_unfinished(&*adapter, &prefix).await
         {
-            tracing::warn!(backend = %name, error = chain(&error), "the rest of an identity could not be removed");
+            tracing::warn!(backend = %name, error = chain(&error), "cannot remove the leftovers of an unfinished identity write");
         }
         if verdict == Verdict::Ours && row.state == BackendState::Attaching {
             let readers = vec![self.metadata.session().id()];
@@ -428,8 +429,8 @@ async fn execute(metadata: &Metadata, name: &BackendName, command: Command) -> R
     })
 }
 
-/// Takes a backend over that an earlier life of the cluster has used: from then on its nodes delete nothing
-/// there (C3). Does nothing where anything else is found.
+/// Takes over a backend from an earlier incarnation of the cluster, so that the nodes of that incarnation
+/// stop deleting from it. Does nothing for any other backend.
 async fn take_over_earlier(
     name: &BackendName,
     adapter: &dyn Backend,
@@ -445,7 +446,7 @@ async fn take_over_earlier(
         backend = %name,
         earlier = %earlier.incarnation,
         incarnation = %expected.incarnation,
-        "a backend was taken over from an earlier life of the cluster"
+        "took over a backend from an earlier cluster incarnation"
     );
     Ok(())
 }
@@ -495,8 +496,10 @@ async fn open_bucket(
         Some(keys) => S3Backend::open(name.clone(), options.clone(), keys, limit).await,
         None => {
             let error = node_backend::Error::new(ErrorKind::Denied, Operation::Open, &Arc::new(name.clone()));
-            Err(error
-                .with_source("the file of this node has no key for it: add the backend there, and reload"))
+            Err(error.with_source(
+                "this node's configuration file has no credentials for the backend: add the backend to \
+                 the file and reload",
+            ))
         }
     };
     opened.map_err(|source| AttachError::Backend {

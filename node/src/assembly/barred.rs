@@ -1,7 +1,8 @@
-//! Ends that no start changes: the cluster does not take this node, or its data directory is not what this release
-//! or this node can work with. Whoever starts processes again lets these be; an operator has something to do first.
+//! Fatal startup errors that a restart cannot fix: the cluster rejects this node, or this release or node
+//! cannot use the data directory. They need operator action, so a service manager should not restart the
+//! process.
 //!
-//! What may come of a disk that fails for a while is none of them.
+//! Errors that a transient disk failure could cause are not in this class.
 
 use std::error::Error;
 

@@ -1,4 +1,4 @@
-//! Buckets that the settings name exist before these hold.
+//! Creates the buckets listed in the settings before those settings take effect.
 
 use raft::ExecuteError;
 use raft_machine::{Fault, queries};

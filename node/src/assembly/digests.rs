@@ -1,4 +1,4 @@
-//! What the replicated state comes to, for whoever compares nodes.
+//! Computes and logs a digest of the replicated state, for comparing nodes.
 
 use std::sync::Arc;
 
@@ -16,19 +16,19 @@ impl Digests {
         let busy = Arc::clone(&self.0);
         tokio::task::spawn_blocking(move || {
             let Some(_one) = busy.try_lock() else {
-                tracing::warn!("a digest of the state is being computed already");
+                tracing::warn!("a state digest is already being computed");
                 return;
             };
             match view.digest() {
                 Ok((index, state)) => {
                     let digest = hex::encode(state.digest.0);
                     let rows: u64 = state.rows.values().sum();
-                    tracing::info!(state_index = index, state_digest = %digest, rows, "the state has this digest");
+                    tracing::info!(state_index = index, state_digest = %digest, rows, "computed state digest");
                 }
                 Err(error) => {
                     tracing::error!(
                         error = &error as &dyn std::error::Error,
-                        "the state has no digest"
+                        "cannot compute state digest"
                     );
                 }
             }

@@ -1,4 +1,4 @@
-//! What the state counts, as metrics: read from a local view when somebody looks.
+//! Gauges derived from the replicated state, read from a local view on each scrape.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,14 +48,14 @@ impl Gauges {
                 if let Err(error) = set(&metadata, &backends) {
                     tracing::warn!(
                         error = &error as &dyn std::error::Error,
-                        "the gauges could not be read"
+                        "cannot read gauges from the metadata"
                     );
                 }
                 // Keys come and go with buckets, through any node; whether this one is ready depends on it.
                 if let Err(error) = keys.refresh() {
                     tracing::warn!(
                         error = &error as &dyn std::error::Error,
-                        "the keys of the state could not be read"
+                        "cannot read encryption keys from the metadata"
                     );
                 }
                 for name in backends.policy().backends.iter().map(|listed| &listed.name) {
@@ -108,8 +108,8 @@ fn set(metadata: &Metadata, backends: &Backends) -> Result<(), Fault> {
     Ok(())
 }
 
-/// How far the replicated time is ahead of this node's clock: what remains of a clock that was wrong, here
-/// or where entries were stamped (C6).
+/// How far cluster time is ahead of this node's clock. A lead results from a wrong clock, either on this node
+/// or on the node that timestamped the entries.
 pub(super) fn clock_ahead(tables: &impl ReadTables) -> Result<Duration, Fault> {
     let replicated = queries::clock(tables)?;
     let ahead = replicated.0.saturating_sub(SystemClock.now().0);

@@ -1,4 +1,4 @@
-//! What a node demands of the settings of the cluster, beside what they say themselves.
+//! Validates cluster settings against the constraints of this node and the running cluster.
 
 use raft_types::{BackendName, Feature, FeatureLevel};
 
@@ -17,10 +17,10 @@ pub(crate) struct HouseRules {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unfit {
     /// The node needs the name for itself.
-    #[error("the name of the bucket {0} is reserved")]
+    #[error("the bucket name {0} is reserved")]
     Reserved(String),
     /// Nothing could be sealed.
-    #[error("encryption cannot be switched on: this node has no master key")]
+    #[error("cannot enable encryption: this node has no master key")]
     NoMasterKey,
     /// Nodes of the earlier release could not read them.
     #[error(
@@ -31,8 +31,8 @@ pub(crate) enum Unfit {
     Level(Feature),
     /// Each node would see another backend.
     #[error(
-        "the cluster has {nodes} nodes, and they would not all see the backend {backend}: only a directory that is \
-         shared: true can be used"
+        "backend {backend} is not accessible to all {nodes} nodes of the cluster: a directory needs \
+         shared: true"
     )]
     Unshared {
         /// How many there are.

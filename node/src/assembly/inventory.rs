@@ -1,6 +1,8 @@
-//! Tells a test every attempt that the state refers to, so that it can compare them with what lies on the backends.
+//! Lists every attempt that the state references, so that tests can compare the list with the backends'
+//! contents.
 //!
-//! The whole state is read into memory for that. So it is there only where failpoints are: in no release build.
+//! This loads the whole state into memory, so it is compiled only with failpoints and never in release
+//! builds.
 
 use std::error::Error;
 use std::path::Path;
@@ -30,7 +32,7 @@ impl Inventory {
         let metadata = metadata.clone();
         Some(Self(tokio::spawn(async move {
             if let Err(error) = serve(&socket, &metadata).await {
-                tracing::error!(%error, socket = %socket.display(), "no inventory is served");
+                tracing::error!(%error, socket = %socket.display(), "cannot serve the inventory");
             }
         })))
     }
@@ -86,7 +88,10 @@ fn take(view: &View) -> Result<Value, Failure> {
 
 /// The replicas on a backend whose bytes must be there.
 fn references(view: &View, rows: &World, backend: BackendId) -> Result<Vec<Value>, Failure> {
-    let identity = rows.identity.as_ref().ok_or("the state has no identity")?;
+    let identity = rows
+        .identity
+        .as_ref()
+        .ok_or("the metadata has no cluster identity")?;
     let mut references = Vec::new();
     for (row, blob) in &rows.blobs {
         for replica in &blob.replicas {

@@ -1,7 +1,7 @@
-//! Attaches what the settings name, as soon as they do and it answers.
+//! Attaches configured backends in the background, as soon as they are in the settings and reachable.
 //!
-//! Each backend has a task of its own, so that one which hangs holds up no other (M2), and a task begins
-//! no look before the one before has ended, so that a disk which hangs costs one thread.
+//! Each backend has its own task, so a hung backend does not block the others. A task runs one check at a
+//! time, so a hung disk ties up only one thread.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -145,7 +145,7 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
         // Said once, and again when it is something else.
         let why = chain(&error);
         if told.as_ref() != Some(&why) {
-            tracing::warn!(backend = %settings.name, error = why, "a backend cannot be used yet");
+            tracing::warn!(backend = %settings.name, error = why, "backend cannot be used yet");
             told = Some(why);
         }
     }

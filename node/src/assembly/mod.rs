@@ -1,8 +1,7 @@
-//! Puts a node together: data directory, session, backends, keys, use cases, jobs, S3 front end.
+//! Assembles a node: data directory, session, backends, keys, use cases, jobs and S3 front end.
 //!
-//! Lives here: the order in which a node comes up and goes down, and what is made of which settings.
-//! May not: what any of the parts does. Each step that fails ends the start with an error that names
-//! it; whatever was started by then is stopped.
+//! This module owns the startup and shutdown order and builds each component from the settings. If a step
+//! fails, startup ends with an error that names the step, and everything already started is stopped.
 
 mod adopted;
 mod backends;

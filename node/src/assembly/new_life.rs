@@ -1,7 +1,8 @@
-//! A stopped node that begins a new life of its cluster: alone, after all others were lost, or from a backup.
+//! Starts a new cluster incarnation on a stopped node, either after all other nodes were lost or from a
+//! backup.
 //!
-//! Nothing of a node runs here: the directory is opened, others are asked whether they live, and `raft` does the
-//! rest. What the earlier life has on backends is taken over when the node serves again.
+//! This opens the data directory, checks that no other member is alive and leaves the rest to `raft`. The
+//! node takes over the previous incarnation's backends the next time it serves.
 
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -32,7 +33,8 @@ pub enum NewLifeError {
     Raft(#[from] raft::Error),
     /// Root would leave files that the node cannot open.
     #[error(
-        "{} belongs to the user with id {owner}, who could not open what root writes there: run this command as that user, for instance by `runuser -u holdfast -- holdfast …`", path.display()
+        "{} is owned by uid {owner}, which could not open files written there by root: run this command \
+         as that user, for example with `runuser -u holdfast -- holdfast …`", path.display()
     )]
     OtherOwner {
         /// The data directory's lock, or the nearest folder above it that exists.
@@ -41,11 +43,13 @@ pub enum NewLifeError {
         owner: u32,
     },
     /// Others cannot be asked.
-    #[error("the other nodes cannot be asked: {0}")]
+    #[error("cannot check the other nodes: {0}")]
     Peers(#[source] AssembleError),
     /// A member of the cluster lives: it knows what happened, and this node would part from it.
     #[error(
-        "{name} answers and belongs to this cluster: a new life begins only where no other member is left; start this node so that it finds the others, or stop {name} first if it cannot go on"
+        "{name} is running and belongs to this cluster: a new incarnation requires that no other member \
+         is left; start this node normally so that it reconnects, or stop {name} first if it \
+         cannot continue"
     )]
     OtherLives {
         /// The member.
@@ -53,7 +57,10 @@ pub enum NewLifeError {
     },
     /// Somebody is where a member of the cluster was reached, and cannot be asked who it is.
     #[error(
-        "{name} may live: somebody listens at {address} and cannot be asked who it is ({why}); a new life begins only where no other member is left. Mend what keeps the two apart, such as a certificate that has expired, or say `--dead {name}` if that node is lost for ever"
+        "{name} may still be running: {address} accepts connections but could not be identified ({why}); \
+         a new incarnation requires that no other member is left. Fix the connection problem, \
+         such as an expired certificate, or pass `--dead {name}` if that node is permanently \
+         lost"
     )]
     MayLive {
         /// The member.
@@ -65,14 +72,19 @@ pub enum NewLifeError {
     },
     /// Members of the cluster cannot be asked whether they live.
     #[error(
-        "the cluster has other members ({names}), and without a `cluster` section nobody can ask whether they live: a new life takes the backends away from those that do; configure this node as the member that it was, or say `--dead NAME` of each that is lost for ever"
+        "the cluster has other members ({names}) that cannot be checked without a `cluster` section, and \
+         a new incarnation would take the backends away from any that are running; restore this \
+         node's `cluster` section, or pass `--dead NAME` for each member that is permanently \
+         lost"
     )]
     Unasked {
         /// Their names.
         names: String,
     },
     /// The cluster goes on without this node, or has since it was lost.
-    #[error("the backend {backend} belongs to the later life {} of this cluster: what this node knows is of before that one; empty its data directory and let it join, or restore a backup where no node of that life is left", later.counter)]
+    #[error("backend {backend} belongs to the later incarnation {} of this cluster, so this node's metadata is \
+     outdated; empty its data directory and join the cluster, or restore a backup if no node of that \
+     incarnation is left", later.counter)]
     Past {
         /// The backend.
         backend: BackendName,
@@ -80,7 +92,7 @@ pub enum NewLifeError {
         later: Incarnation,
     },
     /// The cluster's secret is not there.
-    #[error("the secret of the cluster is needed at {}, as it was when the backup was made: {source}", path.display())]
+    #[error("the cluster secret from the time of the backup is required at {}: {source}", path.display())]
     Secret {
         /// Where it belongs.
         path: PathBuf,

@@ -1,8 +1,8 @@
-//! Who else of a cluster may live, as far as a stopped node can tell.
+//! Checks from a stopped node whether other cluster members may still be running.
 //!
-//! A new life parts from whoever lives. So only who is not there at all counts as lost: somebody who takes a connection
-//! and cannot be talked to may be a member that lacks nothing but a valid certificate. Where that is not so, an
-//! operator says it.
+//! A new incarnation cuts off any running member, so a member counts as lost only if nothing accepts a
+//! connection at its address. A listener that cannot be identified may be a healthy member with an invalid
+//! certificate; the operator must declare such a member dead explicitly.
 
 use std::collections::BTreeSet;
 

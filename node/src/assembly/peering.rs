@@ -1,4 +1,4 @@
-//! What a node with a `cluster` section talks to its peers with.
+//! Sets up peer networking for a node with a `cluster` section.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ impl Peers {
         let tls = Arc::new(PeerTls::load(cluster.tls.clone())?);
         let socket = bind(&cluster.peer_addr)?;
         let (listener, incoming) = PeerListener::start(socket, Arc::clone(&tls), ListenerLimits::default());
-        tracing::info!(address = %listener.address(), "listening to peers");
+        tracing::info!(address = %listener.address(), "listening for peers");
         let admission = watch::Sender::new(Admission::Undecided);
         let peering = Peering {
             cluster_name: cluster.name.clone(),

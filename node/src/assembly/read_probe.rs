@@ -1,7 +1,7 @@
-//! Whether reads can be served: found out by asking as a read of a client does.
+//! Checks whether reads can be served, by probing the same path as a client read.
 //!
-//! Nothing that a node knows of itself says it: a follower that hears no more of its leader still knows one,
-//! and a leader that is cut off does not know that it was deposed.
+//! Local state cannot tell: a follower that has lost contact still knows a leader, and a partitioned leader
+//! does not know that it was deposed.
 
 use std::time::Duration;
 
@@ -35,9 +35,11 @@ impl ReadProbe {
                 let changed =
                     answers.send_if_modified(|before| std::mem::replace(before, answered) != answered);
                 match (changed, answered) {
-                    (true, true) => tracing::info!("reads are answered again"),
+                    (true, true) => tracing::info!("reads are available again"),
                     (true, false) => {
-                        tracing::warn!("reads are not answered: no leader, or this node is far behind it");
+                        tracing::warn!(
+                            "reads are unavailable: there is no leader, or this node is far behind it"
+                        );
                     }
                     (false, _) => {}
                 }

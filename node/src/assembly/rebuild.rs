@@ -1,4 +1,4 @@
-//! Puts a rebuild together from the configuration of a stopped node.
+//! Sets up a rebuild from the configuration of a stopped node.
 
 use std::io::Read;
 use std::path::Path;

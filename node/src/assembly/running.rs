@@ -1,4 +1,4 @@
-//! A node that runs: how the shell of the process steers it.
+//! The running node, as controlled by the supervisor.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,13 +108,17 @@ impl RunningNode {
         .await
         {
             Ok(Some(())) => {}
-            Ok(None) => tracing::info!("no majority is there to end this node's session; its next boot does"),
-            Err(_) => tracing::warn!("this node's session was not ended in time; its next boot ends it"),
+            Ok(None) => {
+                tracing::info!("no quorum to close this node's session; it will be closed at the next start")
+            }
+            Err(_) => {
+                tracing::warn!("timed out closing this node's session; it will be closed at the next start")
+            }
         }
         if let Err(error) = node.shutdown().await {
             tracing::error!(
                 error = &error as &dyn std::error::Error,
-                "the metadata was not closed in order"
+                "the metadata store did not shut down cleanly"
             );
         }
         drop(peers);
@@ -126,13 +130,13 @@ impl RunningNode {
         if let Err(error) = self.epochs.advance().await {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
-                "the epoch was not ended; its sweep will wait"
+                "cannot close the epoch; its sweep will be delayed"
             );
         }
         if let Err(error) = self.metadata.session().close().await {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
-                "the session was not ended in order"
+                "cannot close the session cleanly"
             );
         }
     }
@@ -172,16 +176,16 @@ async fn failure(mut cause: watch::Receiver<Option<Failure>>) -> Failure {
 impl Lifecycle for RunningNode {
     fn readiness(&self) -> Readiness {
         if self.metadata.session().is_sealed() {
-            return Readiness::NotReady("the session of this node is sealed");
+            return Readiness::NotReady("this node's session is fenced");
         }
         if self.keys.locked() > 0 {
-            return Readiness::NotReady("a key that is in use is not configured here");
+            return Readiness::NotReady("an encryption key in use is not configured on this node");
         }
         if !self.settings.are_readable() {
-            return Readiness::NotReady("the settings of the cluster cannot be read here");
+            return Readiness::NotReady("this node cannot read the cluster settings");
         }
         if !self.reads.is_answered() {
-            return Readiness::NotReady("reads are not answered");
+            return Readiness::NotReady("reads are unavailable");
         }
         Readiness::Ready
     }
@@ -203,8 +207,8 @@ impl Lifecycle for RunningNode {
             match self.settings.offer(settings).await {
                 Ok(Agreed::Own) => Ok(()),
                 Ok(Agreed::Others(_)) => {
-                    let why = "the cluster has other settings, which hold until an admin decides (`holdfast admin \
-                               settings apply`)";
+                    let why = "the cluster settings differ from this file and stay in effect until an admin runs \
+                     `holdfast admin settings apply`";
                     Err(ReconfigureError(why.to_owned()))
                 }
                 Err(error) => Err(ReconfigureError::because(&error)),
@@ -225,7 +229,7 @@ impl Lifecycle for RunningNode {
                 .as_ref()
                 .is_some_and(|parts| parts.peers.is_some());
             if has_peers && self.metadata.leads() && !self.metadata.hand_over(HAND_OVER_LIMIT).await {
-                tracing::info!("leadership was not handed over: nobody else can lead");
+                tracing::info!("leadership was not transferred: no other node can lead");
             }
         }
         .boxed()

@@ -1,5 +1,5 @@
-//! The cluster's secret: 32 random bytes, the same on every node. A cluster of one keeps its own in the data
-//! directory (DESIGN 5).
+//! The cluster secret: 32 random bytes, the same on every node. A single-node cluster keeps its own in the
+//! data directory.
 
 use std::path::PathBuf;
 

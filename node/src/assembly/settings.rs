@@ -1,9 +1,9 @@
-//! The settings that the cluster has agreed on, and what this node's file says of them (H8).
+//! Reconciles this node's configuration file with the replicated cluster settings.
 //!
-//! The file of the node that founds the cluster enters the replicated settings. Later a start or a
-//! reload offers its cluster-wide part if that is not the one it showed last, and it is taken only if
-//! the settings are still what this file said before. So an old file never wins: a node whose file says
-//! otherwise goes by the settings, and shows the drift.
+//! The founding node's file provides the initial settings. On a later start or reload, a node proposes the
+//! cluster-wide part of its file if that has changed since it last reported it. The proposal is accepted only
+//! if the settings still match the previous version of that file, so a stale file never wins. A node whose
+//! file differs uses the cluster settings and reports the drift.
 
 use std::sync::Arc;
 
@@ -30,31 +30,33 @@ pub(crate) enum SettingsError {
     #[error(transparent)]
     Fault(#[from] Fault),
     /// The file's settings could not be offered.
-    #[error("the settings could not be offered to the cluster")]
+    #[error("cannot propose the settings to the cluster")]
     Execute(#[from] ExecuteError),
     /// The offer was answered otherwise than expected.
-    #[error("the offer of the settings was answered with {0:?}")]
+    #[error("the settings proposal returned unexpected outcome {0:?}")]
     Refused(Outcome),
     /// They could not be sealed or opened.
     #[error(
-        "the cluster's settings are sealed under another secret than this node's: give it the `cluster.secret` of the others"
+        "the cluster settings are encrypted with a different secret than this node's: copy \
+         `cluster.secret` from another node"
     )]
     Secret(#[source] SealError),
     /// They could not be sealed.
-    #[error("the settings could not be sealed")]
+    #[error("cannot encrypt the settings")]
     Seal(#[source] SealError),
     /// They are no text.
-    #[error("the cluster's settings cannot be read")]
+    #[error("cannot read the cluster settings")]
     Text(#[from] std::str::Utf8Error),
     /// This release does not understand them.
-    #[error("the cluster's settings cannot be used by this release")]
+    #[error("this release cannot use the cluster settings")]
     Problems(#[from] Problems),
     /// They leave out a backend that holds something.
     #[error(transparent)]
     Backends(#[from] UnnamedBackends),
     /// They leave out a backend that is empty and not removed.
     #[error(
-        "backend {0} is still attached: name it again, and take it out after `holdfast admin backends remove {0}`"
+        "backend {0} is still attached: add it back to the configuration, and delete it only after \
+         `holdfast admin backends remove {0}`"
     )]
     NotRemoved(BackendName),
     /// The nodes that there are cannot go by them.
@@ -113,7 +115,7 @@ impl Agreement {
             cluster = %present.fingerprint,
             revision = present.revision,
             by = %present.node,
-            "the settings of the cluster are not those of this node's file; those of the cluster hold"
+            "this node's configuration file differs from the cluster settings; using the cluster settings"
         );
         let others = self.open(&present)?;
         self.check_backends(&others)?;
@@ -137,8 +139,8 @@ impl Agreement {
             return Err(SettingsError::Secret(error));
         }
         tracing::warn!(
-            "the secret of the cluster is another than before: keep a copy of the new one, and the earlier one for \
-             the backups made so far"
+            "the cluster secret has changed: back up the new one, and keep the old one for existing \
+             backups"
         );
         Ok(())
     }
@@ -214,7 +216,7 @@ impl Agreement {
         };
         match self.metadata.execute(Command::ProposeSettings(offer)).await? {
             Outcome::SettingsTaken(SettingsVerdict::Taken) => {
-                tracing::info!(%fingerprint, "the settings of this node's file are those of the cluster now");
+                tracing::info!(%fingerprint, "updated the cluster settings from this node's configuration file");
                 Ok(())
             }
             Outcome::SettingsTaken(_) => Ok(()),

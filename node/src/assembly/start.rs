@@ -1,4 +1,4 @@
-//! The order in which a node comes up.
+//! The node's startup sequence.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -118,7 +118,7 @@ impl NodeAssembly {
                 if let Err(error) = node.shutdown().await {
                     tracing::error!(
                         error = &error as &dyn std::error::Error,
-                        "the metadata was not closed in order"
+                        "the metadata store did not shut down cleanly"
                     );
                 }
                 Err(error)
@@ -214,14 +214,15 @@ impl Started<'_> {
         let node_id = handle.identity().node;
         let session = open_session(&handle).await?;
         let metadata = Metadata::new(handle, session, Reads::default());
-        let identity = queries::identity(&metadata.local())?.ok_or("the state has no identity")?;
+        let identity = queries::identity(&metadata.local())?.ok_or("the metadata has no cluster identity")?;
         introduce(&metadata, local, &identity).await?;
         let ahead = clock_ahead(&metadata.local())?;
         if ahead > TOLERANCE {
             tracing::warn!(
                 seconds = ahead.as_secs(),
-                "the replicated time is ahead of this node's clock: either this clock is slow, or one was wrong \
-                 before; new objects bear that time until the clock has caught up"
+                "cluster time is ahead of this node's clock: either this clock is slow or a clock was \
+                 wrong earlier; new objects are stamped with cluster time until the \
+                 clock catches up"
             );
         }
         let agreement = Arc::new(Agreement {
@@ -262,9 +263,9 @@ impl Started<'_> {
         if keys.locked() > 0 {
             tracing::error!(
                 keys = keys.locked(),
-                "buckets are encrypted under a master key that this node does not have: nothing in them can be \
-                 read or written here, and the node is not ready; name the key in encryption.master_key_file, or \
-                 delete these buckets if it is lost"
+                "some buckets are encrypted with a master key that this node does not have: it cannot \
+                 read or write them and is not ready; set encryption.master_key_file to \
+                 that key, or delete these buckets if it is lost"
             );
         }
         buckets::ensure(&metadata, settings).await?;
@@ -437,7 +438,7 @@ async fn introduce(
     match metadata.execute(register).await? {
         Outcome::NodeRegistered(node) if node == own.node => Ok(()),
         outcome => {
-            let why = format!("the cluster does not take this node's name and address: {outcome:?}");
+            let why = format!("the cluster rejected this node's name and address: {outcome:?}");
             Err(Failure::ForOperator(why).into())
         }
     }
@@ -448,7 +449,7 @@ async fn open_session(handle: &MetadataHandle) -> Result<Session, OpenSessionErr
     loop {
         match Session::open(handle, SessionOptions::of(handle)).await {
             Err(OpenSessionError::NoAnswer(error)) => {
-                tracing::warn!(%error, "no session yet: nobody leads");
+                tracing::warn!(%error, "cannot open a session yet: no leader");
             }
             opened => return opened,
         }
@@ -509,7 +510,7 @@ async fn enter_cluster(
                 (Some(join), Condition::Pristine) => Some(invitation(join)?),
                 // Known already, it needs the token no more; only where it is now can it say with one alone.
                 (Some(join), Condition::HalfBootstrapped(_)) => invitation(join)
-                    .inspect_err(|error| tracing::warn!(%error, "cannot ask again to join the cluster"))
+                    .inspect_err(|error| tracing::warn!(%error, "cannot repeat the join request"))
                     .ok(),
                 _ => None,
             };
@@ -540,7 +541,7 @@ fn invitation(join: &JoinConfig) -> Result<Join, AssembleError> {
     };
     let token = text.expose().parse();
     Ok(Join {
-        token: token.map_err(|error| format!("the token of cluster.join cannot be used: {error}"))?,
+        token: token.map_err(|error| format!("invalid cluster.join token: {error}"))?,
         addresses: join.addresses.clone(),
     })
 }
@@ -561,7 +562,7 @@ pub(crate) fn compaction(metadata: &MetadataConfig) -> CompactionLimits {
 fn fatal() -> (Fatal, watch::Receiver<Option<Failure>>) {
     let (sender, receiver) = watch::channel(None);
     let fatal = Fatal::with(move |cause| {
-        tracing::error!(%cause, "the process cannot go on");
+        tracing::error!(%cause, "fatal error; the process cannot continue");
         sender.send_replace(Some(barred::failure(cause)));
     });
     (fatal, receiver)
@@ -604,7 +605,7 @@ fn sealing(
             master,
         }),
         EncryptionMode::On => {
-            let master = master.ok_or("encryption is on and no master key is configured")?;
+            let master = master.ok_or("encryption is enabled but no master key is configured")?;
             Ok(Sealing::Enabled(master))
         }
     }

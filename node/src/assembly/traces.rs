@@ -1,8 +1,8 @@
-//! What backends know of a cluster that no data directory remembers.
+//! Checks the backends for an existing cluster before creating a new one.
 //!
-//! A node whose data directory is empty is new, or it has lost its disk and does not know that. Its backends do: each
-//! bears the identity of the cluster that uses it. Where a second cluster began beside that one, clients would find it
-//! empty, and the data directory could take no backup any more.
+//! A node with an empty data directory cannot tell whether it is new or has lost its disk. Its backends can:
+//! each stores the identity of the cluster that uses it. If a second cluster were created, clients would find
+//! it empty and a backup could not be restored into the data directory.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -72,7 +72,9 @@ impl Traces {
                 Some(Word::Silence(why)) => silence = Some(why),
                 None if is_one_free => return None,
                 // Without any backend the node would not serve, and would have a cluster that nobody wants.
-                None => return silence.map(|why| format!("no backend says whose it is: {why}")),
+                None => {
+                    return silence.map(|why| format!("cannot determine the owner of any backend: {why}"));
+                }
             }
         }
     }
@@ -87,23 +89,26 @@ impl Witness for Traces {
 async fn ask(backend: &BackendSettings, secrets: &BackendSecrets, limit: Duration) -> Word {
     let name = &backend.name;
     let Ok(found) = timeout(limit, found_on(backend, secrets)).await else {
-        return Word::Silence(format!("backend {name} does not answer"));
+        return Word::Silence(format!("backend {name} is not responding"));
     };
     match found {
         Ok(Found::Missing) => Word::Free,
         Ok(Found::Identity(found)) => Word::Objection(format!(
-            "backend {name} belongs to cluster {}: this node has lost its disk; let it join, or restore a backup, \
-             or run `holdfast rebuild`. A new cluster begins on empty backends",
+            "backend {name} belongs to cluster {}: this node has lost its disk; join that cluster, \
+             restore a backup, or run `holdfast rebuild`. A new cluster requires empty \
+             backends",
             found.cluster
         )),
         Ok(Found::Unreadable) => Word::Objection(format!(
-            "backend {name} has an identity that cannot be read, so it belongs to a cluster, and no other begins there"
+            "backend {name} has an unreadable identity, so it belongs to an existing cluster and cannot \
+             be used for a new one"
         )),
         Err(error) => {
             let why = chain(&error);
             if is_of_what_lies_there(&error) {
                 return Word::Objection(format!(
-                    "{why}; it may belong to a cluster, and no other begins before that is known"
+                    "{why}; the backend may belong to an existing cluster, so no new cluster is created \
+                     until that is known"
                 ));
             }
             Word::Silence(why)

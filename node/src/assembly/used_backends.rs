@@ -1,7 +1,7 @@
-//! Backends that hold something and that settings do not name (C7).
+//! Detects backends that still hold data but are missing from the settings.
 //!
-//! A node that went by such settings would answer 503 for what lies there and never delete what died
-//! there, and whoever wrote them may have meant the backend to be gone.
+//! With such settings a node would return 503 for data stored there and never collect its garbage, while the
+//! operator may believe that the backend is gone.
 
 use std::fmt;
 
@@ -89,12 +89,12 @@ impl fmt::Display for UnnamedBackends {
             let keyring = if *keyring { ", and the keyring" } else { "" };
             write!(
                 f,
-                "backend {name} holds {replicas} replicas and {garbage} attempts that wait for their deletion{keyring}; "
+                "backend {name} holds {replicas} replicas and {garbage} attempts pending deletion{keyring}; "
             )?;
         }
         f.write_str(
-            "the configuration does not name it: name it again under backends, as it was, and take it out after \
-             `holdfast admin backends drain --remove`",
+            "it is missing from the configuration: add it back under backends unchanged, and delete it \
+             only after `holdfast admin backends drain --remove`",
         )
     }
 }

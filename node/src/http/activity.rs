@@ -1,4 +1,4 @@
-//! What one connection is doing, and until when it may go on doing that.
+//! Tracks the state of a connection and the deadline for that state.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

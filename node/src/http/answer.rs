@@ -1,4 +1,4 @@
-//! The body of an answer, and what ends with it.
+//! The response body, and the cleanup that runs when it ends.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};

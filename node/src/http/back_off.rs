@@ -1,4 +1,4 @@
-//! Waits of an accept loop that the system gives no connection.
+//! Backoff for the accept loop after accept errors.
 
 use std::io;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Taking a port.
+//! Binding listen addresses.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
@@ -29,8 +29,8 @@ pub struct BindError {
 
 fn reason(error: &io::Error) -> String {
     match error.kind() {
-        io::ErrorKind::AddrInUse => "another program listens there already".to_owned(),
-        io::ErrorKind::PermissionDenied => "the system does not permit this port".to_owned(),
+        io::ErrorKind::AddrInUse => "the address is already in use".to_owned(),
+        io::ErrorKind::PermissionDenied => "permission denied for this port".to_owned(),
         _ => error.to_string(),
     }
 }
@@ -89,7 +89,10 @@ fn candidates(address: &ListenAddr) -> io::Result<Vec<SocketAddr>> {
 }
 
 fn first_that_works(candidates: &[SocketAddr]) -> io::Result<(std::net::TcpListener, SocketAddr)> {
-    let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "the name has no address");
+    let mut failure = io::Error::new(
+        io::ErrorKind::AddrNotAvailable,
+        "the host name resolves to no address",
+    );
     for address in candidates {
         match listen(*address) {
             Ok(listener) => return Ok(listener),

@@ -1,4 +1,4 @@
-//! One connection from its first byte to its last.
+//! Serves one connection.
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -49,7 +49,7 @@ pub(super) async fn serve<S: S3Surface>(
     let mut phases = shared.phases.subscribe();
     // Nagle's algorithm would hold the last segment of an answer back.
     if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "a connection ended before it began");
+        tracing::debug!(%error, "connection setup failed");
         return;
     }
     let Some(tls) = tls else {
@@ -69,11 +69,11 @@ pub(super) async fn serve<S: S3Surface>(
         },
         Ok(Err(error)) => {
             shared.counters.tls_failures.increment(1);
-            tracing::debug!(%error, "a TLS handshake failed");
+            tracing::debug!(%error, "TLS handshake failed");
         }
         Err(_) => {
             shared.counters.tls_failures.increment(1);
-            tracing::debug!("a TLS handshake took too long");
+            tracing::debug!("TLS handshake timed out");
         }
     }
 }
@@ -234,12 +234,12 @@ async fn attend<C, E>(
             Event::Ended(Ok(())) => return,
             Event::Ended(Err(error)) => {
                 let error: BoxError = error.into();
-                tracing::debug!(error = %error, "a connection ended");
+                tracing::debug!(error = %error, "connection ended");
                 return;
             }
             Event::GoodbyeTooLong => return,
             Event::Untaken => {
-                tracing::debug!("a client took nothing of an answer for server.write_timeout");
+                tracing::debug!("client read none of a response within server.write_timeout");
                 return;
             }
             Event::Overdue(overdue) => Some(overdue),

@@ -1,4 +1,4 @@
-//! Whether this process lives, and whether it can serve.
+//! Liveness and readiness.
 
 use std::sync::{Arc, OnceLock};
 
@@ -62,8 +62,8 @@ impl Health {
     pub fn readiness(&self) -> Readiness {
         match (self.state(), self.0.lifecycle.get()) {
             (HealthState::Serving, Some(lifecycle)) => lifecycle.readiness(),
-            (HealthState::Stopping, _) => Readiness::NotReady("the process will stop"),
-            _ => Readiness::NotReady("the process starts"),
+            (HealthState::Stopping, _) => Readiness::NotReady("the process is shutting down"),
+            _ => Readiness::NotReady("the process is starting"),
         }
     }
 }

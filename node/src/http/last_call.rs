@@ -1,9 +1,9 @@
-//! Closing a port so that no client notices.
+//! Drains the accept queue before closing a listener.
 //!
-//! The kernel completes connections before anybody accepts them, and closing the port resets those that still
-//! wait: a balancer has sent its request by then and cannot tell whether it was carried out. So first the
-//! port takes no new ones, then those that wait are accepted, and then it is closed. Whoever tried meanwhile
-//! tries again a second later, as TCP does by itself, and is refused, which every balancer understands.
+//! The kernel completes connections before they are accepted, and closing the listener resets those still
+//! queued. A load balancer has sent its request by then and cannot tell whether it was executed. So the
+//! listener first blocks new connections, then accepts the queued ones, then closes. A client that connects
+//! in between retransmits its SYN a second later and is refused, which every load balancer handles.
 
 use std::io;
 use std::time::Duration;
@@ -30,11 +30,11 @@ const NO_BEGINNINGS: [SockFilter; 5] = [
 pub(super) async fn last_call(listener: TcpListener, most: usize) -> Vec<TcpStream> {
     if let Err(error) = SockRef::from(&listener).attach_filter(&NO_BEGINNINGS) {
         // Then a connection may come between the last look and the end, a moment of microseconds.
-        tracing::debug!(%error, "the port cannot turn connections away before it closes");
+        tracing::debug!(%error, "cannot block new connections before closing the listener");
     }
     sleep(HANDSHAKES).await;
     waiting(listener, most).unwrap_or_else(|error| {
-        tracing::debug!(%error, "the last connections were not accepted");
+        tracing::debug!(%error, "cannot drain the accept queue");
         Vec::new()
     })
 }

@@ -1,9 +1,9 @@
-//! Reading on after an answer that came before the end of its request.
+//! Lingering close: keeps reading after a response that was sent before the request body ended.
 //!
-//! Closing a socket in which unread bytes lie makes the kernel send a reset, and a reset takes from the
-//! client what it has not read yet: the answer that says why it was refused. A client that sends all of
-//! a body before it looks (many do, where nothing makes them wait for `100 Continue`) would see a broken
-//! connection and try again. So our side is ended first, and what still comes is thrown away for a while.
+//! Closing a socket with unread data makes the kernel send a reset, which discards the error response that
+//! the client has not read yet. A client that sends its whole body before reading (many do, unless they wait
+//! for `100 Continue`) would see a broken connection and retry. So the write side is shut down first, and
+//! incoming data is discarded for a while.
 
 use std::mem::MaybeUninit;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! Listeners: sockets, TLS, connections, and the few paths that are not S3.
+//! HTTP listeners: sockets, TLS, connections and the few non-S3 routes.
 //!
 //! ```text
 //!  bind ──▶ Listener ──▶ accept loop ──▶ TLS ──▶ connection (deadlines, hyper)
@@ -10,11 +10,10 @@
 //!                                              S3Surface, once the node is assembled
 //! ```
 //!
-//! Lives here: what is true of any HTTP server. May not: S3, authentication, metadata. Bounds of time
-//! here bound time without progress, never a whole body; how long a body may stall while it is read
-//! is the business of whoever reads it.
+//! This module knows nothing of S3, authentication or metadata. Its timeouts limit time without progress, not
+//! total transfer time. The consumer of a request body enforces the stall timeout for reading it.
 //!
-//! Entry points: [`bind`] takes a port, [`Server::start`] serves it, [`Server::drain`] ends that.
+//! [`bind`] opens a port, [`Server::start`] serves it and [`Server::drain`] shuts it down.
 
 mod activity;
 mod answer;

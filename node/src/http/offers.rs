@@ -1,8 +1,8 @@
-//! Answers that their client does not take, on connections that carry many.
+//! Detects stalled response streams on HTTP/2 connections.
 //!
-//! Over HTTP/1.1 a client that takes nothing makes its socket wait, and the socket gives it up. Over
-//! HTTP/2 it gives one stream no window while the socket goes on carrying everything else, so what a
-//! stream offers is followed here: between two pieces of a body lies either our time or the client's.
+//! Over HTTP/1.1, a client that stops reading blocks the socket, which then times out. Over HTTP/2 it can
+//! withhold the flow-control window of one stream while the socket stays active. So each stream is tracked
+//! here, to tell whether the server or the client is responsible for the time between two body chunks.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a server tells all of its connections at once.
+//! The server phase, broadcast to all connections.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! One request: the listener's own paths, the surface, and what is done when it panics.
+//! Handles one request: dispatches to the listener's own routes or to S3, and catches panics.
 
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;

@@ -1,4 +1,4 @@
-//! The paths that are not S3.
+//! Non-S3 routes.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};

@@ -1,4 +1,4 @@
-//! The accept loop, and how a server ends.
+//! The accept loop and server shutdown.
 
 use std::io;
 use std::sync::Arc;
@@ -238,7 +238,7 @@ impl<S: S3Surface> Accepting<S> {
             && error.is_panic()
         {
             // The panic itself was logged and counted where it happened.
-            tracing::error!("a connection ended by a panic");
+            tracing::error!("connection task panicked");
         }
         self.counted(remaining);
     }

@@ -1,5 +1,5 @@
-//! A socket that reports what arrives, fails when its peer takes nothing for too long or next to nothing
-//! all the time, and reads on before it is closed where its peer may still be sending.
+//! A socket wrapper that reports incoming data, times out peers that read nothing or too slowly, and does a
+//! lingering close if the peer may still be sending.
 
 use std::io;
 use std::pin::Pin;
@@ -57,7 +57,7 @@ impl<S> Watched<S> {
             let taken = result.as_ref().map_or(0, bytes) as u64;
             if self.pace.is_too_slow(waited.unwrap_or_default(), taken, limit) {
                 return Poll::Ready(Err(too_slow(
-                    "the client took next to nothing for server.write_timeout",
+                    "the client read too slowly for server.write_timeout",
                 )));
             }
             return Poll::Ready(result);
@@ -69,7 +69,9 @@ impl<S> Watched<S> {
             timer.as_mut().reset(now + limit);
         }
         match timer.as_mut().poll(context) {
-            Poll::Ready(()) => Poll::Ready(Err(too_slow("the client took nothing for server.write_timeout"))),
+            Poll::Ready(()) => Poll::Ready(Err(too_slow(
+                "the client read nothing within server.write_timeout",
+            ))),
             Poll::Pending => Poll::Pending,
         }
     }

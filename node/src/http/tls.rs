@@ -1,4 +1,4 @@
-//! TLS of a listener: the configuration that new connections get.
+//! TLS configuration for new connections to a listener.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -44,11 +44,9 @@ pub fn server_config(config: &TlsConfig) -> Result<ServerConfig, TlsError> {
         .map(|builder| builder.with_client_cert_verifier(clients))
         .and_then(|builder| builder.with_single_cert(chain, key))
         .map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => TlsError::new(
-                TlsFile::Key,
-                &config.key_file,
-                "it does not belong to the certificate",
-            ),
+            rustls::Error::InconsistentKeys(_) => {
+                TlsError::new(TlsFile::Key, &config.key_file, "does not match the certificate")
+            }
             rustls::Error::InvalidCertificate(_) => {
                 TlsError::new(TlsFile::Certificate, &config.cert_file, error)
             }
@@ -182,7 +180,7 @@ mod tests {
         };
         let (file, text) = wrong(&mixed);
         assert_eq!(file, TlsFile::Key);
-        assert!(text.contains("does not belong"), "{text}");
+        assert!(text.contains("does not match"), "{text}");
         std::fs::set_permissions(&one.config.key_file, std::fs::Permissions::from_mode(0o644)).unwrap();
         assert!(wrong(&one.config).1.contains("0644"));
     }

@@ -1,4 +1,4 @@
-//! A connection that is accepted on one runtime and used on another.
+//! A connection accepted on one runtime and used on another.
 
 use std::io;
 use std::pin::Pin;

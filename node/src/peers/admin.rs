@@ -1,4 +1,4 @@
-//! What an admin shows the nodes of a cluster and how it judges them, read from three files.
+//! TLS credentials of an admin client, loaded from its CA, certificate and key files.
 
 use std::fmt;
 use std::path::PathBuf;

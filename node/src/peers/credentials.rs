@@ -1,4 +1,4 @@
-//! What a node shows its peers and how it judges them, read from three files.
+//! TLS credentials of a node, loaded from its CA, certificate and key files.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
@@ -137,7 +137,7 @@ pub(super) fn fits(
         Err(Error::InconsistentKeys(_)) => Err(TlsError::new(
             TlsFile::Key,
             path,
-            "it does not belong to the certificate",
+            "does not match the certificate",
         )),
         Err(other) => Err(TlsError::new(TlsFile::Key, path, other)),
     }
@@ -147,7 +147,7 @@ pub(super) fn fits(
 fn bears(chain: &[CertificateDer<'_>], name: &NodeName) -> Result<u64, String> {
     let found = Identity::of_peer(Some(chain)).map_err(|error| error.to_string())?;
     if found != *name {
-        return Err(format!("it is for the node {found}, and this one is {name}"));
+        return Err(format!("issued for node {found}, but this node is {name}"));
     }
     let first = chain.first().ok_or("it is empty")?;
     end_of(first)
@@ -169,7 +169,9 @@ impl Trust {
             // Else the key of one node, trusted by mistake, could make every other.
             if !parsed.is_ca() {
                 let subject = parsed.subject();
-                return Err(wrong(format!("the certificate of {subject} is not one of a CA")));
+                return Err(wrong(format!(
+                    "the certificate of {subject} is not a CA certificate"
+                )));
             }
             until = until.min(end_of(&certificate).map_err(wrong)?);
             roots.add(certificate).map_err(|error| wrong(error.to_string()))?;
@@ -208,16 +210,16 @@ pub(super) fn judgement(error: &Error, authorities: &Path) -> String {
     match error {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired".to_owned(),
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "it is not valid yet; does the clock of this machine go right?".to_owned()
+            "it is not valid yet; check this machine's clock".to_owned()
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            format!("no CA in {} has issued it", authorities.display())
+            format!("not issued by any CA in {}", authorities.display())
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "it is not for both servers and clients, as a peer is".to_owned()
+            "a peer certificate must allow both server and client authentication".to_owned()
         }
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            format!("it does not bear the DNS name {PEER_HOST}, as that of a peer does")
+            format!("a peer certificate must include the DNS name {PEER_HOST}")
         }
         other => other.to_string(),
     }

@@ -85,8 +85,8 @@ impl Dialer {
 }
 
 impl Dial for Dialer {
-    /// That the other side takes *this* node's certificate shows with the first bytes that are read: in
-    /// TLS 1.3 the side that connects is done before the other has looked.
+    /// In TLS 1.3 the client finishes the handshake before the server has verified its certificate, so a
+    /// rejection of *this* node's certificate appears only on the first read.
     fn dial(&self, address: &str) -> BoxFuture<'static, io::Result<PeerStream>> {
         let credentials = self.tls.current();
         let dialling = Dialling {
@@ -143,7 +143,10 @@ impl Dialling {
         let limit = self.limits.whole;
         match timeout(limit, self.anywhere(address)).await {
             Ok(done) => done,
-            Err(_) => Err(cannot_reach(address, &timed_out("everything together", limit))),
+            Err(_) => Err(cannot_reach(
+                address,
+                &timed_out("the whole connection attempt", limit),
+            )),
         }
     }
 
@@ -166,7 +169,7 @@ impl Dialling {
             }
         }
         if failures.is_empty() {
-            failures.push("the name has no address".to_owned());
+            failures.push("the host name resolves to no address".to_owned());
         }
         let why = failures.join("; ");
         Err(io::Error::new(kind, format!("cannot reach {address}: {why}")))
@@ -178,7 +181,7 @@ impl Dialling {
         } = self.limits;
         let stream = timeout(connect, TcpStream::connect(candidate))
             .await
-            .map_err(|_| timed_out("the connection", connect))??;
+            .map_err(|_| timed_out("the TCP connect", connect))??;
         socket::prepare(&stream)?;
         let connector = TlsConnector::from(Arc::clone(&self.client));
         let stream = timeout(handshake, connector.connect(self.host.clone(), stream))
@@ -207,6 +210,6 @@ fn said(address: &str, candidate: SocketAddr, error: &io::Error) -> String {
 fn timed_out(what: &str, limit: Duration) -> io::Error {
     io::Error::new(
         io::ErrorKind::TimedOut,
-        format!("{what} took longer than {limit:?}"),
+        format!("{what} timed out after {limit:?}"),
     )
 }

@@ -1,4 +1,4 @@
-//! Whom a port is for.
+//! Client certificate policy of a port: peers or admins.
 
 use std::sync::Arc;
 

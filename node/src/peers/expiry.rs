@@ -1,4 +1,4 @@
-//! When certificates end, told before they do.
+//! Certificate expiry metrics and warnings.
 
 use std::fmt;
 use std::sync::Arc;
@@ -36,8 +36,13 @@ pub(super) struct Ending {
 impl fmt::Display for Ending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.left {
-            Some(left) => write!(f, "{} ends in {} days", self.certificate, left.as_secs() / 86_400),
-            None => write!(f, "{} has ended", self.certificate),
+            Some(left) => write!(
+                f,
+                "{} expires in {} days",
+                self.certificate,
+                left.as_secs() / 86_400
+            ),
+            None => write!(f, "{} has expired", self.certificate),
         }
     }
 }
@@ -47,8 +52,8 @@ impl Expiry {
     pub(super) fn ending(self, now: UnixTime) -> impl Iterator<Item = Ending> {
         let now = now.as_secs();
         [
-            ("the certificate of this node", self.own),
-            ("a CA of the peers", self.authority),
+            ("this node's certificate", self.own),
+            ("a peer CA certificate", self.authority),
         ]
         .into_iter()
         .filter(move |(_, until)| until.saturating_sub(now) <= WARN_BEFORE.as_secs())
@@ -119,19 +124,19 @@ mod tests {
         assert_eq!(told(own, 9000 * DAY, own - 14 * DAY - 1), [""; 0]);
         assert_eq!(
             told(own, 9000 * DAY, own - 14 * DAY),
-            ["the certificate of this node ends in 14 days"]
+            ["this node's certificate expires in 14 days"]
         );
         assert_eq!(
             told(own, own + DAY, own - 1),
             [
-                "the certificate of this node ends in 0 days",
-                "a CA of the peers ends in 1 days"
+                "this node's certificate expires in 0 days",
+                "a peer CA certificate expires in 1 days"
             ]
         );
         for after in [own, own + 1, own + 100 * DAY] {
             assert_eq!(
                 told(own, 9000 * DAY, after),
-                ["the certificate of this node has ended"]
+                ["this node's certificate has expired"]
             );
         }
     }

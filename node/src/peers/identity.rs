@@ -1,4 +1,4 @@
-//! Who a certificate stands for: one URI in it says so.
+//! The identity in a certificate, given by its single `holdfast://` URI.
 
 use std::fmt;
 use std::str::FromStr;
@@ -31,25 +31,25 @@ pub struct AdminName(String);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     /// There was no certificate.
-    #[error("no certificate was shown")]
+    #[error("no certificate was presented")]
     Missing,
     /// It cannot be read.
-    #[error("the certificate cannot be read")]
+    #[error("cannot parse the certificate")]
     Unreadable,
     /// It bears no URI of ours.
-    #[error("the certificate bears no holdfast:// URI")]
+    #[error("the certificate has no holdfast:// URI")]
     None,
     /// It bears several.
-    #[error("the certificate bears more than one holdfast:// URI")]
+    #[error("the certificate has more than one holdfast:// URI")]
     Several,
     /// The URI is not one that names a peer or an admin.
-    #[error("the certificate's URI {0:?} names neither a peer nor an admin")]
+    #[error("the certificate's URI {0:?} identifies neither a peer nor an admin")]
     Malformed(String),
     /// It is a certificate of an admin where a peer's is wanted.
-    #[error("the certificate is that of the admin {0}, not of a peer")]
+    #[error("expected a peer certificate, but got the certificate of admin {0}")]
     NotAPeer(AdminName),
     /// It is a peer's where that of an admin is wanted.
-    #[error("the certificate is that of the node {0}, not of an admin")]
+    #[error("expected an admin certificate, but got the certificate of node {0}")]
     NotAnAdmin(NodeName),
 }
 
@@ -173,7 +173,7 @@ impl FromStr for AdminName {
         match NodeName::new(name) {
             Ok(name) => Ok(Self::from(&name)),
             Err(invalid) => Err(InvalidName {
-                kind: "name of an admin",
+                kind: "admin name",
                 ..invalid
             }),
         }

@@ -1,4 +1,4 @@
-//! Takes streams of those whom a port is for.
+//! Accepts and authenticates peer or admin connections.
 
 use std::collections::VecDeque;
 use std::io;
@@ -190,7 +190,8 @@ impl<D: Door> Accepting<D> {
             self.refused(&Refused {
                 from,
                 reason: Reason::Crowded,
-                why: "too many handshakes at a time; the oldest was ended for one from here".to_owned(),
+                why: "too many concurrent handshakes; dropped the oldest to admit one from this address"
+                    .to_owned(),
             });
         }
         let work = timely(
@@ -206,7 +207,7 @@ impl<D: Door> Accepting<D> {
             Ok(Ok(())) => {}
             Ok(Err(refused)) => self.refused(&refused),
             // The panic itself was logged and counted where it happened.
-            Err(error) if error.is_panic() => tracing::error!(port = D::PORT, "a handshake ended by a panic"),
+            Err(error) if error.is_panic() => tracing::error!(port = D::PORT, "handshake task panicked"),
             // It made room, which was counted then.
             Err(_) => {}
         }
@@ -215,7 +216,7 @@ impl<D: Door> Accepting<D> {
     fn refused(&mut self, refused: &Refused) {
         let Refused { from, reason, why } = refused;
         metrics::counter!(D::REFUSALS, "reason" => reason.label()).increment(1);
-        tracing::debug!(%from, why, port = D::PORT, "a connection was refused");
+        tracing::debug!(%from, why, port = D::PORT, "connection rejected");
         self.notices.of(refused, D::PORT);
     }
 }
@@ -238,7 +239,7 @@ impl Notices {
             why = refused.why,
             untold = self.untold,
             port,
-            "a connection was refused"
+            "connection rejected"
         );
         self.last = Some(Instant::now());
         self.untold = 0;
@@ -254,7 +255,7 @@ async fn timely(
         Err(Refused {
             from,
             reason: Reason::Timeout,
-            why: format!("nobody has proven who it is within {limit:?}"),
+            why: format!("the client did not authenticate within {limit:?}"),
         })
     })
 }

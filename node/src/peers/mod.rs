@@ -1,4 +1,4 @@
-//! Streams between the nodes of a cluster, and from its admins: mutual TLS, and who is at the other end.
+//! Mutual TLS streams between cluster nodes and from admins.
 //!
 //! ```text
 //!  CA file, certificate, key ──▶ Credentials (checked as a whole) ──▶ PeerTls (read again at a reload)
@@ -10,12 +10,11 @@
 //!                    └▶ AdminDoor: api::admin::AdminStream { admin, io }
 //! ```
 //!
-//! Lives here: certificates, names and sockets. May not: what is said over a stream, which names belong to
-//! the cluster; `raft` decides both. Whoever completes a handshake here has shown a certificate of the
-//! cluster's CA that names one of those whom the port is for, in every single handshake: sessions are not
-//! resumed.
+//! This module handles certificates, names and sockets; `raft` owns the protocol and cluster membership.
+//! Every handshake requires a certificate from the cluster CA with the role that the port accepts. TLS
+//! sessions are never resumed.
 //!
-//! Entry points: [`PeerTls`] holds the certificates, [`Dialer`] opens streams, [`ProvenListener`] takes them.
+//! [`PeerTls`] holds the certificates, [`Dialer`] opens streams and [`ProvenListener`] accepts them.
 
 mod accepted;
 mod admin;

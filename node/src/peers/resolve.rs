@@ -1,4 +1,4 @@
-//! What the name of a peer stands for.
+//! Resolves peer host names.
 
 use std::fmt::Debug;
 use std::io;

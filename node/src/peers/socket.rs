@@ -1,4 +1,4 @@
-//! How the TCP connections between peers are set up, whoever opened them.
+//! TCP options for inbound and outbound peer connections.
 
 use std::io;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Who may complete a handshake with a port: peers or admins, and nobody else who has a certificate of the
-//! same CA.
+//! Client certificate verifier: accepts only the port's role (peer or admin), even among certificates from
+//! the same CA.
 
 use std::slice;
 use std::sync::Arc;

@@ -84,8 +84,8 @@ impl Authority {
     pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, PkiError> {
         let chain = read_chain(TlsFile::Authorities, certificate)?;
         let der = read_key(key)?;
-        let pair = KeyPair::try_from(&der)
-            .map_err(|_| TlsError::new(TlsFile::Key, key, "it is of a kind that is not known here"))?;
+        let pair =
+            KeyPair::try_from(&der).map_err(|_| TlsError::new(TlsFile::Key, key, "unsupported key type"))?;
         let own = chain.iter().find_map(|der| {
             let (_, parsed) = X509Certificate::from_der(der).ok()?;
             let is_own = parsed.is_ca() && parsed.public_key().subject_public_key.data == pair.der_bytes();

@@ -1,4 +1,4 @@
-//! Why nothing was made.
+//! Errors of `holdfast pki`.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,10 +11,10 @@ use crate::tls::TlsError;
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
     /// It would take the place of something.
-    #[error("{} exists already; nothing was changed", .0.display())]
+    #[error("{} already exists; nothing was changed", .0.display())]
     Exists(PathBuf),
     /// The same, where one may ask for it.
-    #[error("{} exists already; nothing was changed, --force replaces it", .0.display())]
+    #[error("{} already exists; nothing was changed (use --force to replace it)", .0.display())]
     Taken(PathBuf),
     /// A file or folder could not be made.
     #[error("cannot write {}: {source}", path.display())]
@@ -25,7 +25,7 @@ pub enum PkiError {
         source: io::Error,
     },
     /// The CA's certificate or key cannot be read.
-    #[error("{0}; `holdfast pki init` makes a CA")]
+    #[error("{0}; create a CA with `holdfast pki init`")]
     Authority(#[from] TlsError),
     /// No certificate of the file is that of the key.
     #[error("{} is not the key of a CA in {}", key.display(), certificate.display())]
@@ -36,13 +36,13 @@ pub enum PkiError {
         certificate: PathBuf,
     },
     /// It would be made for longer than those who check it accept its CA.
-    #[error("the CA ends on {until}, before the certificate would; ask for fewer --days, or make a new CA")]
+    #[error("the CA expires on {until}, before the certificate would; lower --days or create a new CA")]
     Outlives {
         /// The CA's last day.
         until: time::Date,
     },
-    /// The CA does not issue now.
-    #[error("the CA is valid from {from} to {until}, and not now")]
+    /// The current time is outside the CA's validity period.
+    #[error("the CA is not currently valid: its validity period is {from} to {until}")]
     NotValidNow {
         /// Its first day.
         from: time::Date,
@@ -50,21 +50,21 @@ pub enum PkiError {
         until: time::Date,
     },
     /// The file of that name is the CA's.
-    #[error("the name {0} is that of the CA's own files; choose another")]
+    #[error("the name {0} is reserved for the CA's own files; choose another")]
     Reserved(String),
     /// A host name that no certificate can bear.
-    #[error("{0:?} is no host name")]
+    #[error("{0:?} is not a valid host name")]
     Host(String),
     /// A date beyond what certificates can say.
-    #[error("the clock of this machine is far off")]
+    #[error("the system clock is outside the range of certificate dates")]
     Clock,
     /// The cluster's secret could not be made.
     #[error(transparent)]
     Secret(#[from] KeyFileError),
     /// No randomness.
-    #[error("the operating system gave no random numbers: {0}")]
+    #[error("cannot get random bytes from the operating system: {0}")]
     Random(#[from] getrandom::Error),
     /// The certificate could not be made.
-    #[error("cannot make a certificate: {0}")]
+    #[error("cannot create a certificate: {0}")]
     Make(#[from] rcgen::Error),
 }

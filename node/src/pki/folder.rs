@@ -1,4 +1,4 @@
-//! A folder with a certificate authority in it.
+//! A directory that holds a certificate authority.
 
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;

@@ -1,9 +1,8 @@
-//! The certificate authority of a cluster: what `holdfast pki` makes.
+//! The cluster's certificate authority, behind `holdfast pki`.
 //!
-//! Lives here: certificates, their keys and the files that they go to. May not: a listener or a running
-//! node; nothing that serves ever reads the key of a CA.
+//! This module creates certificates, keys and their files. A running node never reads the CA key.
 //!
-//! Entry points: [`Folder`] is a folder with a CA in it; [`Authority`] issues without files.
+//! [`Folder`] is a CA stored in a directory; [`Authority`] issues certificates in memory.
 
 mod authority;
 mod error;

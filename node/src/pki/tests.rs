@@ -1,4 +1,4 @@
-//! What the authority makes, and what it never replaces.
+//! Issuing certificates, and protection against overwriting files.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;

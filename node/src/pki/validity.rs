@@ -1,4 +1,4 @@
-//! From when to when a certificate is valid.
+//! Certificate validity periods.
 
 use time::{Duration, OffsetDateTime};
 

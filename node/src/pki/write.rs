@@ -1,4 +1,4 @@
-//! Files that are whole or not there, however the process or the machine ends.
+//! Atomic, crash-safe file writes.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};

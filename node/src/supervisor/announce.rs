@@ -1,4 +1,4 @@
-//! What the service manager is told (`sd_notify`), where there is one that asked for it.
+//! Service manager notifications (`sd_notify`), sent if the service manager requested them.
 
 use std::io;
 use std::time::Duration;
@@ -83,5 +83,5 @@ fn say(states: &[NotifyState<'_>]) {
 }
 
 fn unheard(error: &io::Error) {
-    tracing::warn!(%error, "the service manager could not be told");
+    tracing::warn!(%error, "cannot notify the service manager");
 }

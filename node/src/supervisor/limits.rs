@@ -1,4 +1,4 @@
-//! Limits of the operating system.
+//! Operating system resource limits.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -18,7 +18,7 @@ pub fn raise_descriptor_limit(connections: usize) {
         tracing::warn!(
             maximum,
             needed,
-            "the system allows fewer open files than server.max_connections needs"
+            "the open file limit is too low for server.max_connections"
         );
     }
     if limit.current == limit.maximum {
@@ -29,6 +29,6 @@ pub fn raise_descriptor_limit(connections: usize) {
         maximum: limit.maximum,
     };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
-        tracing::warn!(%error, limit = ?limit.current, "the limit of open files stays");
+        tracing::warn!(%error, limit = ?limit.current, "cannot raise the open file limit");
     }
 }

@@ -1,7 +1,7 @@
-//! One process from its start to its end: listeners, signals, reloads, the service manager.
+//! Runs the process from start to exit: listeners, signals, reloads and service manager notifications.
 //!
-//! Lives here: the order of things. May not: what a node does. The order is that of
-//! [`crate::lifecycle`]; every task that is started here is ended here.
+//! The supervisor follows the sequence in [`crate::lifecycle`] and knows nothing of the node's internals. It
+//! stops every task that it starts.
 
 mod announce;
 mod limits;
@@ -59,13 +59,13 @@ pub enum RunError {
     #[error("server.tls: {0}")]
     Tls(#[from] TlsError),
     /// Signals cannot be received.
-    #[error("cannot receive signals: {0}")]
+    #[error("cannot install signal handlers: {0}")]
     Signals(io::Error),
     /// The node did not start.
     #[error("cannot start: {}", chain(&**.0))]
     Assemble(AssembleError),
     /// The node could not go on.
-    #[error("cannot go on: {0}")]
+    #[error("cannot continue: {0}")]
     Failed(Failure),
 }
 
@@ -173,7 +173,7 @@ pub(crate) async fn run_with<A: Assemble>(
         drained = server.drain(node.server.drain_timeout) => if let Drained::Cut(connections) = drained {
             tracing::warn!(connections, "requests took longer than server.drain_timeout");
         },
-        () = signals.stop() => tracing::warn!("told to stop again: requests are cut"),
+        () = signals.stop() => tracing::warn!("received another stop signal: aborting requests"),
     }
     running.stop(&mut signals).await;
     tracing::info!("stopped");

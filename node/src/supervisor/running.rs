@@ -1,4 +1,4 @@
-//! A node that serves: reloads, and the steps to its end.
+//! The serving phase: reloads and the shutdown sequence.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -62,7 +62,7 @@ impl Running<'_> {
         let whole = shown_to_clients && shown_to_peers && settings;
         let status = if whole { "ok" } else { "refused" };
         metrics::counter!(names::CONFIG_RELOADS, "status" => status).increment(1);
-        tracing::info!(status, "the reload is over");
+        tracing::info!(status, "reload finished");
         self.announcer.ready();
     }
 
@@ -73,12 +73,12 @@ impl Running<'_> {
             Ok(Ok(loaded)) => loaded,
             Ok(Err(problems)) => {
                 for problem in problems.iter() {
-                    tracing::error!(%problem, "the configuration stays as it was");
+                    tracing::error!(%problem, "reload failed; keeping the current configuration");
                 }
                 return false;
             }
             Err(error) => {
-                tracing::error!(%error, "the configuration stays as it was");
+                tracing::error!(%error, "reload failed; keeping the current configuration");
                 return false;
             }
         };
@@ -86,7 +86,7 @@ impl Running<'_> {
         // First: the settings may name a backend that needs one.
         self.backend_secrets.update(&loaded.config.node.backend_secrets);
         if let Err(error) = self.lifecycle.reconfigure(&loaded.config.cluster).await {
-            tracing::error!(%error, "the settings stay as they were");
+            tracing::error!(%error, "reload failed; keeping the current settings");
             return false;
         }
         if let Some(logs) = self.logs {
@@ -128,12 +128,12 @@ impl Running<'_> {
                 .await
                 .is_err()
             {
-                tracing::warn!("leadership could not be given away in time");
+                tracing::warn!("leadership transfer timed out");
             }
         };
         tokio::select! {
             ((), ()) = async { tokio::join!(sleep(delay), prepared) } => {}
-            () = signals.stop() => tracing::warn!("told to stop again: not waiting any longer"),
+            () = signals.stop() => tracing::warn!("received another stop signal: skipping the wait"),
         }
     }
 
@@ -141,9 +141,9 @@ impl Running<'_> {
     pub(super) async fn stop(&self, signals: &mut Signals) {
         tokio::select! {
             stopped = timeout(STOP_LIMIT, self.lifecycle.stop()) => if stopped.is_err() {
-                tracing::error!("the node did not end in order in time; the next start recovers");
+                tracing::error!("clean shutdown timed out; the node will recover at the next start");
             },
-            () = signals.stop() => tracing::warn!("told to stop again: the next start recovers"),
+            () = signals.stop() => tracing::warn!("received another stop signal: the node will recover at the next start"),
         }
     }
 }
@@ -158,11 +158,14 @@ where
         Ok(Err(error)) => error.to_string(),
         Err(error) => error.to_string(),
     };
-    tracing::error!(error = why, "the certificate in use stays in use");
+    tracing::error!(
+        error = why,
+        "certificate reload failed; keeping the current certificate"
+    );
     false
 }
 
 fn logged(failure: Failure) -> Failure {
-    tracing::error!(%failure, "the node cannot go on");
+    tracing::error!(%failure, "the node cannot continue");
     failure
 }

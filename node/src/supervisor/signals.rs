@@ -1,4 +1,4 @@
-//! What a process is told by signals.
+//! Signal handling.
 
 use std::io;
 

@@ -348,7 +348,7 @@ async fn a_node_that_cannot_go_on_ends_the_process_without_waiting_for_anybody()
         .unwrap();
     let error = test.ended().await.unwrap_err();
     assert!(matches!(error, RunError::Failed(_)));
-    assert_eq!(error.to_string(), "cannot go on: fsync of the log failed");
+    assert_eq!(error.to_string(), "cannot continue: fsync of the log failed");
     assert_eq!(node.taken(), ["assemble", "request"], "nothing is ended in order");
     assert!(
         !soon(request)
@@ -370,7 +370,7 @@ async fn a_port_that_is_taken_is_found_before_anything_is_assembled() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        format!("cannot listen on {address}: another program listens there already")
+        format!("cannot listen on {address}: the address is already in use")
     );
     let metrics = format!("{LISTEN_BRIEFLY}\nmetrics: {{address: '{address}'}}");
     assert!(matches!(

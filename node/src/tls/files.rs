@@ -1,4 +1,4 @@
-//! PEM files, read with bounds.
+//! Reads PEM files with a size limit.
 
 use std::fmt;
 use std::fs::File;
@@ -72,7 +72,7 @@ pub(crate) fn read_chain(file: TlsFile, path: &Path) -> Result<Vec<CertificateDe
         .collect::<Result<_, _>>()
         .map_err(|error| wrong(pem_problem(&error)))?;
     if chain.is_empty() {
-        return Err(wrong("it holds no certificate in PEM".to_owned()));
+        return Err(wrong("contains no PEM certificate".to_owned()));
     }
     Ok(chain)
 }
@@ -87,11 +87,11 @@ pub(crate) fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> 
     let mode = file.metadata().map_err(|error| wrong(error.to_string()))?.mode() & 0o7777;
     if mode & OTHERS != 0 {
         return Err(wrong(format!(
-            "others may use it (mode {mode:04o}); chmod it to 0600 or 0640"
+            "accessible to other users (mode {mode:04o}); chmod it to 0600 or 0640"
         )));
     }
     PrivateKeyDer::from_pem_reader(bounded(file)).map_err(|error| match error {
-        pem::Error::NoItemsFound => wrong("it holds no private key in PEM".to_owned()),
+        pem::Error::NoItemsFound => wrong("contains no PEM private key".to_owned()),
         other => wrong(pem_problem(&other)),
     })
 }

@@ -1,7 +1,7 @@
-//! What every use of TLS here shares: reading PEM files, and reading them again while connections live.
+//! Shared TLS helpers for loading and reloading PEM files.
 //!
-//! Lives here: which file cannot be used and why, in words that name it and tell nothing of a key. May
-//! not: who is trusted, which versions are spoken; the listeners and the peers decide that.
+//! Errors name the file and the reason but never include key material. Trust and protocol versions are
+//! decided by the HTTP and peer listeners.
 
 mod files;
 mod reload;

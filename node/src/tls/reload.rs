@@ -1,4 +1,4 @@
-//! TLS whose files can be read again while connections live; those that live keep what they have.
+//! Reloadable TLS configuration. Existing connections keep the configuration they started with.
 
 use std::sync::Arc;
 

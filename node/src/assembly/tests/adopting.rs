@@ -1,4 +1,4 @@
-//! Settings of the cluster that a running node takes over.
+//! Applying cluster settings on a running node.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Attaching backends, whatever fails meanwhile (C2, DESIGN 3.4).
+//! Attaching backends, with failures injected along the way.
 
 use std::sync::Arc;
 use std::time::Duration;

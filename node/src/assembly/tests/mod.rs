@@ -1,4 +1,4 @@
-//! What a start does to the state, whatever fails meanwhile.
+//! Effects of startup on the replicated state, including under failures.
 
 mod adopting;
 mod attaching;

@@ -1,4 +1,4 @@
-//! The settings of the cluster and the files of its nodes (H8).
+//! Reconciling node configuration files with the cluster settings.
 
 use std::sync::Arc;
 
@@ -297,7 +297,7 @@ async fn the_longest_settings_that_the_check_lets_pass_are_taken_and_the_next_ar
     ));
     let refused = of_users(count, letters + 1).unwrap_err();
     assert!(
-        refused.starts_with(&format!("the cluster-wide settings come to {} bytes", limit + 1)),
+        refused.starts_with(&format!("the cluster-wide settings take {} bytes", limit + 1)),
         "{refused}"
     );
     world.finish().await;

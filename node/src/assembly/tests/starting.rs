@@ -1,4 +1,4 @@
-//! A node as its process puts it together.
+//! Starting a fully assembled node.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Clients that are slow, wrong, or too many.
+//! Slow clients, malformed requests and too many connections.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Answers that come before the end of their request.
+//! Responses sent before the request body ends.
 
 use super::surface::REFUSAL;
 use super::*;

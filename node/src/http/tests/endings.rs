@@ -1,4 +1,4 @@
-//! How servers end.
+//! Server shutdown.
 
 use super::*;
 use crate::http::Drained;
@@ -141,10 +141,7 @@ async fn a_port_is_taken_once_and_the_second_is_told_why() {
     let first = bind(&(Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let again = (Ipv4Addr::LOCALHOST, first.address().port()).into();
     let error = bind(&again).unwrap_err().to_string();
-    assert!(
-        error.ends_with("another program listens there already"),
-        "{error}"
-    );
+    assert!(error.ends_with("the address is already in use"), "{error}");
     let everywhere = crate::config::ListenAddr {
         host: crate::config::ListenHost::Any,
         port: again.port,

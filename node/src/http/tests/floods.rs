@@ -1,6 +1,6 @@
-//! HTTP/2 clients that flood: each of the ways in which servers were brought down by them.
+//! Known HTTP/2 flood attacks.
 //!
-//! They speak in frames, because no library sends what these do.
+//! The tests write raw frames because no client library sends this traffic.
 
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};

@@ -1,4 +1,4 @@
-//! The paths that are not S3.
+//! Non-S3 routes.
 
 use super::*;
 use crate::http::NoSurface;

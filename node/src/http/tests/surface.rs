@@ -1,4 +1,4 @@
-//! What the tests serve instead of S3.
+//! A stub service that the tests use instead of S3.
 
 use std::convert::Infallible;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! The port of the admins lets admins in, and nobody who may come in elsewhere.
+//! The admin port accepts admin certificates only.
 
 use api::admin::AdminStream;
 use api::port::admin::Admin;
@@ -109,9 +109,12 @@ async fn the_port_of_admins_goes_by_the_certificates_that_were_read_last() {
 fn files_that_are_no_admins_are_refused_before_anybody_is_asked() {
     let (ca, other) = (Ca::new(), Ca::new());
     for (issued, expected) in [
-        (ca.peer("node-2"), "is that of the node node-2, not of an admin"),
+        (
+            ca.peer("node-2"),
+            "expected an admin certificate, but got the certificate of node node-2",
+        ),
         (ca.issue(&admin("ann"), days(-9, -1)), "it has expired"),
-        (other.issue(&admin("ann"), days(-1, 9)), "has issued it"),
+        (other.issue(&admin("ann"), days(-1, 9)), "not issued by any CA in"),
     ] {
         let (_kept, files) = files(&issued, &ca);
         let told = AdminCredentials::read(&files).unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! Which files a node takes for its own.
+//! Validation of a node's own certificate files.
 
 use super::*;
 use crate::tls::TlsFile;
@@ -17,34 +17,34 @@ fn each_certificate_that_peers_would_refuse_is_refused_before_it_is_shown() {
     let cases: [(Issued, &str); 10] = [
         (ca.issue(&peer("node-2"), days(-9, -1)), "it has expired"),
         (ca.issue(&peer("node-2"), days(1, 9)), "it is not valid yet"),
-        (other.peer("node-2"), "has issued it"),
+        (other.peer("node-2"), "not issued by any CA in"),
         (
             ca.peer("node-3"),
-            "it is for the node node-3, and this one is node-2",
+            "issued for node node-3, but this node is node-2",
         ),
         (
             ca.issue(&admin, days(-1, 9)),
-            "is that of the admin ann, not of a peer",
+            "expected a peer certificate, but got the certificate of admin ann",
         ),
         (
             ca.odd(|params| params.subject_alt_names.truncate(1)),
-            "bears no holdfast:// URI",
+            "has no holdfast:// URI",
         ),
         (
             ca.odd(|params| params.subject_alt_names.push(uri("holdfast://peer/node-3"))),
-            "bears more than one",
+            "has more than one",
         ),
         (
             ca.odd(|params| drop(params.subject_alt_names.remove(0))),
-            "does not bear the DNS name peer.holdfast.internal",
+            "must include the DNS name peer.holdfast.internal",
         ),
         (
             ca.odd(|params| params.extended_key_usages.truncate(1)),
-            "not for both servers and clients",
+            "must allow both server and client authentication",
         ),
         (
             ca.odd(|params| drop(params.extended_key_usages.remove(0))),
-            "not for both servers and clients",
+            "must allow both server and client authentication",
         ),
     ];
     for (issued, expected) in cases {
@@ -63,7 +63,7 @@ fn a_key_of_another_certificate_and_one_that_others_may_read_are_refused() {
     mixed.key = ca.peer("node-2").key;
     let (file, told) = wrong(&mixed, &[&ca]);
     assert_eq!(file, TlsFile::Key);
-    assert!(told.contains("does not belong"), "{told}");
+    assert!(told.contains("does not match"), "{told}");
 
     let node = Node::new("node-2", &ca.peer("node-2"), &[&ca]);
     let open = std::fs::Permissions::from_mode(0o644);
@@ -79,13 +79,13 @@ fn only_authorities_are_trusted() {
     let own = ca.peer("node-2");
     let node = Node::new("node-2", &own, &[&ca]);
     for (contents, expected) in [
-        (String::new(), "no certificate in PEM"),
+        (String::new(), "no PEM certificate"),
         ("-----BEGIN CERTIFICATE-----\n!\n".to_owned(), "not valid PEM"),
         // A node that trusts a node's certificate would let it issue others.
-        (own.certificate.clone(), "not one of a CA"),
+        (own.certificate.clone(), "not a CA certificate"),
         (
             format!("{}{}", ca.issued.certificate, own.certificate),
-            "not one of a CA",
+            "not a CA certificate",
         ),
     ] {
         std::fs::write(&node.files.ca_file, contents).unwrap();

@@ -1,4 +1,4 @@
-//! Whom a node believes when it opens a stream, and how long it tries.
+//! Server verification and timeouts when dialling a peer.
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
@@ -48,7 +48,7 @@ async fn whoever_answers_without_a_certificate_of_a_peer_is_not_believed() {
                 params.subject_alt_names.truncate(1);
                 params.subject_alt_names.push(uri("holdfast://admin/ann"));
             }),
-            "the admin ann, not of a peer",
+            "expected a peer certificate, but got the certificate of admin ann",
         ),
         (
             ca.odd(|params| params.subject_alt_names.truncate(1)),
@@ -88,7 +88,7 @@ async fn an_address_where_nobody_listens_or_nobody_answers_is_named_with_the_cau
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
     assert_eq!(
         error.to_string(),
-        format!("cannot reach {silent}: the TLS handshake took longer than 200ms")
+        format!("cannot reach {silent}: the TLS handshake timed out after 200ms")
     );
 
     assert!(is_listening(&silent.to_string()).await);

@@ -1,4 +1,4 @@
-//! The one URI.
+//! Parsing the identity URI of a certificate.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Who gets in, and what the others cost.
+//! Client authentication and resource limits of the peer listener.
 
 use std::io::ErrorKind;
 

@@ -1,4 +1,4 @@
-//! Certificates and authorities that change while nodes run.
+//! Certificate and CA rotation on running nodes.
 
 use rustls::HandshakeKind;
 
