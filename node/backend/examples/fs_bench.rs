@@ -1,13 +1,12 @@
-//! What the directory backend does on a given folder: small puts and gets per second, long ones in
-//! megabytes per second.
+//! Benchmark of the filesystem backend: operations per second for small puts and gets, MB/s for large ones.
 //!
 //! ```text
 //! cargo run --release -p node-backend --example fs_bench -- /dev/shm/bench [--ops 100000] [--clients 64] [--mib 1024]
 //! ```
 //!
-//! The folder must be empty or missing; what is written is removed at the end.
+//! The directory must be empty or missing. The benchmark removes its files at the end.
 
-#![allow(clippy::print_stdout, reason = "a report for people")]
+#![allow(clippy::print_stdout, reason = "the benchmark prints its results")]
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -66,7 +65,7 @@ async fn main() -> Outcome<()> {
             if bytes.len() == SMALL {
                 Ok(())
             } else {
-                Err("a short body".into())
+                Err("truncated body".into())
             }
         }
     });
@@ -215,7 +214,7 @@ impl Plan {
             mib: 1_024,
         };
         while let Some(flag) = args.next() {
-            let value: u64 = args.next().ok_or("a flag without its value")?.parse()?;
+            let value: u64 = args.next().ok_or("missing value for flag")?.parse()?;
             match flag.as_str() {
                 "--ops" => plan.ops = value,
                 "--clients" => plan.clients = value.max(1),

@@ -1,4 +1,4 @@
-//! What a put stores: a body of known length, in memory or streamed.
+//! The body of a put: a known number of bytes, in memory or streamed.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -69,19 +69,19 @@ pub enum BodyError {
         got: u64,
     },
     /// The source gave more than was announced.
-    #[error("the body runs over its {expected} bytes")]
+    #[error("the body exceeds its declared length of {expected} bytes")]
     Long {
         /// The length that was announced, in bytes.
         expected: u64,
     },
     /// The source failed.
-    #[error("the source of the body failed")]
+    #[error("failed to read the body from its source")]
     Source(#[source] BoxError),
 }
 
 /// The put that a [`BodyWriter`] feeds has ended, failed or been dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the backend takes no more of this body")]
+#[error("the backend stopped accepting the body")]
 pub struct Closed;
 
 impl Body {

@@ -1,7 +1,7 @@
-//! A decorator that tells a [`Circuit`] how requests end.
+//! Circuit breaker decorator: reports the outcome of each request to a [`Circuit`].
 //!
-//! It refuses nothing. Callers ask the circuit and go elsewhere; one that has nowhere else to go, as with the last
-//! replica of a blob, loses nothing by trying.
+//! It never rejects a request. Callers check the circuit and choose another backend. A caller with no alternative,
+//! such as one reading the last replica of a blob, can still try.
 
 mod circuit;
 #[cfg(test)]

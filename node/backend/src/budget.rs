@@ -1,8 +1,8 @@
-//! The memory that all bodies under way together may take.
+//! Memory budget shared by all bodies in flight.
 //!
-//! What a body can hold at most is known before its first byte, and is taken from one budget before
-//! that byte is asked for: so whoever sends or takes slowly costs everybody else room, and nobody the
-//! process. A body that has begun never has to wait for more, so none waits for another.
+//! Each body reserves its maximum memory use before its first byte is requested. A slow client therefore uses up
+//! budget but cannot make the process run out of memory. A body that has started never waits for more budget, so
+//! bodies cannot deadlock.
 
 use std::iter::successors;
 use std::sync::Arc;

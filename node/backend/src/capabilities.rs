@@ -1,4 +1,4 @@
-//! What a backend can do beyond what the contract demands of each.
+//! Optional backend capabilities, beyond the contract that every backend meets.
 
 use std::time::Instant;
 

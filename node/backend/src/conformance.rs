@@ -1,7 +1,7 @@
-//! The contract of [`Backend`] as checks that every implementation and every decorated one passes.
+//! Conformance suite for the [`Backend`] contract. Every implementation and decorator must pass it.
 //!
-//! Each check is a function of a fresh [`Fixture`], named by the sentence that it holds;
-//! [`conformance_suite!`](crate::conformance_suite) makes a test of each:
+//! Each check takes a fresh [`Fixture`] and is named for the property it verifies.
+//! [`conformance_suite!`](crate::conformance_suite) generates one test per check:
 //! ```ignore
 //! mod memory {
 //!     async fn fixture() -> Fixture {
@@ -10,14 +10,14 @@
 //!     node_backend::conformance_suite!(fixture());
 //! }
 //! ```
-//! Checks that concern something which a backend does not claim in its capabilities pass at once.
+//! A check passes immediately if it needs a capability that the backend does not declare.
 
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     missing_docs,
-    reason = "checks fail by panicking and are named by what they hold"
+    reason = "checks fail by panicking and are named for the property they verify"
 )]
 
 mod deleting;
@@ -176,7 +176,7 @@ impl Fixture {
             let Some(next) = page.next else { break };
             assert!(
                 request.after.as_ref() != Some(&next),
-                "the listing does not get on"
+                "the listing does not advance"
             );
             request = request.after(next);
         }

@@ -1,5 +1,5 @@
-//! A decorator that counts requests: requests are money, and tests hold the table of what each
-//! operation of the gateway may cost.
+//! Request-counting decorator. Providers bill per request, so tests assert how many requests each gateway operation
+//! makes.
 
 use std::array;
 use std::ops::Sub;

@@ -1,4 +1,4 @@
-//! What a get gives back: what is stored, and its bytes, of an exact length or an error.
+//! The result of a get: object metadata and a stream that yields exactly the expected length or fails.
 
 use std::fmt;
 use std::num::NonZeroU64;
@@ -88,7 +88,7 @@ impl ByteRange {
         let bounds = range.bounds();
         if bounds.end > size {
             return Err(ErrorKind::corrupt(format!(
-                "{size} bytes are stored, bytes {} to {} were asked for",
+                "requested range is out of bounds: {size} bytes are stored, requested bytes {} to {}",
                 bounds.start,
                 bounds.end - 1
             )));
@@ -198,7 +198,7 @@ impl ReadBody {
                         Some(Ok(piece)) if piece.len() as u64 > self.length - self.given => Err(broken(
                             backend,
                             key,
-                            format!("more than {} bytes came", self.length),
+                            format!("received more than the expected {} bytes", self.length),
                         )),
                         Some(Ok(piece)) => {
                             self.given += piece.len() as u64;

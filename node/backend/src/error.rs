@@ -1,4 +1,4 @@
-//! What can go wrong at a backend, sorted by what a caller can do about it.
+//! Backend errors, classified by how the caller can handle them.
 
 use std::borrow::Cow;
 use std::error::Error as StdError;
@@ -52,10 +52,10 @@ pub enum ErrorKind {
     #[error("not found")]
     NotFound,
     /// The key of a [`PutMode::Create`](crate::PutMode::Create) is taken; what is there is untouched.
-    #[error("the key is taken")]
+    #[error("the key already exists")]
     AlreadyExists,
     /// The backend, or a limit of ours before it, asks for fewer requests.
-    #[error("asked to slow down")]
+    #[error("request throttled")]
     Throttled {
         /// How long to wait at least, where the backend named it.
         retry_after: Option<Duration>,
@@ -76,13 +76,13 @@ pub enum ErrorKind {
         what: Cow<'static, str>,
     },
     /// The identity of the backend is not the one this cluster wrote (see [`crate::guard`]).
-    #[error("not ours: {what}")]
+    #[error("backend identity mismatch: {what}")]
     NotOurs {
         /// What was found instead.
         what: Cow<'static, str>,
     },
     /// The body that the caller handed in failed, ended early or ran over. Nothing became visible.
-    #[error("the body to store failed")]
+    #[error("failed to read the body to store")]
     Body(#[source] BodyError),
     /// A request that this backend can never fulfil.
     #[error("invalid request: {what}")]

@@ -1,9 +1,8 @@
-//! A decorator that fails as told: the double that stands for a bad backend in tests.
+//! Fault injection decorator for tests.
 //!
-//! A [`Script`] holds rules, each of which says on which requests it fires and what happens then. Rules
-//! are asked in the order in which they were added; the first that fires decides. Each counts how
-//! often it fired, so that a test can hold that the fault it means really happened. Nothing here waits
-//! for time: what stalls or comes late does so until the test says [`Script::release`].
+//! A [`Script`] is a list of rules, each with a condition on the request and a fault to inject. Rules are evaluated
+//! in insertion order and the first match wins. Each rule counts its matches, so a test can assert that its fault
+//! was injected. There are no timers: a stalled or delayed request waits until the test calls [`Script::release`].
 
 mod script;
 

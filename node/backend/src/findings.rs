@@ -1,4 +1,4 @@
-//! What a probe has found out about a provider.
+//! Provider capabilities detected by a probe.
 
 use std::fmt;
 

@@ -1,20 +1,20 @@
-//! A directory as a backend.
+//! Filesystem backend: stores each body as a file under a root directory.
 //!
-//! A body is a file: keys are paths, attempts fan out into folders (the module `place` has the rules,
-//! which are an on-disk format). A put writes a temporary file beside the final name, syncs it,
-//! renames it without replacing and syncs the folder; every folder on the way is synced into the one
-//! above it before the first success that relies on it. A delete is synced before it is confirmed.
+//! Keys map to paths, and attempts are sharded into subdirectories (the module `place` defines this on-disk format).
+//! A put writes a temporary file next to the final name, syncs it, renames it without replacing and syncs the
+//! directory. Each ancestor directory is synced into its parent before the first put that depends on it succeeds. A
+//! delete is synced before it is acknowledged.
 //!
-//! All paths are resolved below one open root, without following symbolic links, so that nothing that
-//! lies in the directory leads out of it. Folders and files are for the owner alone. What has no key
-//! (links, sockets, names that are not text) is neither listed nor touched.
+//! All paths are resolved relative to an open root directory without following symbolic links, so no entry can lead
+//! outside the root. Directories and files are accessible to their owner only. Entries that map to no key (links,
+//! sockets, non-UTF-8 names) are never listed or modified.
 //!
-//! What may wait for a disk runs on threads of this directory alone (the module `threads` says why): a
-//! small put or get is one hop, a long one goes piece by piece with a bounded number of pieces under way,
-//! so that a slow client holds no thread. On local file systems, where the kernel can refuse instead of waiting, a small read of what
-//! lies in memory needs no hop at all.
+//! Blocking I/O runs on a thread pool dedicated to this backend (see the module `threads`). A small put or get is
+//! one task on the pool. A large one is split into pieces with a bounded number in flight, so a slow client does not
+//! hold a thread. On local file systems that support non-blocking reads, a small read from the page cache bypasses
+//! the pool.
 //!
-//! A key cannot be a folder of another key; keys of ours never are.
+//! A key cannot be a parent directory of another key. Holdfast never generates such keys.
 
 mod durable;
 mod failure;
@@ -115,7 +115,9 @@ impl FsBackend {
 
     async fn store(&self, key: &BackendKey, body: Body, options: PutOptions) -> Result<Stored, Failure> {
         if options.mode == PutMode::Replace && key.kind() == KeyKind::Attempt {
-            return Err(Failure::of(ErrorKind::invalid("an attempt is never replaced")));
+            return Err(Failure::of(ErrorKind::invalid(
+                "an attempt cannot be overwritten",
+            )));
         }
         store::store(
             Arc::clone(&self.tree),

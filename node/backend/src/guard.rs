@@ -1,4 +1,4 @@
-//! A decorator that lets nothing through to a place that is not ours.
+//! Identity guard decorator: rejects requests to a backend whose identity does not match.
 
 use std::sync::Arc;
 
@@ -83,7 +83,7 @@ impl<B: Backend> Guard<B> {
             .judge(read_identity(&self.inner, &self.prefix).await?);
         let before = self.verdict.lock().replace(verdict);
         if before != Some(verdict) && verdict != Verdict::Ours {
-            tracing::warn!(backend = %self.inner.name(), %verdict, "the identity of a backend is not ours");
+            tracing::warn!(backend = %self.inner.name(), %verdict, "backend identity mismatch");
         }
         Ok(verdict)
     }
@@ -118,7 +118,7 @@ impl<B: Backend> Guard<B> {
         if *key != self.identity_key {
             return Ok(());
         }
-        let kind = ErrorKind::invalid("the identity is not changed through a guard");
+        let kind = ErrorKind::invalid("the identity object cannot be modified through the identity guard");
         Err(Error::new(kind, operation, self.inner.name()).with_key(key))
     }
 }

@@ -1,11 +1,11 @@
-//! What a backend says about whose it is: the object `<prefix>/.holdfast/identity`.
+//! The backend identity object, `<prefix>/.holdfast/identity`, which records the backend's owner.
 //!
-//! It is written once when a backend is attached and rewritten only when a later life of the same
-//! cluster takes the backend over. Everybody else only reads it: so two clusters on one bucket, one
-//! bucket entered twice, a name that points elsewhere now, or directories of several machines posing
-//! as one are found before anything is written or deleted there.
+//! It is written when the backend is attached and rewritten when a later incarnation of the same cluster takes the
+//! backend over. All other code only reads it. It detects these misconfigurations before any write or delete: two
+//! clusters sharing a bucket, one bucket configured twice, a name that now points to different storage, and local
+//! directories on several machines configured as one backend.
 //!
-//! The object is text, for an operator to read, and each identity has exactly one spelling:
+//! The object is human-readable text, and each identity has exactly one encoding:
 //! ```text
 //! holdfast backend identity 1
 //! cluster 6f1c…
@@ -14,7 +14,7 @@
 //! nonce 09be…
 //! check 5a0b…
 //! ```
-//! The check is the CRC-64/NVME of the lines before it.
+//! `check` is the CRC-64/NVME of the preceding lines.
 
 use std::fmt;
 use std::sync::Arc;
@@ -313,12 +313,12 @@ impl fmt::Display for Identity {
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Ours => f.write_str("the identity is ours"),
-            Self::Missing => f.write_str("there is no identity"),
+            Self::Ours => f.write_str("the identity matches"),
+            Self::Missing => f.write_str("the identity object is missing"),
             Self::EarlierIncarnation(found) => {
                 write!(
                     f,
-                    "the identity is of the earlier incarnation {}",
+                    "the identity belongs to earlier incarnation {}",
                     found.incarnation
                 )
             }
@@ -330,23 +330,32 @@ impl fmt::Display for Verdict {
 impl fmt::Display for Foreign {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OtherCluster(found) => write!(f, "the identity is of cluster {}", found.cluster),
+            Self::OtherCluster(found) => write!(f, "the identity belongs to cluster {}", found.cluster),
             Self::OtherBackend(found) => {
-                write!(f, "the identity is of backend {} of this cluster", found.backend)
+                write!(
+                    f,
+                    "the identity belongs to backend {} of this cluster",
+                    found.backend
+                )
             }
-            Self::OtherNonce(found) => write!(f, "the identity has another nonce, {}", found.nonce),
+            Self::OtherNonce(found) => write!(f, "the identity has a different nonce: {}", found.nonce),
             Self::LaterIncarnation(found) => {
                 write!(
                     f,
-                    "the identity is of the later incarnation {}: the cluster was restored or recovered without this \
-                     node, which works no more; empty its data directory and let it join",
+                    "the identity belongs to later incarnation {}: the cluster was restored or \
+                     recovered without this node, which must not be used as it is; empty its data \
+                     directory and join it to the cluster again",
                     found.incarnation
                 )
             }
             Self::OtherRestore(found) => {
-                write!(f, "the identity is of another restore, {}", found.incarnation)
+                write!(
+                    f,
+                    "the identity belongs to a different restore: {}",
+                    found.incarnation
+                )
             }
-            Self::Unreadable => f.write_str("what lies there is no identity"),
+            Self::Unreadable => f.write_str("the identity object is malformed"),
         }
     }
 }

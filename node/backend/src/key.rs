@@ -1,4 +1,4 @@
-//! Checked names of what lies on a backend.
+//! Validated backend keys and prefixes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub struct KeyPrefix(Arc<str>);
 
 /// A text that is not a key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a key: {reason}")]
+#[error("invalid key {text:?}: {reason}")]
 pub struct KeyError {
     text: String,
     reason: &'static str,

@@ -1,32 +1,31 @@
-//! Storage backends: the places that hold replicas of blobs.
+//! Storage backends, which hold the replicas of blobs.
 //!
-//! # What lives here
-//! - the port: [`Backend`], one trait with few methods, its contract in its documentation, its
-//!   argument types ([`BackendKey`], [`Body`], [`GetOptions`], [`ListRequest`], [`Target`]) and one
-//!   closed [`Error`] that says what a caller can do;
-//! - the implementations: [`s3`] (a bucket at a provider), [`fs`] (a directory) and [`memory`] (for tests);
-//! - [`identity`]: what a backend says about whose it is;
-//! - [`budget`]: the memory of all bodies under way;
-//! - the decorators, each a [`Backend`] around a [`Backend`]: [`guard`] (nothing destructive without a
-//!   fresh look at the identity), [`observe`] (metrics), [`limit`] (concurrent requests),
-//!   [`timeout`] (no request goes without progress for long), [`count`] (requests are money),
-//!   [`breaker`] (which backends keep failing), [`fault`] (scripted faults for tests);
-//! - the conformance suite in `conformance` (feature `conformance`), which every implementation and
-//!   every decorated one passes.
+//! # Contents
+//! - The [`Backend`] trait, whose documentation is the contract, its argument types ([`BackendKey`], [`Body`],
+//!   [`GetOptions`], [`ListRequest`], [`Target`]) and one [`Error`] type, classified by how the caller can handle
+//!   it.
+//! - Implementations: [`s3`] (a bucket at a provider), [`fs`] (a directory) and [`memory`] (for tests).
+//! - [`identity`]: the object that records which cluster owns a backend.
+//! - [`budget`]: the memory budget for bodies in flight.
+//! - Decorators, each a [`Backend`] that wraps another: [`guard`] (identity check before destructive requests),
+//!   [`observe`] (metrics), [`limit`] (concurrency limit), [`timeout`] (idle timeout), [`count`] (request counts),
+//!   [`breaker`] (circuit breaker), [`fault`] (fault injection for tests).
+//! - The conformance suite in `conformance` (feature `conformance`), which every implementation and decorator
+//!   passes.
 //!
-//! # What may not live here
-//! No policy: no placement, no retries, no choice between backends, no knowledge of metadata. One call
-//! of the port is at most one try. No cryptography: bytes come framed and leave framed. Nothing here
-//! decides that something may be deleted; it only refuses to delete where the identity is not ours.
+//! # Out of scope
+//! Policy: placement, retries, backend selection and metadata belong to the caller, and each call makes at most one
+//! try. Cryptography: data is already framed when it arrives and is returned unchanged. Garbage collection: this
+//! crate never decides what to delete; it only rejects deletes when the identity does not match.
 //!
-//! # How the parts stack
+//! # Decorator stack
 //! ```text
 //!   replica writer / reader, executors          (crate `node`)
 //!        │ dyn Backend
 //!   guard → breaker → observe → limit → timeout → (fault) → fs | memory | s3
 //! ```
-//! A decorator holds its inner backend by value (`Limit<FsBackend>`) or shared
-//! (`Limit<Arc<dyn Backend>>`): `Arc<dyn Backend>` is a [`Backend`] too.
+//! A decorator holds its inner backend by value (`Limit<FsBackend>`) or shared (`Limit<Arc<dyn Backend>>`):
+//! `Arc<dyn Backend>` also implements [`Backend`].
 
 pub mod body;
 pub mod breaker;

@@ -1,4 +1,4 @@
-//! A decorator that bounds how many requests a backend has at once.
+//! Concurrency limit decorator: bounds the number of requests in flight to a backend.
 
 use std::num::NonZeroUsize;
 use std::pin::Pin;
@@ -92,7 +92,7 @@ impl<B: Backend> Limit<B> {
             operation,
             self.inner.name(),
         )
-        .with_source("too many requests of this node wait for this backend")
+        .with_source("too many requests are queued for this backend on this node")
     }
 }
 

@@ -1,4 +1,4 @@
-//! Naming what lies on a backend: pages of a listing, and what to delete.
+//! Types for list and delete requests: pages, entries and delete targets.
 
 use std::fmt;
 use std::sync::Arc;
@@ -197,7 +197,7 @@ impl Target {
         if targets.len() <= MAX_DELETE_BATCH {
             return Ok(());
         }
-        let kind = ErrorKind::invalid(format!("{} keys in one delete", targets.len()));
+        let kind = ErrorKind::invalid(format!("too many keys in one delete request: {}", targets.len()));
         Err(Error::new(kind, Operation::Delete, backend))
     }
 }

@@ -1,4 +1,4 @@
-//! Memory as a backend: the whole contract without a disk, for tests.
+//! In-memory backend for tests. Implements the full contract.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -160,10 +160,10 @@ impl MemoryBackend {
         options: PutOptions,
     ) -> Result<Stored, ErrorKind> {
         if options.mode == PutMode::Replace && key.kind() == KeyKind::Attempt {
-            return Err(ErrorKind::invalid("an attempt is never replaced"));
+            return Err(ErrorKind::invalid("an attempt cannot be overwritten"));
         }
         if body.length() > MAX_PUT {
-            return Err(ErrorKind::invalid("the body is longer than this backend takes"));
+            return Err(ErrorKind::invalid("the body exceeds this backend's size limit"));
         }
         let upload = Upload::begin(&self.store, key);
         let mut bytes = BytesMut::new();
@@ -175,7 +175,9 @@ impl MemoryBackend {
         let bytes = bytes.freeze();
         let checksum = Crc64(crc_fast::crc64_nvme(&bytes));
         if options.checksum.is_some_and(|expected| expected != checksum) {
-            return Err(ErrorKind::corrupt("the body has another checksum than announced"));
+            return Err(ErrorKind::corrupt(
+                "the body does not match its declared checksum",
+            ));
         }
         let size = size_of_body(&bytes);
         let mut store = self.store.lock();
@@ -226,7 +228,7 @@ impl MemoryBackend {
     fn read(&self, key: &BackendKey, range: Option<ByteRange>) -> Result<Download, ErrorKind> {
         let (head, body) = self.find(key)?;
         let part = ByteRange::resolve(range, head.size)?;
-        let too_long = |_| ErrorKind::invalid("more than this machine can address");
+        let too_long = |_| ErrorKind::invalid("the length exceeds this machine's address space");
         let start = usize::try_from(part.start).map_err(too_long)?;
         let end = usize::try_from(part.end).map_err(too_long)?;
         Ok(Download {
@@ -251,7 +253,7 @@ impl MemoryBackend {
                     .push(Version { number, body: None });
             }
             (TargetKind::Version(_), VersionSupport::Unversioned) => {
-                return Err(ErrorKind::invalid("this backend keeps no versions"));
+                return Err(ErrorKind::invalid("this backend does not support versions"));
             }
             (TargetKind::Version(id), VersionSupport::Versioned) => {
                 let Some(versions) = store.bodies.get_mut(key) else {

@@ -1,4 +1,4 @@
-//! A decorator that measures: requests by operation and status, failures by kind, bytes, time.
+//! Metrics decorator: requests by operation and status, failures by kind, bytes and latency.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};

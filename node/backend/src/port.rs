@@ -1,4 +1,4 @@
-//! The port: what Holdfast wants of a place that holds bytes.
+//! The `Backend` trait and its contract.
 
 use std::fmt::Debug;
 use std::sync::Arc;

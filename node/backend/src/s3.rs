@@ -1,11 +1,11 @@
-//! A bucket at an S3-compatible provider.
+//! S3 backend: a bucket at an S3-compatible provider.
 //!
-//! A put, a get, a head and a page of a listing are one request each, and so is a batch of deletes where the provider
-//! takes batches. Nothing is retried, no redirect is followed, and no multipart upload is ever begun.
+//! A put, get, head or list page is one request, as is a batch of deletes if the provider supports batches. The
+//! backend never retries, follows redirects or starts multipart uploads.
 //!
-//! What a provider can do is asked once, in two steps. How it treats versions is asked before the first listing,
-//! delete or put, without a write, so that a bucket which is full can still be emptied. The rest of the
-//! [`Findings`] is tried out before the first put.
+//! Provider capabilities are detected once, in two steps. Versioning is checked before the first list, delete or
+//! put, without writing, so that a full bucket can still be emptied. The remaining [`Findings`] are probed before
+//! the first put.
 
 mod access_key;
 mod client;

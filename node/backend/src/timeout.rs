@@ -1,4 +1,4 @@
-//! A decorator that ends requests which go without progress.
+//! Idle timeout decorator: fails requests that make no progress.
 
 use std::future::Future;
 use std::pin::Pin;

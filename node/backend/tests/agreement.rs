@@ -1,4 +1,4 @@
-//! A directory and memory agree on everything, whatever is done to them.
+//! Differential test: the filesystem and in-memory backends give the same results for any sequence of operations.
 
 #![allow(
     clippy::unwrap_used,

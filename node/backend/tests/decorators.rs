@@ -1,4 +1,4 @@
-//! What the decorators add to the backend inside.
+//! Tests of the backend decorators.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! What lies on the disk, and what in a directory must not fool the backend.
+//! Tests of the filesystem backend's on-disk layout and its handling of unexpected directory entries.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! What a long body takes of this process's memory. Alone in its process, which is what it measures.
+//! Checks that memory use stays bounded for a large body. A separate binary, because it measures the whole process.
 
 #![allow(
     clippy::unwrap_used,

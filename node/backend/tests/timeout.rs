@@ -1,5 +1,5 @@
-//! A request ends when it goes without progress, and at no other time. Time is paused in these tests: it
-//! jumps to the next timer whenever everything waits.
+//! Checks that a request times out if and only if it makes no progress. These tests run on a paused clock, which
+//! advances to the next timer when all tasks are idle.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Checks of deletes: exactly what is named, once and again.
+//! Delete checks: a delete removes exactly its targets and is idempotent.
 
 use futures_util::future::join_all;
 

@@ -1,4 +1,4 @@
-//! Checks of listings: complete, in order, by pages, within their prefix.
+//! List checks: listings are complete, ordered, paginated and limited to their prefix.
 
 use std::sync::Arc;
 

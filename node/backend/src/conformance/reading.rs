@@ -1,4 +1,4 @@
-//! Checks of gets and heads: exactly what was stored.
+//! Get and head checks: reads return exactly the stored data.
 
 use std::sync::Arc;
 

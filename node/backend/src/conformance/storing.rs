@@ -1,4 +1,4 @@
-//! Checks of puts: whole or not at all.
+//! Put checks: puts are atomic.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

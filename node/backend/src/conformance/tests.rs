@@ -1,4 +1,4 @@
-//! The suite, run on everything in this crate that is a [`Backend`].
+//! Runs the conformance suite on every [`Backend`] in this crate.
 
 use std::num::NonZeroUsize;
 

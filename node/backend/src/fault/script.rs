@@ -1,4 +1,4 @@
-//! What is to go wrong, when, and how often it did.
+//! Fault injection rules: the fault, its trigger and a hit counter.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ pub enum When {
     Nth(u64),
     /// Every second one, beginning with the first: what is there and is not, in turn.
     EveryOther,
-    /// So many of a thousand, drawn from the seed of the script.
+    /// Fires on this many requests per thousand, chosen pseudo-randomly from the script's seed.
     PerMille(u16),
 }
 
@@ -131,7 +131,7 @@ struct Active {
 }
 
 impl Script {
-    /// An empty script; `seed` is that of [`When::PerMille`].
+    /// Creates an empty script. `seed` seeds the random choices of [`When::PerMille`].
     pub fn seeded(seed: u64) -> Self {
         Self(Arc::new(Shared {
             rules: Mutex::new(Rules {

@@ -1,4 +1,4 @@
-//! Folders whose names are known to survive a power cut.
+//! Cache of directories whose entries are known to be durable across power loss.
 
 use std::collections::HashSet;
 use std::mem;

@@ -1,4 +1,4 @@
-//! Errors of the operating system, sorted into the kinds of the port.
+//! Maps operating system errors to backend error kinds.
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ impl Failure {
         Self {
             kind: ErrorKind::Throttled { retry_after: None },
             cause: Some(Cause {
-                step: "get a thread, since each of this directory waits for its disk",
+                step: "get an I/O thread (all threads of this backend are blocked on disk I/O)",
                 errno: Errno::BUSY,
             }),
         }
@@ -47,7 +47,7 @@ impl Failure {
         move |errno| {
             let kind = match errno {
                 Errno::NOENT | Errno::NOTDIR | Errno::ISDIR => ErrorKind::NotFound,
-                Errno::LOOP | Errno::XDEV => ErrorKind::corrupt("a symbolic link lies in its place"),
+                Errno::LOOP | Errno::XDEV => ErrorKind::corrupt("the path is a symbolic link"),
                 other => common(other),
             };
             Self {
@@ -61,7 +61,9 @@ impl Failure {
     pub(super) fn reading(step: &'static str) -> impl Fn(Errno) -> Self {
         move |errno| {
             let kind = match errno {
-                Errno::IO | Errno::UCLEAN | Errno::BADMSG => ErrorKind::corrupt("its bytes cannot be read"),
+                Errno::IO | Errno::UCLEAN | Errno::BADMSG => {
+                    ErrorKind::corrupt("the file's data cannot be read")
+                }
                 other => common(other),
             };
             Self {
@@ -77,7 +79,7 @@ impl Failure {
             let kind = match errno {
                 Errno::EXIST => ErrorKind::AlreadyExists,
                 Errno::NOTDIR | Errno::ISDIR => {
-                    ErrorKind::invalid("a body and a folder cannot have the same path")
+                    ErrorKind::invalid("a file and a directory cannot have the same path")
                 }
                 // Links and mounts that an operator put where our folders belong.
                 Errno::LOOP | Errno::XDEV => ErrorKind::Denied,
@@ -118,7 +120,7 @@ fn common(errno: Errno) -> ErrorKind {
         Errno::NOSPC | Errno::DQUOT => ErrorKind::Full,
         Errno::ACCESS | Errno::PERM | Errno::ROFS => ErrorKind::Denied,
         Errno::NAMETOOLONG | Errno::INVAL | Errno::FBIG | Errno::ILSEQ => {
-            ErrorKind::invalid("the file system cannot hold it")
+            ErrorKind::invalid("the file system rejected the name or size")
         }
         // EIO, ESTALE, ENODEV, ETIMEDOUT, EMFILE, ENOMEM, and a temporary file or folder that a
         // sweep took away: another try finds the place in another state.
@@ -129,8 +131,8 @@ fn common(errno: Errno) -> ErrorKind {
 impl From<NoPlace> for Failure {
     fn from(reason: NoPlace) -> Self {
         Self::of(ErrorKind::invalid(match reason {
-            NoPlace::TooLong => "a segment of the key is longer than a file name can be",
-            NoPlace::Temporary => "the key is named like a temporary file",
+            NoPlace::TooLong => "a key segment exceeds the maximum file name length",
+            NoPlace::Temporary => "the key matches the temporary file name pattern",
         }))
     }
 }
@@ -180,13 +182,13 @@ mod tests {
 
     #[test]
     fn the_error_names_the_step_and_the_errno() {
-        let error = Failure::changing("sync the folder")(Errno::NOSPC).into_error(
+        let error = Failure::changing("sync the directory")(Errno::NOSPC).into_error(
             Operation::Put,
             &Arc::new(BackendName::new("b").unwrap()),
             None,
         );
         let source = std::error::Error::source(&error).unwrap();
-        assert!(source.to_string().starts_with("cannot sync the folder: "));
+        assert!(source.to_string().starts_with("cannot sync the directory: "));
         assert!(source.source().is_some());
     }
 }

@@ -1,18 +1,16 @@
-//! Where a key lies in the directory.
+//! Mapping between keys and file paths.
 //!
-//! A key is a path, with two exceptions.
+//! A key is used as the path, with two exceptions.
 //!
-//! An **attempt**, recognised by its last segment `<32 hex digits>-<hex digits>`, lies one folder
-//! deeper, in a folder named by its first six digits: `e/0000ab12…-1` is the file
-//! `e/0000ab/0000ab12…-1`. The first four digits of a blob id are the group of its bucket, the next
-//! two are random, so an epoch fans out into 256 folders per group, and since the folder's name is the
-//! beginning of the file's, the order of folders is the order of keys.
+//! An **attempt**, recognised by its last segment `<32 hex digits>-<hex digits>`, is stored in a subdirectory named
+//! after its first six digits: `e/0000ab12…-1` is the file `e/0000ab/0000ab12…-1`. The first four digits of a blob
+//! id are the group of its bucket and the next two are random, so an epoch is sharded into 256 directories per
+//! group. The directory name is a prefix of the file name, so directory order equals key order.
 //!
-//! A **temporary file** of a put lies beside its final name as `.<name>.<32 hex digits>.tmp`.
+//! The **temporary file** of a put is stored next to its final name as `.<name>.<32 hex digits>.tmp`.
 //!
-//! Both mappings can be read back without knowing anything else; a file that no key maps to (an
-//! attempt outside its folder) has no key, is not listed and never touched. This is an on-disk
-//! format: it does not change.
+//! Both mappings can be reversed from the path alone. A file that no key maps to (an attempt outside its
+//! subdirectory) is never listed or modified. This is an on-disk format and must not change.
 
 use crate::key::BackendKey;
 

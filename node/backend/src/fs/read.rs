@@ -1,4 +1,4 @@
-//! Reading a body: at once when it is short, with a bounded read-ahead when it is long.
+//! Reads: small bodies in one step, large ones with bounded read-ahead.
 
 use std::collections::VecDeque;
 use std::io::IoSliceMut;
@@ -230,15 +230,13 @@ fn head_of(size: u64) -> Head {
 }
 
 fn size_of_file(file: &OwnedFd) -> Result<u64, Failure> {
-    let found = rustix::fs::fstat(file).map_err(Failure::looking("look at the file"))?;
+    let found = rustix::fs::fstat(file).map_err(Failure::looking("stat the file"))?;
     match FileType::from_raw_mode(found.st_mode) {
         FileType::RegularFile => {
-            u64::try_from(found.st_size).map_err(|_| Failure::of(ErrorKind::corrupt("a negative size")))
+            u64::try_from(found.st_size).map_err(|_| Failure::of(ErrorKind::corrupt("negative file size")))
         }
         FileType::Directory => Err(Failure::of(ErrorKind::NotFound)),
-        _ => Err(Failure::of(ErrorKind::corrupt(
-            "not a regular file lies in its place",
-        ))),
+        _ => Err(Failure::of(ErrorKind::corrupt("not a regular file"))),
     }
 }
 
@@ -249,7 +247,11 @@ fn read_part(file: &OwnedFd, part: Range<u64>) -> Result<Bytes, Failure> {
     while buffer.len() < length {
         let offset = part.start + buffer.len() as u64;
         match rustix::io::pread(file, spare_capacity(&mut buffer), offset) {
-            Ok(0) => return Err(Failure::of(ErrorKind::corrupt("the file became shorter"))),
+            Ok(0) => {
+                return Err(Failure::of(ErrorKind::corrupt(
+                    "the file was truncated during the read",
+                )));
+            }
             Ok(_) | Err(Errno::INTR) => {}
             Err(errno) => return Err(Failure::reading("read")(errno)),
         }
@@ -271,6 +273,9 @@ fn read_cached_part(file: &OwnedFd, part: Range<u64>) -> Option<Bytes> {
 }
 
 fn length_of(part: &Range<u64>) -> Result<usize, Failure> {
-    usize::try_from(part.end - part.start)
-        .map_err(|_| Failure::of(ErrorKind::invalid("more than this machine can address")))
+    usize::try_from(part.end - part.start).map_err(|_| {
+        Failure::of(ErrorKind::invalid(
+            "the length exceeds this machine's address space",
+        ))
+    })
 }

@@ -1,9 +1,9 @@
-//! Deleting bodies and temporary files, and the folders of swept epochs.
+//! Deletes bodies, temporary files and the directories of swept epochs.
 //!
-//! A confirmed delete is durable. The cluster forgets an attempt when its deletion is confirmed, so a
-//! file that came back with a power cut would belong to nobody: the sweep of its epoch may be over.
-//! Therefore each folder of a batch is synced once before anything in it is confirmed; also for a key
-//! that was absent, since an earlier try may have removed it without living to sync it.
+//! An acknowledged delete is durable. The cluster drops an attempt's row once its deletion is acknowledged, and the
+//! sweep of its epoch may already be finished, so a file that reappeared after power loss would leak. Each directory
+//! in a batch is therefore synced once before any delete in it is acknowledged. This includes absent keys, because
+//! an earlier try may have removed the file and crashed before the sync.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,9 @@ fn file_of(target: &Target) -> Result<(String, String), Failure> {
     let name = match &target.kind {
         TargetKind::Current => place.name().to_owned(),
         TargetKind::Version(_) => {
-            return Err(Failure::of(ErrorKind::invalid("a directory keeps no versions")));
+            return Err(Failure::of(ErrorKind::invalid(
+                "filesystem backends do not support versions",
+            )));
         }
         TargetKind::Incomplete(id) if is_tag(id.as_str()) => TempName {
             name: place.name(),
@@ -56,7 +58,7 @@ fn file_of(target: &Target) -> Result<(String, String), Failure> {
         }
         .file_name(),
         TargetKind::Incomplete(_) => {
-            return Err(Failure::of(ErrorKind::invalid("not the tag of a temporary file")));
+            return Err(Failure::of(ErrorKind::invalid("invalid temporary file tag")));
         }
     };
     Ok((place.folder().to_owned(), name))
@@ -72,7 +74,7 @@ fn delete_in_folder(tree: &Tree, path: &str, files: &InFolder, outcomes: &mut Ou
             sync_folder(&folder)
         }
         Err(Errno::NOENT | Errno::NOTDIR) => tree.sync_nearest(path),
-        Err(errno) => Err(Failure::changing("open the folder")(errno)),
+        Err(errno) => Err(Failure::changing("open the directory")(errno)),
     };
     let Err(failure) = synced else { return };
     let errno = failure.errno().unwrap_or(Errno::IO);
@@ -105,15 +107,15 @@ fn delete_file(folder: &OwnedFd, name: &str) -> Result<(), Failure> {
 pub(super) fn tidy(tree: &Tree, path: &str) -> Result<(), Failure> {
     if path.is_empty() {
         return Err(Failure::of(ErrorKind::invalid(
-            "the directory itself is not ours to remove",
+            "refusing to remove the backend's root directory",
         )));
     }
     let folder = match tree.open_folder(path) {
         Ok(folder) => folder,
         Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(()),
-        Err(errno) => return Err(Failure::changing("open the folder")(errno)),
+        Err(errno) => return Err(Failure::changing("open the directory")(errno)),
     };
-    let failed = Failure::changing("read a folder");
+    let failed = Failure::changing("read a directory");
     for entry in Dir::read_from(&folder).map_err(&failed)? {
         let entry = entry.map_err(&failed)?;
         let Ok(name) = entry.file_name().to_str() else {
@@ -128,11 +130,11 @@ pub(super) fn tidy(tree: &Tree, path: &str) -> Result<(), Failure> {
     let parent = match tree.open_folder(parent) {
         Ok(parent) => parent,
         Err(Errno::NOENT) => return Ok(()),
-        Err(errno) => return Err(Failure::changing("open the folder")(errno)),
+        Err(errno) => return Err(Failure::changing("open the directory")(errno)),
     };
     tree.forget(path);
     match rustix::fs::unlinkat(&parent, name, AtFlags::REMOVEDIR) {
         Ok(()) | Err(Errno::NOENT | Errno::NOTEMPTY | Errno::EXIST | Errno::NOTDIR | Errno::BUSY) => Ok(()),
-        Err(errno) => Err(Failure::changing("remove a folder")(errno)),
+        Err(errno) => Err(Failure::changing("remove a directory")(errno)),
     }
 }

@@ -1,4 +1,4 @@
-//! Storing a body: a temporary file, its bytes, its sync, its name, the sync of its folder.
+//! Atomic puts: write a temporary file, sync it, rename it, sync the directory.
 
 use std::io::IoSlice;
 use std::pin::pin;
@@ -271,7 +271,9 @@ impl Pending {
         let Some(file) = &self.file else { return Ok(()) };
         match rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, 0, length) {
             // Only a promise of room is worth an error; a file system without promises has none.
-            Err(errno @ (Errno::NOSPC | Errno::DQUOT)) => Err(Failure::changing("reserve room")(errno)),
+            Err(errno @ (Errno::NOSPC | Errno::DQUOT)) => {
+                Err(Failure::changing("preallocate disk space")(errno))
+            }
             _ => Ok(()),
         }
     }
@@ -304,17 +306,17 @@ impl Pending {
         let checksum = Crc64(self.digest.finalize());
         if options.checksum.is_some_and(|expected| expected != checksum) {
             return Err(Failure::of(ErrorKind::corrupt(
-                "the body has another checksum than announced",
+                "the body does not match its declared checksum",
             )));
         }
         let Some(file) = &self.file else {
             return Err(Failure::of(ErrorKind::Unavailable));
         };
         sync_file(file)?;
-        let found = rustix::fs::fstat(file).map_err(Failure::changing("look at the file"))?;
+        let found = rustix::fs::fstat(file).map_err(Failure::changing("stat the file"))?;
         if u64::try_from(found.st_size) != Ok(self.size) {
             return Err(Failure::of(ErrorKind::corrupt(
-                "the file has another size than was written",
+                "the file size does not match the number of bytes written",
             )));
         }
         self.rename(options.mode)?;
@@ -346,7 +348,7 @@ impl Pending {
             .map_err(Failure::changing("link"))?;
         // The body is published. A temporary name that stays is found by the sweep.
         if let Err(cause) = rustix::fs::unlinkat(folder, temp, AtFlags::empty()) {
-            tracing::warn!(%cause, temp, "a temporary name stays");
+            tracing::warn!(%cause, temp, "failed to unlink the temporary name of a stored file");
         }
         Ok(())
     }
@@ -357,7 +359,7 @@ impl Pending {
             Ok(()) | Err(Errno::NOENT) => {}
             Err(cause) => {
                 let folder = self.place.folder();
-                tracing::warn!(%cause, folder, temp = self.temp, "a temporary file stays");
+                tracing::warn!(%cause, folder, temp = self.temp, "failed to remove a temporary file");
             }
         }
     }

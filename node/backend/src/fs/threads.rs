@@ -1,9 +1,8 @@
-//! The threads of one directory, which wait for its disk so that nobody else has to.
+//! Bounded thread pool for the blocking I/O of one filesystem backend.
 //!
-//! A disk that hangs keeps every thread that asks it for something, and no timeout brings such a thread
-//! back. So each directory has threads of its own, a bounded number: it can use up those and no others,
-//! and neither another backend nor a query of the metadata ever stands behind it. A place is given back
-//! where the waiting ends, on the thread, and not where somebody stopped waiting for it.
+//! A hung disk blocks every thread that accesses it, and a timeout cannot recover such a thread. With one pool per
+//! backend, a hung disk exhausts only that pool and never delays another backend or a metadata query. A pool slot is
+//! released by the thread when the I/O returns, not when the caller stops waiting.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -193,7 +192,7 @@ impl Shared {
             .name(shared.name.clone())
             .spawn(move || of_thread.run());
         let Err(error) = started else { return };
-        tracing::error!(%error, threads = shared.name, "a thread could not be started");
+        tracing::error!(%error, threads = shared.name, "failed to start an I/O thread");
         let left_behind = {
             let mut pool = shared.pool.lock();
             pool.threads -= 1;
@@ -265,7 +264,7 @@ where
         };
         // A panic in a step is a defect that must not take the node down, nor a thread away.
         let outcome = catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
-            tracing::error!("a step of a directory backend panicked");
+            tracing::error!("a filesystem backend I/O task panicked");
             Err(Failure::of(ErrorKind::Unavailable))
         });
         self.end(outcome);

@@ -1,4 +1,4 @@
-//! The directory as a tree of folders below one open root that no path leaves.
+//! Directory operations confined to an open root directory.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -73,8 +73,8 @@ impl Tree {
             make_root(path)?;
         }
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let root =
-            rustix::fs::open(path, flags, Mode::empty()).map_err(Failure::looking("open the directory"))?;
+        let root = rustix::fs::open(path, flags, Mode::empty())
+            .map_err(Failure::looking("open the root directory"))?;
         let tag = getrandom::u64().map_err(|_| Failure::of(ErrorKind::Unavailable))?;
         let lookup = probe_lookup(&root);
         let inline = match lookup {
@@ -153,13 +153,13 @@ impl Tree {
                     self.durable.forget(path);
                     match self.make_folder(path) {
                         Ok(()) | Err(Errno::NOENT) => {}
-                        Err(errno) => return Err(Failure::changing("make a folder")(errno)),
+                        Err(errno) => return Err(Failure::changing("create a directory")(errno)),
                     }
                 }
-                Err(errno) => return Err(Failure::changing("open the folder")(errno)),
+                Err(errno) => return Err(Failure::changing("open the directory")(errno)),
             }
         }
-        Err(Failure::changing("make a folder")(Errno::NOENT))
+        Err(Failure::changing("create a directory")(Errno::NOENT))
     }
 
     /// Creates a file that was not there, for writing.
@@ -176,7 +176,7 @@ impl Tree {
             match self.open_folder(path) {
                 Ok(folder) => return sync_folder(&folder),
                 Err(Errno::NOENT | Errno::NOTDIR) if !path.is_empty() => path = parent_of(path),
-                Err(errno) => return Err(Failure::changing("open the folder")(errno)),
+                Err(errno) => return Err(Failure::changing("open the directory")(errno)),
             }
         }
     }
@@ -212,7 +212,7 @@ impl Tree {
         sync_folder(
             &self
                 .open_folder(parent)
-                .map_err(Failure::changing("open the folder"))?,
+                .map_err(Failure::changing("open the directory"))?,
         )?;
         self.durable.insert(path);
         Ok(())
@@ -243,7 +243,7 @@ impl Tree {
 
 /// Syncs what was made, renamed or removed in a folder.
 pub(super) fn sync_folder(folder: &OwnedFd) -> Result<(), Failure> {
-    rustix::fs::fsync(folder).map_err(Failure::changing("sync the folder"))
+    rustix::fs::fsync(folder).map_err(Failure::changing("sync the directory"))
 }
 
 /// The path of the folder above; empty for the root's own.
@@ -280,7 +280,7 @@ fn classify(root: &OwnedFd) -> Result<InlineReads, Failure> {
     const BTRFS: u64 = 0x9123_683E;
     const F2FS: u64 = 0xF2F5_2010;
 
-    let found = rustix::fs::fstatfs(root).map_err(Failure::looking("ask for the file system"))?;
+    let found = rustix::fs::fstatfs(root).map_err(Failure::looking("query the file system type"))?;
     Ok(match u64::try_from(found.f_type).unwrap_or(0) {
         TMPFS => InlineReads::Memory,
         EXT4 | XFS | BTRFS | F2FS => InlineReads::NoWait,
@@ -303,7 +303,7 @@ fn make_root(path: &Path) -> Result<(), Failure> {
         match DirBuilder::new().mode(FOLDER_MODE.bits()).create(folder) {
             Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
                 let errno = Errno::from_io_error(&error).unwrap_or(Errno::IO);
-                return Err(Failure::changing("make the directory")(errno));
+                return Err(Failure::changing("create the root directory")(errno));
             }
             _ => {}
         }
@@ -312,7 +312,7 @@ fn make_root(path: &Path) -> Result<(), Failure> {
             _ => Path::new("."),
         };
         let parent = rustix::fs::open(parent, folder_flags() - OFlags::NOFOLLOW, Mode::empty())
-            .map_err(Failure::changing("open the folder above the directory"))?;
+            .map_err(Failure::changing("open the parent of the root directory"))?;
         sync_folder(&parent)?;
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Listing: the tree of folders as a flat, ordered space of keys.
+//! Listing: walks the directory tree and returns keys in order.
 
 use std::ffi::CStr;
 
@@ -118,7 +118,7 @@ impl Walk<'_> {
         let found = match rustix::fs::statat(folder, name.as_str(), AtFlags::SYMLINK_NOFOLLOW) {
             Ok(found) => found,
             Err(Errno::NOENT) => return Ok(()),
-            Err(errno) => return Err(Failure::changing("look at a file")(errno)),
+            Err(errno) => return Err(Failure::changing("stat a file")(errno)),
         };
         if FileType::from_raw_mode(found.st_mode) == FileType::RegularFile {
             let size = u64::try_from(found.st_size).unwrap_or(0);
@@ -205,12 +205,12 @@ impl Walk<'_> {
             Ok(folder) => Ok(Some(folder)),
             // Gone meanwhile, or a link that is none of ours.
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(None),
-            Err(errno) => Err(Failure::changing("open a folder")(errno)),
+            Err(errno) => Err(Failure::changing("open a directory")(errno)),
         }
     }
 
     fn each_name(&self, folder: &OwnedFd, mut visit: impl FnMut(&str, FileType)) -> Result<(), Failure> {
-        let failed = Failure::changing("read a folder");
+        let failed = Failure::changing("read a directory");
         for entry in Dir::read_from(folder).map_err(&failed)? {
             let entry = entry.map_err(&failed)?;
             // What is not a text has no key.
@@ -224,7 +224,7 @@ impl Walk<'_> {
                 FileType::Unknown => match rustix::fs::statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
                     Ok(found) => FileType::from_raw_mode(found.st_mode),
                     Err(Errno::NOENT) => continue,
-                    Err(errno) => return Err(Failure::changing("look at a file")(errno)),
+                    Err(errno) => return Err(Failure::changing("stat a file")(errno)),
                 },
                 known => known,
             };

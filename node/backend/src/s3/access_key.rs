@@ -1,4 +1,4 @@
-//! What requests are signed with.
+//! Credentials for signing requests.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The SDK, with everything switched off that would send a request or end one on its own.
+//! AWS SDK client setup, with all features disabled that send or cancel requests on their own.
 
 use aws_sdk_s3::config::http::HttpRequest;
 use aws_sdk_s3::config::interceptors::BeforeTransmitInterceptorContextMut;

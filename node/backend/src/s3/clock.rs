@@ -1,4 +1,4 @@
-//! The clock of a provider, read from answers that come anyway.
+//! Reads the provider's clock from the `Date` header of ordinary responses.
 
 use std::time::{Duration, Instant, UNIX_EPOCH};
 

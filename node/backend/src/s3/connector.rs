@@ -1,6 +1,6 @@
-//! The connections of one backend: HTTP/1.1, pooled, over TLS unless the endpoint says otherwise.
+//! HTTP/1.1 connection pool of one backend. Uses TLS unless the endpoint is `http://`.
 //!
-//! HTTP/2 is not offered: all bodies would share one connection and its window.
+//! HTTP/2 is disabled because all bodies would share one connection and its flow control window.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -154,12 +154,12 @@ pub(super) async fn system_roots() -> Result<Arc<RootCertStore>, BoxError> {
 async fn read_roots() -> Result<Arc<RootCertStore>, BoxError> {
     let found = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await?;
     for error in &found.errors {
-        tracing::warn!(%error, "certificates of authorities could not be read");
+        tracing::warn!(%error, "failed to load CA certificates");
     }
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
     if roots.is_empty() {
-        return Err("this machine trusts no authority: install ca-certificates, or set SSL_CERT_FILE".into());
+        return Err("no trusted CA certificates found: install ca-certificates, or set SSL_CERT_FILE".into());
     }
     Ok(Arc::new(roots))
 }

@@ -1,6 +1,6 @@
-//! Gets, heads and puts of whole bodies, which clients wait for: built here, past the SDK's orchestrator (ADR 38).
+//! Fast path for latency-sensitive gets, heads and puts of whole bodies, bypassing the SDK's orchestrator (ADR 38).
 //!
-//! Where the bucket is and how a request is signed remain the SDK's business.
+//! Endpoint resolution and request signing still use the SDK.
 
 use std::time::SystemTime;
 

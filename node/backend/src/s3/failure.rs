@@ -1,4 +1,4 @@
-//! From what a provider answers to what a caller can do.
+//! Maps provider error responses to backend error kinds.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -71,13 +71,15 @@ impl Refusal {
             // Not every 404: that of a missing bucket, or of a proxy, says nothing about a key. The answer to a
             // HEAD has no body to tell them apart by.
             (Get | Delete, _, "NoSuchKey" | "NoSuchVersion") | (Head, 404, _) => ErrorKind::NotFound,
-            (Get, 416, _) => ErrorKind::corrupt("fewer bytes are stored than the range wants"),
+            (Get, 416, _) => {
+                ErrorKind::corrupt("the requested range extends past the end of the stored object")
+            }
             (Put, 412, _) => ErrorKind::AlreadyExists,
             (
                 Put,
                 _,
                 "BadDigest" | "InvalidDigest" | "XAmzContentSHA256Mismatch" | "XAmzContentChecksumMismatch",
-            ) => ErrorKind::corrupt("the provider has received other bytes than were sent"),
+            ) => ErrorKind::corrupt("the provider received different bytes than were sent"),
             (_, 429, _) | (_, _, "SlowDown") => ErrorKind::Throttled {
                 retry_after: self.retry_after,
             },
@@ -92,7 +94,7 @@ impl Refusal {
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the provider answered {}", self.status)?;
+        write!(f, "the provider returned {}", self.status)?;
         let mut words = [&self.code, &self.message]
             .into_iter()
             .filter(|words| !words.is_empty());
@@ -126,7 +128,7 @@ impl S3Backend {
         let (response, said) = (answer.raw(), answer.err());
         let mut refusal = Refusal::new(response.status().as_u16(), said.code(), said.message());
         if response.status().is_success() && refusal.code.is_empty() {
-            "but not as S3 does".clone_into(&mut refusal.message);
+            "not a valid S3 response".clone_into(&mut refusal.message);
         }
         refusal.retry_after = retry_after(response.headers().get(RETRY_AFTER));
         self.refused(operation, refusal)

@@ -1,4 +1,4 @@
-//! Pages of listings.
+//! Paginated listings.
 
 use super::S3Backend;
 use super::versions::NULL;
@@ -95,7 +95,7 @@ impl S3Backend {
     }
 
     fn entry(&self, key: Option<String>, size: Option<i64>, kind: EntryKind) -> Result<Entry> {
-        let key = key.ok_or_else(|| self.garbled(Operation::List, "an entry has no key"))?;
+        let key = key.ok_or_else(|| self.garbled(Operation::List, "a listing entry has no key"))?;
         Ok(Entry {
             key,
             size: self.size(Operation::List, size)?,
@@ -108,13 +108,16 @@ impl S3Backend {
         if let Some(next) = &next
             && (request.after.as_ref() == Some(next) || (next.key.is_empty() && next.id.is_none()))
         {
-            return Err(self.garbled(Operation::List, "the listing does not get on"));
+            return Err(self.garbled(Operation::List, "the listing does not advance"));
         }
         if entries
             .iter()
             .any(|entry| !entry.key.starts_with(request.prefix.as_str()))
         {
-            return Err(self.garbled(Operation::List, "the listing leaves its prefix"));
+            return Err(self.garbled(
+                Operation::List,
+                "the listing contains a key outside the requested prefix",
+            ));
         }
         Ok(Page { entries, next })
     }

@@ -1,4 +1,4 @@
-//! Where a bucket is, and how its provider wants to be spoken to.
+//! S3 backend options: bucket location and provider-specific request settings.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -83,7 +83,9 @@ pub struct Endpoint {
 
 /// A text that is no [`Endpoint`]. It is not repeated, since it may hold a password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("is a URL such as https://s3.example.com, without user or query; http:// asks for plain HTTP")]
+#[error(
+    "must be a URL such as https://s3.example.com, without user info or query; use http:// for plain HTTP"
+)]
 pub struct InvalidEndpoint;
 
 impl Endpoint {

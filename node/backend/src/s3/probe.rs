@@ -1,4 +1,4 @@
-//! Tries out what a provider can do, on a few small objects under `.holdfast/probe/`.
+//! Capability probe: tests provider features on a few small objects under `.holdfast/probe/`.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -64,7 +64,9 @@ impl S3Backend {
             running.spawn(async move { prober.try_out().await });
         }
         let ended = running.join_next().await.and_then(Result::ok);
-        ended.unwrap_or_else(|| Err(self.garbled(Operation::Put, "the probe has ended without a result")))
+        ended.unwrap_or_else(|| {
+            Err(self.garbled(Operation::Put, "the capability probe ended without a result"))
+        })
     }
 
     /// The same bucket over the same connections, with a limit on each request.
@@ -96,11 +98,13 @@ impl S3Backend {
             let cleared = probe.clear().await;
             let findings = found?;
             if let Err(error) = cleared {
-                tracing::warn!(backend = %self.name, %error, "the objects of a probe stay until a later one");
+                tracing::warn!(backend = %self.name, %error, "failed to delete probe objects; a later probe will \
+                    remove them");
             }
-            tracing::info!(backend = %self.name, ?findings, "a provider was probed");
+            tracing::info!(backend = %self.name, ?findings, "probed provider capabilities");
             if findings.largest_put.is_some_and(|largest| largest < LONGEST_BLOB) {
-                tracing::warn!(backend = %self.name, "the provider refuses puts of 1 GiB: long objects cannot go there");
+                tracing::warn!(backend = %self.name, "the provider rejects 1 GiB puts; large objects cannot be \
+                    stored on this backend");
             }
             *self.findings.lock() = Some(findings);
             Ok(findings)

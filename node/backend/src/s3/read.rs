@@ -30,7 +30,9 @@ impl S3Backend {
             .as_ref()
             .is_some_and(|bounds| i64::try_from(bounds.end).is_err())
         {
-            return Err(short(ErrorKind::corrupt("no body is as long as the range wants")));
+            return Err(short(ErrorKind::corrupt(
+                "the requested range exceeds the maximum object size",
+            )));
         }
         let wanted = bounds.map(|bounds| format!("bytes={}-{}", bounds.start, bounds.end - 1));
         let call = Call {
@@ -42,14 +44,16 @@ impl S3Backend {
         let (answer, body) = self.call(Operation::Get, call).await?.into_parts();
 
         let (given, size) = match header(&answer.headers, CONTENT_RANGE) {
-            Some(text) => content_range(text).ok_or_else(|| garbled("the answer names no valid range"))?,
+            Some(text) => {
+                content_range(text).ok_or_else(|| garbled("the response has no valid Content-Range"))?
+            }
             None => {
                 let size = self.size(Operation::Get, content_length(&answer.headers))?;
                 (0..size, size)
             }
         };
         if given != ByteRange::resolve(range, size).map_err(short)? {
-            return Err(garbled("the answer is of another range than was asked for"));
+            return Err(garbled("the response range differs from the requested range"));
         }
         let head = Head {
             size,
@@ -86,7 +90,7 @@ impl S3Backend {
 
     pub(super) fn size(&self, operation: Operation, told: Option<i64>) -> Result<u64> {
         let size = told.and_then(|size| u64::try_from(size).ok());
-        size.ok_or_else(|| self.garbled(operation, "the answer names no length"))
+        size.ok_or_else(|| self.garbled(operation, "the response has no valid Content-Length"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Deletes: a batch in one request where the provider takes that.
+//! Deletes, batched into one request if the provider supports it.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -55,10 +55,10 @@ impl S3Backend {
                 None
             };
             if was_misled && target.kind == TargetKind::Current {
-                let why = "versioning was switched on, so the bytes may only be hidden";
+                let why = "bucket versioning was enabled, so the data may remain behind a delete marker";
                 return Err(self.garbled(Operation::Delete, why).with_key(&target.key));
             }
-            let impossible = ErrorKind::invalid("the provider keeps no such version or upload");
+            let impossible = ErrorKind::invalid("the provider has no such version or upload");
             let outcome = outcome.unwrap_or_else(|| Err(self.error(impossible, Operation::Delete)));
             outcome.map_err(|error| error.with_key(&target.key))
         };
@@ -94,7 +94,7 @@ impl S3Backend {
         let targets: Vec<_> = markers.iter().collect();
         let outcomes = self.remove_named(&targets, &Markers::default()).await;
         if let Err(error) = outcomes.and_then(|outcomes| outcomes.into_iter().collect::<Result<()>>()) {
-            tracing::warn!(backend = %self.name, %error, "bytes may stay behind a delete marker");
+            tracing::warn!(backend = %self.name, %error, "data may remain behind a delete marker");
         }
     }
 
@@ -146,7 +146,7 @@ impl S3Backend {
     async fn remove_batch(&self, targets: &[&Target], markers: &Markers) -> Result<Vec<Result<()>>> {
         let batch = batch(targets).map_err(|cause| {
             self.error(
-                ErrorKind::invalid("the batch cannot be written"),
+                ErrorKind::invalid("failed to build the batch delete request"),
                 Operation::Delete,
             )
             .with_source(cause)
@@ -190,7 +190,10 @@ impl S3Backend {
                     Refusal::new(200, error.code(), error.message()),
                 )),
                 None if deleted.contains(&key) => Ok(()),
-                None => Err(self.garbled(Operation::Delete, "the answer says nothing of this key")),
+                None => Err(self.garbled(
+                    Operation::Delete,
+                    "the batch delete response has no result for this key",
+                )),
             }
         };
         Ok(targets.iter().map(outcome).collect())

@@ -1,4 +1,4 @@
-//! Puts, each verified by its own answer.
+//! Puts, each verified against the provider's response.
 
 use aws_sdk_s3::operation::put_object::builders::PutObjectFluentBuilder as PutRequest;
 use aws_sdk_s3::types::ChecksumAlgorithm;
@@ -52,11 +52,11 @@ impl S3Backend {
     pub(super) async fn store(&self, key: &BackendKey, body: Body, options: PutOptions) -> Result<Stored> {
         let failed = |kind| self.error(kind, Operation::Put);
         if options.mode == PutMode::Replace && key.kind() == KeyKind::Attempt {
-            return Err(failed(ErrorKind::invalid("an attempt is never replaced")));
+            return Err(failed(ErrorKind::invalid("an attempt cannot be overwritten")));
         }
         if body.length() > MAX_PUT {
             return Err(failed(ErrorKind::invalid(
-                "the body is longer than one put can be",
+                "the body exceeds the maximum size of a single put",
             )));
         }
         let findings = self.findings().await.map_err(Error::unsent)?;
@@ -141,7 +141,10 @@ impl S3Backend {
                 let sent = upload.end().transpose().map_err(failed)?;
                 let receipt = receipt?;
                 let sent = sent.ok_or_else(|| {
-                    self.garbled(Operation::Put, "success was answered before the last byte")
+                    self.garbled(
+                        Operation::Put,
+                        "the provider reported success before the last byte was sent",
+                    )
                 })?;
                 (size, sent, receipt)
             }
@@ -208,7 +211,7 @@ fn evidence(receipt: &Receipt, sent: Digests) -> Result<Evidence, ErrorKind> {
     };
     if !agrees {
         return Err(ErrorKind::corrupt(
-            "the provider names another checksum than that of what was sent",
+            "the checksum returned by the provider does not match the data sent",
         ));
     }
     Ok(Evidence::Crc64(sent.crc))

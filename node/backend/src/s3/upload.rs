@@ -1,7 +1,7 @@
-//! A streamed body on its way into a connection.
+//! Adapts a streamed body to an HTTP request body.
 //!
-//! A provider stores whatever reaches the announced length. So the last piece is held back until the source has ended
-//! well and the checksum is right: a body that fails is always one that the provider finds short.
+//! A provider stores any body that reaches its declared length. The last piece is therefore withheld until the
+//! source has ended successfully and the checksum matches, so the provider always sees a failed body as truncated.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl Hasher {
         let crc = Crc64(self.crc.finalize());
         if self.announced.is_some_and(|announced| announced != crc) {
             return Err(ErrorKind::corrupt(
-                "the body has another checksum than was announced",
+                "the body does not match its declared checksum",
             ));
         }
         Ok(Digests {
@@ -81,7 +81,7 @@ struct State {
 struct Pieces(Arc<Mutex<State>>);
 
 #[derive(Debug, thiserror::Error)]
-#[error("the body was given up")]
+#[error("the upload was aborted")]
 struct GivenUp;
 
 impl Upload {

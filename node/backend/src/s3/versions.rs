@@ -1,4 +1,4 @@
-//! Whether a bucket keeps versions, found out without a write.
+//! Detects bucket versioning without writing.
 
 use std::sync::atomic::Ordering;
 
@@ -49,7 +49,8 @@ impl S3Backend {
         if found == Versioning::Undisclosed {
             tracing::warn!(
                 backend = %self.name,
-                "the key may not list versions: if the bucket keeps any, sweeps cannot free them"
+                "the access key is not allowed to list versions; if the bucket is versioned, sweeps \
+                 cannot delete old versions"
             );
         }
         *self.versioning.lock() = Some(found);

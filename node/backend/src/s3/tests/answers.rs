@@ -1,4 +1,4 @@
-//! What is made of answers, wrong ones above all.
+//! Tests of response handling, especially of invalid responses.
 
 use super::*;
 use crate::download::ByteRange;

@@ -1,4 +1,4 @@
-//! What a probe finds, and what it leaves.
+//! Tests of the capability probe and its cleanup.
 
 use std::time::SystemTime;
 

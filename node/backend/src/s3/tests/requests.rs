@@ -1,4 +1,4 @@
-//! What goes over the wire.
+//! Tests of the requests that the backend sends.
 
 use super::*;
 use crate::timeout::Timeout;

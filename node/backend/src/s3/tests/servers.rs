@@ -1,4 +1,4 @@
-//! The conformance suite against servers that others wrote, and the matrix of `docs/reference/backends.md`.
+//! Runs the conformance suite against third-party S3 servers and checks the matrix in `docs/reference/backends.md`.
 
 use std::time::Instant;
 

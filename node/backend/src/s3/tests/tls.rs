@@ -1,4 +1,4 @@
-//! Whom a backend trusts.
+//! Tests of TLS certificate verification.
 
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;

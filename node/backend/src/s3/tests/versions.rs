@@ -1,4 +1,4 @@
-//! Buckets that keep versions, and providers that only seem to.
+//! Tests of versioned buckets, and of providers that only appear to support versioning.
 
 use super::*;
 use crate::listing::{EntryKind, ProviderVersion};
