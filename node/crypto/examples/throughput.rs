@@ -1,4 +1,4 @@
-//! Speed of the blob format on one core: `cargo run --release -p node-crypto --example throughput`.
+//! Single-core benchmark of the blob format: `cargo run --release -p node-crypto --example throughput`.
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
 

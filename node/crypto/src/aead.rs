@@ -1,8 +1,8 @@
-//! The one seam behind which AES-256-GCM sits.
+//! AES-256-GCM abstraction.
 //!
-//! Two implementations, checked against each other in the tests: [`AwsLc`] carries the bodies
-//! because it is the faster one, [`RustCrypto`] shares no code with it. On a tag mismatch both
-//! leave the buffer wiped, so that no caller can release what was not authenticated.
+//! The tests check two implementations against each other: [`AwsLc`], used for bodies because it is faster, and the
+//! independent [`RustCrypto`]. On a tag mismatch both wipe the buffer, so a caller cannot return unauthenticated
+//! plaintext.
 
 use aes_gcm::Aes256Gcm;
 use aes_gcm::aead::{AeadInOut, KeyInit};
@@ -23,7 +23,7 @@ pub enum Error {
     #[error("authentication failed")]
     TagMismatch,
     /// The library refused to work: out of memory, or an input beyond GCM's limits.
-    #[error("the cipher refused to work")]
+    #[error("the cipher operation failed")]
     Refused,
 }
 

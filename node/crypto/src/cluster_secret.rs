@@ -1,5 +1,4 @@
-//! Everything that is sealed or keyed under the cluster's own secret, whether bodies are encrypted
-//! or not.
+//! Encryption and key derivation under the cluster secret. Independent of whether bodies are encrypted.
 
 use std::fmt;
 use std::path::Path;
@@ -73,10 +72,10 @@ impl Purpose {
 #[derive(Debug, thiserror::Error)]
 pub enum SealError {
     /// Not sealed by this cluster for this purpose with this associated data, or altered.
-    #[error("the sealed message is not authentic")]
+    #[error("the sealed message failed authentication")]
     NotAuthentic,
     /// Written by a later release.
-    #[error("sealed message version {0} is not known to this release")]
+    #[error("sealed message version {0} is not supported by this release")]
     Version(u8),
     /// No randomness.
     #[error(transparent)]

@@ -1,4 +1,4 @@
-//! Whether bodies are encrypted: a decision that cannot be forgotten.
+//! The encryption mode for bodies, as a type that forces callers to choose explicitly.
 
 use std::sync::Arc;
 

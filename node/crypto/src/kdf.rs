@@ -1,7 +1,7 @@
-//! HKDF-SHA256 and AES-256-KWP: how one key leads to the next.
+//! Key derivation (HKDF-SHA256) and key wrapping (AES-256-KWP).
 //!
-//! Every derivation names its purpose by a label that ends in a zero byte, followed by fields of
-//! fixed length, so that no two derivations ever hash the same input.
+//! For domain separation, each derivation uses a zero-terminated purpose label followed by fixed-length fields, so
+//! no two derivations hash the same input.
 
 use aes_kw::cipher::consts::U32;
 use aes_kw::{KeyInit, KwpAes256};
@@ -67,16 +67,16 @@ impl Prk {
     pub(crate) fn from_expanded(bytes: &[u8; KEY_LEN]) -> Self {
         #[expect(
             clippy::expect_used,
-            reason = "32 bytes are as long as the hash, the only condition"
+            reason = "the only requirement is a key of the hash's length, 32 bytes"
         )]
-        Self(Hkdf::from_prk(bytes).expect("a key as long as the hash"))
+        Self(Hkdf::from_prk(bytes).expect("the key has the hash's length"))
     }
 
     /// HKDF-Expand to `N` bytes, the info being the concatenation of `info`.
     pub(crate) fn expand<const N: usize>(&self, info: &[&[u8]]) -> Zeroizing<[u8; N]> {
         const { assert!(N <= 255 * 32, "HKDF-SHA256 yields at most 255 blocks") };
         let mut out = Zeroizing::new([0; N]);
-        #[expect(clippy::expect_used, reason = "fails only for lengths that do not compile")]
+        #[expect(clippy::expect_used, reason = "invalid lengths are rejected at compile time")]
         self.0
             .expand_multi_info(info, out.as_mut_slice())
             .expect("length is checked at compile time");

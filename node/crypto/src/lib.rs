@@ -1,10 +1,9 @@
-//! What one stored blob looks like, and the keys that protect it.
+//! The stored blob format and its key hierarchy.
 //!
-//! A *blob* is the byte sequence that lies on a backend: a header, chunks that are each sealed on
-//! their own, and a footer that describes the blob without any database. This crate turns client
-//! bytes into such a sequence and back, maps ranges of one onto ranges of the other, and keeps
-//! the keys. The byte layout stands in `docs/reference/blob-format.md`; an independent reader of
-//! it in Python stands beside that page.
+//! A *blob* is the byte sequence stored on a backend: a header, independently sealed chunks, and a footer that
+//! describes the blob without a database. This crate encodes and decodes blobs, maps plaintext ranges to stored
+//! ranges, and manages keys. The byte layout is specified in `docs/reference/blob-format.md`, next to an independent
+//! Python reader.
 //!
 //! ```text
 //!  master key (provider) ── wraps ──► bucket key (random, versioned) ── wraps ──► data key (one per blob)
@@ -16,15 +15,13 @@
 //! - writing: [`Encryption::sealer`] → [`frame::Encoder`];
 //! - reading: [`keys::Keyring::opener`] (or [`frame::Opener::clear`]) → [`frame::Decoder`] over a
 //!   [`frame::RangeMap`], [`frame::Verifier`] over all stored bytes;
-//! - what a stored blob says about itself: [`footer::Trailer`] → [`footer::Footer`];
-//! - keys: [`keys::KeyProvider`] → [`keys::MasterKey`] → [`keys::Keyring`], stored as
-//!   [`keys::KeyringContents`];
-//! - everything that is keyed by the cluster's own secret: [`ClusterSecret`].
+//! - a stored blob's own metadata: [`footer::Trailer`] → [`footer::Footer`];
+//! - keys: [`keys::KeyProvider`] → [`keys::MasterKey`] → [`keys::Keyring`], stored as [`keys::KeyringContents`];
+//! - operations keyed by the cluster secret: [`ClusterSecret`].
 //!
-//! What is deliberately absent: no async runtime, no network, no clock, no configuration, no
-//! logging. Nothing here decides which backend holds a blob, and no function takes a suite as an
-//! argument: the suite follows from the kind of key that was obtained, so that asking for
-//! encryption and storing plaintext is not a state a program can be in.
+//! The crate has no async runtime, network, clock, configuration, logging or placement logic. No function takes a
+//! suite as an argument: the key type determines the suite, so a caller cannot request encryption and store
+//! plaintext.
 
 pub mod aead;
 mod checksum;

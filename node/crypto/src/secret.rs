@@ -1,4 +1,4 @@
-//! 256-bit secrets: drawn, checked, wiped, compared in constant time, never shown.
+//! 256-bit secrets: generation, validation, zeroization, constant-time comparison and redacted formatting.
 
 use std::fmt;
 

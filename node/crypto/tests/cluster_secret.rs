@@ -1,4 +1,4 @@
-//! What is sealed and keyed under the cluster's own secret.
+//! Tests of encryption and key derivation under the cluster secret.
 
 #![allow(
     clippy::unwrap_used,

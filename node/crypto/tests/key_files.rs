@@ -1,4 +1,4 @@
-//! Where keys come from: files, configuration, nowhere else.
+//! Tests of loading keys from files and configuration, the only key sources.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Bucket keys, their master keys, and what is stored of them.
+//! Tests of bucket keys, master keys and their stored form.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! The keyring as it lies on a backend.
+//! Tests of the keyring object stored on backends.
 
 #![allow(
     clippy::unwrap_used,

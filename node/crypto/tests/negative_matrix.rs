@@ -1,5 +1,5 @@
-//! Everything that a backend may do to stored bytes, in both suites: each alteration is an error,
-//! and no byte of an altered chunk is released. `reliability.md` 4.5 is the list.
+//! Tampering tests for both suites: every modification of the stored bytes causes an error, and no byte of a
+//! modified chunk is returned.
 
 #![allow(
     clippy::unwrap_used,

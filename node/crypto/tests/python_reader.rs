@@ -1,6 +1,5 @@
-//! The independent reader in `docs/reference` on what this crate writes: the golden files, and blobs
-//! written just now. `make test` prepares its Python; without one the tests report themselves as
-//! skipped, and fail where `HOLDFAST_VENV` says that there is one.
+//! Runs the independent Python reader in `docs/reference` on the golden files and on freshly written blobs.
+//! `make test` sets up its Python environment. Without one the tests are skipped, or fail if `HOLDFAST_VENV` is set.
 
 #![allow(
     clippy::unwrap_used,

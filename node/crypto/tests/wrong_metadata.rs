@@ -1,4 +1,4 @@
-//! Intact stored bytes read with the wrong metadata: nothing opens.
+//! Checks that an intact blob cannot be opened with the wrong metadata.
 
 #![allow(
     clippy::unwrap_used,

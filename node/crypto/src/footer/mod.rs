@@ -1,13 +1,14 @@
-//! What a stored blob says about itself, so that the backends and the master key are enough.
+//! The blob footer. It makes a blob self-describing, so data can be recovered from the backends and the master key
+//! alone.
 //!
 //! ```text
 //! body ‖ payload (padded, sealed) ‖ tag ‖ trailer (184 bytes, clear)
 //! ```
 //!
-//! The trailer comes last and has a fixed size: one ranged read of the end of a blob
-//! ([`MAX_FOOTER_LEN`] bytes at most) finds the whole footer. The payload is sealed under a key of
-//! its own, derived from the data key. Its length is fixed before the blob's first byte is sent,
-//! although ETag and checksums are known only after the last: [`FooterPlan`] reserves their room.
+//! The trailer is last and has a fixed size, so one range read of the end of a blob (at most [`MAX_FOOTER_LEN`]
+//! bytes) returns the whole footer. The payload is sealed with its own key, derived from the data key. Its length is
+//! fixed before the blob's first byte is sent, although the ETag and checksums are known only after the last:
+//! [`FooterPlan`] reserves space for them.
 
 mod payload;
 mod plan;
@@ -36,22 +37,22 @@ const PAYLOAD_ALIGN: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FooterError {
     /// These bytes do not end like a blob.
-    #[error("the bytes do not end in a blob's trailer")]
+    #[error("no blob trailer found at the end of the data")]
     NotABlob,
     /// Written by a later release.
-    #[error("footer version {0} is not known to this release")]
+    #[error("footer version {0} is not supported by this release")]
     Version(u8),
     /// The trailer's checksum does not hold.
-    #[error("the trailer is damaged")]
+    #[error("the trailer is corrupt: checksum mismatch")]
     Damaged,
     /// A field of the trailer has an impossible value although its checksum holds.
-    #[error("the trailer's {0} is impossible")]
+    #[error("invalid {0} in the trailer")]
     Malformed(&'static str),
     /// The header within the trailer is none.
-    #[error("the header within the trailer: {0}")]
+    #[error("invalid header in the trailer: {0}")]
     Header(#[from] HeaderError),
     /// Fewer bytes were given than the footer has.
-    #[error("the footer has {needed} bytes, {given} were given")]
+    #[error("incomplete footer: need {needed} bytes, got {given}")]
     Incomplete {
         /// Length of the footer.
         needed: u32,
@@ -59,7 +60,7 @@ pub enum FooterError {
         given: usize,
     },
     /// The blob is stored in more or fewer bytes than its trailer says.
-    #[error("the trailer speaks of {said} stored bytes, there are {found}")]
+    #[error("the trailer declares {said} stored bytes, found {found}")]
     StoredLength {
         /// Length by the trailer.
         said: u64,
@@ -70,10 +71,10 @@ pub enum FooterError {
     #[error("the footer belongs to another blob")]
     OtherBlob,
     /// The payload failed its check.
-    #[error("the footer's payload failed its check")]
+    #[error("the footer payload failed its integrity check")]
     Authentication,
     /// The payload is authentic but not understood.
-    #[error("the footer's payload: {0}")]
+    #[error("invalid footer payload: {0}")]
     Payload(#[from] PayloadError),
 }
 

@@ -1,4 +1,4 @@
-//! What a footer's sealed part says.
+//! Contents of the footer's sealed payload.
 
 use crate::{BlobId, BucketId, ClusterId};
 
@@ -17,13 +17,13 @@ pub const MAX_METADATA_ENTRIES: usize = 512;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PayloadError {
     /// The length before the message, or the padding behind it, is wrong.
-    #[error("its framing is wrong")]
+    #[error("invalid length prefix or padding")]
     Framing,
     /// It is not the message that it should be.
-    #[error("it is not a footer message")]
+    #[error("not a valid footer message")]
     Message,
     /// A field is missing, too long or out of range.
-    #[error("its {0} is missing or out of range")]
+    #[error("{0} is missing or out of range")]
     Field(&'static str),
 }
 

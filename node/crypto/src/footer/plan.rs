@@ -1,4 +1,4 @@
-//! A footer's length before its contents are known.
+//! Computes the footer length before the ETag and checksums are known.
 
 use crate::aead;
 use crate::footer::payload::{
@@ -13,7 +13,7 @@ use crate::frame::{Layout, Sealer, TAG_LEN};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
     /// A field is empty or longer than footers hold.
-    #[error("the footer's {field} has {len} bytes or entries, {min} to {max} are possible")]
+    #[error("footer field {field} has {len} bytes or entries; the allowed range is {min} to {max}")]
     Field {
         /// The field.
         field: &'static str,
@@ -25,17 +25,17 @@ pub enum PlanError {
         max: usize,
     },
     /// All fields together are too long.
-    #[error("the footer would have {0} bytes, {MAX_FOOTER_LEN} are possible")]
+    #[error("the footer would be {0} bytes; the limit is {MAX_FOOTER_LEN}")]
     TooLong(usize),
     /// The results need more room than was reserved: a checksum that was not announced, or an ETag
     /// in the footer of a blob that was not announced to be a body's last.
-    #[error("the results do not fit the length that was reserved for them")]
+    #[error("the ETag and checksums exceed the footer space reserved for them")]
     NotReserved,
     /// A digest does not have its algorithm's length.
     #[error("a {0:?} digest has the wrong length")]
     Digest(ChecksumAlgorithm),
     /// More client bytes than the blob has plaintext.
-    #[error("the footer speaks of {0} client bytes, the blob has fewer")]
+    #[error("the footer's content length of {0} bytes exceeds the blob's plaintext length")]
     ContentLength(u64),
 }
 

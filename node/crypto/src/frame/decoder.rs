@@ -1,4 +1,4 @@
-//! Stored bytes in, verified plaintext out.
+//! Streaming decoder from stored bytes to verified plaintext.
 
 use std::ops::Range;
 
@@ -12,13 +12,13 @@ use crate::frame::{HEADER_LEN, Opener, Position, RangeMap, TAG_LEN};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The stored header is not that of the blob.
-    #[error("blob {blob}: the stored header is not this blob's")]
+    #[error("blob {blob}: the stored header does not match the expected header")]
     Header {
         /// The blob that was to be read.
         blob: BlobId,
     },
     /// A chunk failed its check; nothing of it was released.
-    #[error("blob {blob}: chunk {index} failed its check")]
+    #[error("blob {blob}: chunk {index} failed its integrity check")]
     Chunk {
         /// The blob that was to be read.
         blob: BlobId,
@@ -26,7 +26,7 @@ pub enum DecodeError {
         index: u32,
     },
     /// The bytes ended early.
-    #[error("blob {blob}: the stored bytes end in or before chunk {index}")]
+    #[error("blob {blob}: the stored data is truncated at or before chunk {index}")]
     Truncated {
         /// The blob that was to be read.
         blob: BlobId,
@@ -34,13 +34,13 @@ pub enum DecodeError {
         index: u32,
     },
     /// More bytes came than the range holds.
-    #[error("blob {blob}: more stored bytes than were asked for")]
+    #[error("blob {blob}: received more stored bytes than requested")]
     Trailing {
         /// The blob that was to be read.
         blob: BlobId,
     },
     /// The decoder failed earlier and was not resumed from another source.
-    #[error("blob {blob}: reading went on after an error")]
+    #[error("blob {blob}: decoder used after an error")]
     AfterFailure {
         /// The blob that was to be read.
         blob: BlobId,

@@ -1,4 +1,4 @@
-//! Plaintext in, stored bytes out.
+//! Streaming encoder from plaintext to stored bytes.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -19,7 +19,7 @@ pub enum EncodeError {
     #[error(transparent)]
     Layout(#[from] LayoutError),
     /// More plaintext came than was announced.
-    #[error("blob {blob}: more than the announced {announced} plaintext bytes")]
+    #[error("blob {blob}: plaintext exceeds the declared length of {announced} bytes")]
     Overrun {
         /// The blob.
         blob: BlobId,
@@ -27,7 +27,7 @@ pub enum EncodeError {
         announced: u64,
     },
     /// Less plaintext came than was announced.
-    #[error("blob {blob}: {missing} of the announced {announced} plaintext bytes are missing")]
+    #[error("blob {blob}: {missing} of the declared {announced} plaintext bytes are missing")]
     Underrun {
         /// The blob.
         blob: BlobId,
@@ -53,7 +53,7 @@ pub enum EncodeError {
         source: aead::Error,
     },
     /// The encoder failed earlier and was used again.
-    #[error("blob {blob}: writing went on after an error")]
+    #[error("blob {blob}: encoder used after an error")]
     AfterFailure {
         /// The blob.
         blob: BlobId,

@@ -1,4 +1,4 @@
-//! The 32 bytes at the start of every blob.
+//! The 32-byte blob header.
 
 use crate::BlobId;
 use crate::frame::ChunkSize;
@@ -55,13 +55,13 @@ pub struct Header {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
     /// The magic is missing.
-    #[error("these bytes are not the start of a blob")]
+    #[error("not a blob header")]
     Magic,
     /// Written by a later release.
-    #[error("frame version {0} is not known to this release")]
+    #[error("frame version {0} is not supported by this release")]
     Version(u8),
     /// No such suite.
-    #[error("suite {0} is not known to this release")]
+    #[error("suite {0} is not supported by this release")]
     Suite(u8),
     /// Outside the permitted chunk sizes.
     #[error("chunk size 2^{0} is outside 2^12 to 2^20")]

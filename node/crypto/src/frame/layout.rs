@@ -1,4 +1,4 @@
-//! Where plaintext bytes lie within a stored blob.
+//! Maps plaintext offsets to offsets in the stored blob.
 
 use std::ops::Range;
 

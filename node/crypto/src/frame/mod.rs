@@ -1,8 +1,7 @@
-//! The frame around a blob's bytes: header, chunks, and the arithmetic between plaintext and
-//! stored offsets.
+//! Blob framing: header, chunks, and the mapping between plaintext and stored offsets.
 //!
-//! Both suites share one geometry: each chunk of plaintext is followed by 16 bytes that only the
-//! right chunk at the right place of the right blob can carry.
+//! Both suites use the same layout: each chunk is followed by a 16-byte tag that binds its contents to its position
+//! and blob.
 
 mod codec;
 mod decoder;

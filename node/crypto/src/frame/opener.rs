@@ -1,4 +1,4 @@
-//! What may seal a blob, what may open it, and what the metadata keeps so that it stays openable.
+//! Key handles for sealing and opening a blob, and the key material stored in the metadata to open it later.
 
 use std::fmt;
 

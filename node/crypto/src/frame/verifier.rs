@@ -16,7 +16,7 @@ pub enum VerifyError {
     #[error(transparent)]
     Footer(#[from] FooterError),
     /// More or fewer bytes than a blob of this length has.
-    #[error("{found} bytes are stored where {expected} are expected")]
+    #[error("found {found} stored bytes, expected {expected}")]
     Length {
         /// Stored bytes that were fed.
         found: u64,

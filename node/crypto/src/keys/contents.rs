@@ -1,4 +1,4 @@
-//! All that the cluster stores about its keys. Nothing in it is secret.
+//! Keyring contents: the key metadata and wrapped keys that the cluster stores. None of it is secret.
 
 use std::collections::{HashMap, HashSet};
 
@@ -82,22 +82,22 @@ pub struct KeyEntry {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ContentsError {
     /// Versions count from 1.
-    #[error("a version is zero")]
+    #[error("key version 0 is invalid; versions start at 1")]
     VersionZero,
     /// A master version stands there twice.
-    #[error("master key version {} stands there twice", .0.0)]
+    #[error("duplicate master key version {}", .0.0)]
     DuplicateMaster(MasterVersion),
     /// A master version that something names is missing.
-    #[error("master key version {} is named but missing", .0.0)]
+    #[error("master key version {} is referenced but missing", .0.0)]
     MissingMaster(MasterVersion),
     /// A bucket stands there twice.
-    #[error("bucket {} stands there twice", .0.0)]
+    #[error("duplicate bucket {}", .0.0)]
     DuplicateBucket(BucketId),
     /// A bucket key version stands there twice.
-    #[error("bucket key {0} stands there twice")]
+    #[error("duplicate bucket key {0}")]
     DuplicateKey(KeyRef),
     /// A bucket's active key is missing or another bucket's.
-    #[error("the active key {key} of bucket {} is missing or another bucket's", .bucket.0)]
+    #[error("the active key {key} of bucket {} is missing or belongs to another bucket", .bucket.0)]
     ActiveKey {
         /// The bucket.
         bucket: BucketId,

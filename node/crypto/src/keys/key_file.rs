@@ -42,7 +42,7 @@ pub enum KeyFileError {
         mode: u32,
     },
     /// Neither 32 bytes nor their base64.
-    #[error("key file {} holds neither 32 raw bytes nor the base64 of 32 bytes", .0.display())]
+    #[error("key file {} must contain 32 raw bytes or 32 base64-encoded bytes", .0.display())]
     Format(PathBuf),
     /// A key that nobody drew.
     #[error("key file {}: {source}", .path.display())]

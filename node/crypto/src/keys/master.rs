@@ -1,4 +1,4 @@
-//! The master key: wraps bucket keys, proves itself, authenticates keyrings.
+//! The master key: wraps bucket keys, provides a key check value and authenticates keyrings.
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
@@ -24,7 +24,7 @@ pub struct KeyCheck(pub WrappedKey);
 
 /// The key is not the one that the check was made for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("this key is not master key version {}", .0.0)]
+#[error("the key does not match master key version {}", .0.0)]
 pub struct CheckFailed(pub MasterVersion);
 
 /// Shows that its maker held a master key version when it saw a certain context. Public.

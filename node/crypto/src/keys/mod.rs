@@ -1,7 +1,7 @@
-//! From where a master key comes to how a blob's data key is kept.
+//! The key hierarchy, from master key providers to wrapped data keys.
 //!
-//! Every HKDF here is salted with the encryption domain id and names its purpose, the versions and
-//! the ids it is for, so a key wrapped for one place unwraps at no other.
+//! Every HKDF call is salted with the encryption domain id and bound to its purpose, versions and ids, so a key
+//! wrapped in one context cannot be unwrapped in another.
 
 mod contents;
 mod key_file;
@@ -37,7 +37,7 @@ pub enum Error {
     #[error("bucket key {0} is unknown")]
     UnknownVersion(KeyRef),
     /// The bucket key is wrapped by a master key that this node does not have.
-    #[error("bucket key {key} is locked: master key version {} is not configured here", .master.0)]
+    #[error("bucket key {key} is locked: master key version {} is not configured on this node", .master.0)]
     Locked {
         /// The bucket key.
         key: KeyRef,
@@ -45,10 +45,10 @@ pub enum Error {
         master: MasterVersion,
     },
     /// The right master key does not unwrap the bucket key.
-    #[error("bucket key {0} is damaged: its master key does not unwrap it")]
+    #[error("bucket key {0} is corrupt: it cannot be unwrapped with its master key")]
     Damaged(KeyRef),
     /// The blob was sealed in another encryption domain.
-    #[error("blob {blob} belongs to encryption domain {found}, this is {ours}")]
+    #[error("blob {blob} belongs to encryption domain {found}, expected {ours}")]
     OtherDomain {
         /// The blob.
         blob: BlobId,
@@ -58,7 +58,7 @@ pub enum Error {
         ours: DomainId,
     },
     /// The bucket key does not unwrap the data key: descriptor and blob do not belong together.
-    #[error("the data key of blob {blob} does not unwrap under bucket key {key}")]
+    #[error("failed to unwrap the data key of blob {blob} with bucket key {key}")]
     DataKey {
         /// The blob.
         blob: BlobId,

@@ -1,4 +1,4 @@
-//! The keyring object: keyring contents as they lie on a backend.
+//! The keyring object: the format of the keyring as stored on a backend.
 //!
 //! ```text
 //!  0  8  "HOLDKEYS"
@@ -35,28 +35,28 @@ const CHECKSUM_LEN: usize = 16;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyringError {
     /// These bytes are no keyring object.
-    #[error("these bytes are no keyring object")]
+    #[error("not a keyring object")]
     NotAKeyring,
     /// Written by a later release.
-    #[error("keyring version {0} is not known to this release")]
+    #[error("keyring version {0} is not supported by this release")]
     Version(u8),
     /// The checksum does not hold.
-    #[error("the keyring object is damaged")]
+    #[error("the keyring object is corrupt")]
     Damaged,
     /// The checksum holds but a field is impossible.
     #[error("the keyring object is malformed")]
     Malformed,
     /// The contents contradict themselves.
-    #[error("the keyring's contents: {0}")]
+    #[error("invalid keyring contents: {0}")]
     Contents(#[from] ContentsError),
     /// More than a keyring object may hold.
-    #[error("the keyring object would have {0} bytes, {MAX_KEYRING_LEN} are possible")]
+    #[error("the keyring object would be {0} bytes; the limit is {MAX_KEYRING_LEN}")]
     TooLong(usize),
     /// None of the configured keys is the master key that authenticates the object.
-    #[error("none of the given keys is master key version {}, which authenticates the keyring", .0.0)]
+    #[error("none of the given keys matches master key version {}, which authenticates the keyring", .0.0)]
     NoMasterKey(MasterVersion),
     /// The master key says that the object was altered.
-    #[error("the keyring object was altered: its authentication fails")]
+    #[error("the keyring object failed authentication: it has been modified")]
     Authentication,
     /// The object holds wrapped keys but nothing authenticates it, or one that must be
     /// authenticated was to be taken without.

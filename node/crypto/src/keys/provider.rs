@@ -1,4 +1,4 @@
-//! Where master keys come from.
+//! Master key providers.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -13,10 +13,10 @@ use crate::secret::WeakKey;
 #[derive(Debug, thiserror::Error)]
 pub enum ProviderError {
     /// The configured text is not the base64 of 32 bytes.
-    #[error("the inline master key is not the base64 of 32 bytes")]
+    #[error("the inline master key must be 32 base64-encoded bytes")]
     Inline,
     /// The configured key was not drawn at random.
-    #[error("the inline master key: {0}")]
+    #[error("invalid inline master key: {0}")]
     Weak(#[from] WeakKey),
     /// The key file cannot be used.
     #[error(transparent)]

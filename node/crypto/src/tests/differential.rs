@@ -1,4 +1,4 @@
-//! The two libraries against each other.
+//! Differential tests of the two cryptography libraries.
 
 use aws_lc_rs::hkdf;
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! `docs/reference/blob-format.md` against the code.
+//! Checks `docs/reference/blob-format.md` against the code.
 
 use std::fs;
 

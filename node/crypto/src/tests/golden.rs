@@ -1,8 +1,8 @@
-//! Files of `tests/golden`, byte for byte: a change of any stored format fails here. The Python
-//! reader under `docs/reference` reads the same files.
+//! Golden tests: compare output with `tests/golden` byte for byte, so any change to a stored format fails. The
+//! Python reader in `docs/reference` reads the same files.
 //!
-//! They are written anew by `cargo test -p node-crypto write_golden_files -- --ignored`, which only
-//! a new format version justifies: everything that was ever stored must stay readable.
+//! Regenerate them with `cargo test -p node-crypto write_golden_files -- --ignored`, and only for a new format
+//! version: all data ever stored must stay readable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -1,4 +1,4 @@
-//! Tests that need what the crate does not show: fixed data keys, the other AEAD, bare primitives.
+//! Tests that need crate internals: fixed data keys, the second AEAD implementation, raw primitives.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Footers that are authentic but not what this release writes, and bytes that are no footer.
+//! Tests of malformed footers, and of authentic footers that this release would not write.
 
 use proptest::prelude::*;
 

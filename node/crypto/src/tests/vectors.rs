@@ -1,4 +1,4 @@
-//! Published vectors against the primitives that the formats are built from.
+//! Checks the cryptographic primitives against published test vectors.
 
 use aes_kw::{KeyInit, KwpAes256};
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrapPadded};

@@ -1,4 +1,4 @@
-//! What the tests of this crate share: a keyring, footers, whole blobs in memory.
+//! Shared test fixtures: a keyring, footers and in-memory blobs.
 
 #![allow(
     dead_code,
