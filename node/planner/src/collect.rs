@@ -1,4 +1,4 @@
-//! What of the dead may be deleted now (DESIGN 3.7).
+//! Garbage collection planning: selects the unreferenced data that is safe to delete now.
 
 use std::collections::BTreeSet;
 
@@ -8,11 +8,10 @@ use raft_types::limits::CONFIRM_ROWS;
 use raft_types::records::{BackupsRecord, GarbageRecord};
 use raft_types::{BackendId, MillisUtc, RowId};
 
-/// Parts, blobs or outcomes that one step of a release takes: with the rows that each writes it stays
-/// under the bound of a command.
+/// Maximum parts, blobs or outcomes per reclaim step. Keeps the rows written within the limit of one command.
 const RELEASE_STEP: u32 = 100;
 
-/// A moment at which the executing process saw what had been applied by then.
+/// An observation of the applied log index by the executing process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sighting {
     /// The index that was applied.
@@ -21,24 +20,25 @@ pub struct Sighting {
     pub ago: u64,
 }
 
-/// What running reads still allow.
+/// Limits on what garbage collection may delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Horizon<'a> {
-    /// What died at or before this index is needed by no read of any open session.
+    /// No read of any open session needs data that became unreferenced at or before this index.
     pub index: u64,
     /// Wall clock of this node.
     pub now: MillisUtc,
-    /// How long the dead are kept at least, in milliseconds.
+    /// Minimum retention of unreferenced data, in milliseconds.
     pub min_age: u64,
-    /// After how long they are deleted although a read still runs, in milliseconds.
+    /// Age after which unreferenced data is deleted even if a read is still running, in milliseconds.
     pub max_age: u64,
-    /// For how long a backup is kept whole, in milliseconds: what died after it is not deleted meanwhile.
+    /// How long a backup stays restorable, in milliseconds. Data that became unreferenced after it is kept for this
+    /// long.
     pub backup_hold: u64,
     /// What this process saw applied, by rising index.
     pub sightings: &'a [Sighting],
 }
 
-/// Why something dead is not deleted yet.
+/// Counts of unreferenced rows that cannot be deleted yet, by reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Held {
     /// Rows that a running read may still need.
@@ -54,9 +54,9 @@ pub struct Held {
 pub struct CollectPlan {
     /// What to delete now.
     pub batch: Vec<(GarbageKey, GarbageRecord)>,
-    /// What of the rows that were looked at is held back.
+    /// The scanned rows that cannot be deleted yet.
     pub held: Held,
-    /// Where to look on in this turn; absent when nothing more is likely to be due.
+    /// Where to continue in this pass; `None` when nothing more is likely to be due.
     pub next: Option<GarbageKey>,
 }
 
@@ -82,12 +82,12 @@ impl Horizon<'_> {
     fn judge(&self, died: u64, since: MillisUtc) -> Verdict {
         let seen = self.seen(died);
         let told = self.now.0.checked_sub(since.0);
-        // What is stamped in the future tells nothing of its age: the clock of some node was there and came
-        // back, and the replicated time waits for it.
+        // A timestamp in the future gives no age: some node's clock jumped forward and back, and cluster time stalls
+        // until it catches up.
         if told.unwrap_or(seen) < self.min_age {
             return Verdict::HeldByAge;
         }
-        // A clock that jumped forward must not end what reads still hold.
+        // A forward clock jump must not expire data that reads still need.
         let held = told.map_or(seen, |told| told.min(seen));
         if died > self.index && held < self.max_age {
             return Verdict::HeldByReads;
@@ -95,7 +95,7 @@ impl Horizon<'_> {
         Verdict::Due
     }
 
-    /// The index after which nothing is deleted, for the sake of the backups; none where they are too old.
+    /// The index after which garbage is kept for backups; `None` if all backups are too old.
     fn kept_after(&self, backups: &BackupsRecord) -> Option<u64> {
         let marks = backups.begun.iter().chain(&backups.completed);
         let young = marks.filter(|mark| {
@@ -105,15 +105,15 @@ impl Horizon<'_> {
         young.map(|mark| mark.index).min()
     }
 
-    /// For how long this process has known at least that `index` is applied.
+    /// A lower bound on how long this process has known that `index` is applied.
     fn seen(&self, index: u64) -> u64 {
         let first = self.sightings.partition_point(|sighting| sighting.index < index);
         self.sightings.get(first).map_or(0, |sighting| sighting.ago)
     }
 }
 
-/// The attempts to delete next from a backend, oldest first, of those after the row `after`. So what could
-/// not be deleted in this turn is passed over and does not hold up what died later.
+/// Plans the next attempts to delete from a backend, oldest first, starting after the row `after`. Rows whose
+/// deletion failed in this pass are thus skipped and do not block newer garbage.
 ///
 /// # Errors
 /// The view could not be read.
@@ -140,7 +140,7 @@ pub fn plan_garbage(
             Verdict::HeldByBackup => plan.held.by_backup += 1,
         }
     }
-    // Rows stand by death: after a page of which nothing is due, hardly anything will be.
+    // Rows are ordered by when they became garbage, so after a page with nothing due, later pages rarely have any.
     if more && !plan.batch.is_empty() {
         plan.next = last;
     }

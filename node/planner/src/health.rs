@@ -1,11 +1,11 @@
-//! How a backend is, as one node sees it.
+//! Backend health as seen by one node.
 
 use std::time::Duration;
 
 /// Whether a backend can be expected to answer; best first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Availability {
-    /// Nothing speaks against it.
+    /// No recent failures.
     #[default]
     Up,
     /// It has just failed, here or on another node. It is used after the others.

@@ -1,8 +1,8 @@
-//! Pure decisions: where a body goes, in which order replicas are read, what may be collected and
-//! swept now, and what is held back and why.
+//! Pure planning functions: replica placement, read order, repair, garbage collection and sweeps, including the
+//! reasons why work is deferred.
 //!
-//! Every function looks at an immutable view and at numbers that are handed in, and returns a bounded
-//! plan that leaves its executor no choice. May not: IO, a clock, randomness, a configuration.
+//! Each function takes an immutable view and explicit parameters and returns a bounded plan that fully determines
+//! the executor's actions. The crate must not use I/O, clocks, randomness or configuration.
 
 mod collect;
 mod health;

@@ -1,4 +1,4 @@
-//! Where new replicas go, those of requests and of jobs alike.
+//! Placement of new replicas, for both client requests and jobs.
 
 use raft_types::BackendId;
 use raft_types::records::BackendState;
@@ -25,7 +25,7 @@ pub enum Precedence {
     Health,
 }
 
-/// A failure domain: backends that bear the same one may be lost together.
+/// A failure domain: backends in the same domain may be lost together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Domain(pub u32);
 
@@ -34,7 +34,7 @@ pub struct Domain(pub u32);
 pub struct Candidate {
     /// The backend.
     pub backend: BackendId,
-    /// Where it stands in its life.
+    /// Its lifecycle state.
     pub state: BackendState,
     /// Whether it can be expected to take a write.
     pub availability: Availability,
@@ -42,7 +42,7 @@ pub struct Candidate {
     pub rank: u32,
     /// Its failure domain.
     pub domain: Domain,
-    /// Bytes that it holds, dead ones included (M15).
+    /// Bytes stored on the backend, including unreferenced data that is not deleted yet.
     pub used: u64,
     /// Bytes that it may hold.
     pub quota: Option<u64>,

@@ -1,4 +1,4 @@
-//! In which order the replicas of a blob are tried.
+//! The order in which a read tries the replicas of a blob.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use raft_types::records::{Replica, ReplicaState};
 
 use crate::health::{Availability, Health};
 
-/// Latencies below this are equal, and above it those between the same two of its doublings: noise moves no reads.
+/// Latencies below this count as equal. Higher ones are bucketed by powers of two, so noise does not reorder reads.
 const FAST: Duration = Duration::from_millis(10);
 
 /// Sorts replicas, best first. Those on backends that are down come last. Before them: present ones before those in

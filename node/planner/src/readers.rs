@@ -1,13 +1,13 @@
-//! How far all reads of the cluster have come (DESIGN 3.7, H5).
+//! The cluster-wide read watermark, which keeps garbage collection from deleting data that a running read may need.
 
 use std::collections::BTreeMap;
 
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::SessionId;
 
-/// The index such that no read of any open session needs what died at or before it. `reported` is how far the
-/// reads of each session had come when its node said so last: that only rises. A session that has said
-/// nothing counts with its opening, which its first read is not older than.
+/// Returns an index such that no read of any open session needs data that became unreferenced at or before it.
+/// `reported` holds each session's last reported read watermark, which only increases. A session that has not
+/// reported counts with the index at which it was opened, since none of its reads can be older.
 ///
 /// # Errors
 /// The view could not be read.

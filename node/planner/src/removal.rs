@@ -1,4 +1,4 @@
-//! What stands between a draining backend and its removal (DESIGN 3.5, C7).
+//! Conditions that block the removal of a draining backend.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,15 +11,15 @@ use raft_types::{BackendId, IncarnationCounter, MillisUtc, SessionId};
 /// Something that still refers to a backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
-    /// So many copies lie there.
+    /// This many replicas are stored on the backend.
     Replicas(u64),
-    /// So many attempts wait for their deletion.
+    /// This many attempts are awaiting deletion.
     Garbage(u64),
     /// It holds a copy of the keyring.
     Keyring,
-    /// This session has an epoch from before the drain that may still bring a copy.
+    /// This session has an epoch from before the drain that may still add a replica.
     Session(SessionId),
-    /// This earlier life may have left something there that an operator looks for.
+    /// This earlier incarnation may have left data on the backend that an operator still needs.
     Quarantine(IncarnationCounter),
 }
 
@@ -84,14 +84,15 @@ pub fn remaining_time(drain: &Drain, left: &BackendCounters, now: MillisUtc) -> 
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Replicas(count) => write!(f, "{count} copies still lie there"),
-            Self::Garbage(count) => write!(f, "{count} attempts wait for their deletion"),
-            Self::Keyring => f.write_str("the keyring is not written elsewhere yet"),
+            Self::Replicas(count) => write!(f, "{count} replicas are still stored on the backend"),
+            Self::Garbage(count) => write!(f, "{count} attempts are awaiting deletion"),
+            Self::Keyring => f.write_str("the keyring has not been moved to other backends yet"),
             Self::Session(session) => write!(
                 f,
-                "session {session} may still write there: an upload is under way, or its node is down"
+                "session {session} may still write to the backend: an upload is in progress, or its \
+                 node is down"
             ),
-            Self::Quarantine(life) => write!(f, "life {life} of the cluster is in quarantine"),
+            Self::Quarantine(life) => write!(f, "cluster incarnation {life} is in quarantine"),
         }
     }
 }

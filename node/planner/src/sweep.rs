@@ -1,4 +1,4 @@
-//! Which sealed epochs are to be swept, and which may be forgotten (DESIGN 3.5).
+//! Sweep planning: selects the fenced epochs to sweep and those whose rows can be dropped.
 
 use std::collections::BTreeMap;
 
@@ -40,8 +40,8 @@ pub enum SweepReach {
     Epoch,
     /// Every epoch of its life that has ended, forgotten ones too.
     EndedEpochs,
-    /// Everything of its life, and of lives that branched off it of which the state has never heard: two restores of
-    /// one backup do not know of each other.
+    /// Everything from its incarnation, and from branched incarnations unknown to the metadata: two restores of one
+    /// backup do not know of each other.
     Lives {
         /// The next life of which the state has heard.
         until: IncarnationCounter,
@@ -55,8 +55,8 @@ pub struct SecondSweeps<'a> {
     pub now: MillisUtc,
     /// How long after the first, in milliseconds.
     pub after: u64,
-    /// How long this process has known that an epoch was swept first on this backend, in milliseconds of the
-    /// monotonic clock: asked where the first sweep is stamped in the future (C6).
+    /// Milliseconds on the monotonic clock since this process learned of the epoch's first sweep on this backend.
+    /// Used when the first sweep's timestamp is in the future because of a wrong clock.
     pub known: &'a BTreeMap<EpochId, u64>,
 }
 
@@ -148,7 +148,7 @@ fn reach_of(tables: &impl ReadTables, epoch: &EpochRecord) -> Result<Option<Swee
     if !epoch.whole_life {
         return Ok(Some(SweepReach::Epoch));
     }
-    // The quarantine of the present life, which none follows, is ended by nobody.
+    // The current incarnation has no successor, so its quarantine is never ended.
     let next = life_after(tables, epoch.incarnation)?;
     Ok(next.map(|until| SweepReach::Lives { until }))
 }

@@ -1,4 +1,4 @@
-//! Tables with the rows that a test names.
+//! Test helper that builds tables from given rows.
 
 use raft_machine::MemoryTables;
 use raft_types::Record;

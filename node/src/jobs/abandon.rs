@@ -1,4 +1,4 @@
-//! Forgets what lies on an abandoned backend, without a request to it (C7).
+//! Drops the metadata of data stored on an abandoned backend, without contacting the backend.
 
 use raft_machine::queries;
 use raft_types::commands::{AbandonReplicas, ConfirmDeleted};

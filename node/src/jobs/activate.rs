@@ -1,4 +1,4 @@
-//! Lets a backend take replicas once every open session has read its identity (DESIGN 3.4).
+//! Activates a backend for new replicas once every open session has read its identity.
 
 use std::time::Duration;
 

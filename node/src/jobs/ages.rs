@@ -1,4 +1,5 @@
-//! How long this process has known what was applied: ages that no clock on a wall can distort (C6).
+//! Tracks how long ago this process saw log entries applied. Uses the monotonic clock, so wall clock jumps cannot
+//! distort ages.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
@@ -9,8 +10,8 @@ use raft_types::{BackendId, EpochId};
 
 use super::millis;
 
-/// Sightings that are kept. When there are more, every other one is dropped: what lies between two is taken
-/// for as young as the later one, so dropping some makes ages shorter and never longer.
+/// Maximum number of sightings kept. Beyond it, every other one is dropped. An index between two sightings gets the
+/// age of the later one, so dropping can only underestimate ages.
 const SIGHTINGS: usize = 1_024;
 
 /// What was seen when.

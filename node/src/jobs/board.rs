@@ -1,6 +1,7 @@
-//! What the leader's jobs do and hold back, for people.
+//! Job status registry: progress and deferred work of the leader's jobs, for operators.
 //!
-//! Kept in memory and passed on with the node's report: a status that changes at every turn does not belong in the log.
+//! The status changes on every pass, so it is kept in memory and sent with the node report instead of through the
+//! Raft log.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -16,8 +17,8 @@ use crate::node_report::JobReport;
 /// Different reasons that one pass keeps: they travel in a report twice a second.
 const REASONS: usize = 8;
 
-/// Turns that a job leaves out at most on a backend where it keeps failing: five minutes by default. A provider that
-/// refuses deletes opens no breaker, and bills every try.
+/// Maximum number of passes that a job skips on a backend where it keeps failing: five minutes by default. A
+/// provider that rejects deletes does not open the circuit breaker, and bills every try.
 const LONGEST_REST: u32 = 31;
 
 type Lane = (Job, Option<BackendId>);
@@ -91,7 +92,7 @@ impl Board {
         }
     }
 
-    /// Whether `requested` is more than was followed before. That ends the job's rests.
+    /// Whether `requested` exceeds the number of run requests handled so far. If so, resets the job's backoff.
     pub(super) fn follow_runs(&self, job: Job, requested: u64) -> bool {
         if self.runs.lock().insert(job, requested).unwrap_or(0) >= requested {
             return false;
@@ -159,7 +160,7 @@ impl Pass {
     /// Logs and counts a failure, and shows it.
     pub(super) fn fail(&self, error: &JobError) {
         error.report(self.lane.0.name());
-        let failure = format!("failed, and is tried again: {}", chain(error));
+        let failure = format!("failed, will retry: {}", chain(error));
         self.update(|status| status.failure = Some(failure));
     }
 

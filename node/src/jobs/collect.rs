@@ -1,4 +1,4 @@
-//! Deletes what died: attempts in `garbage`, contents in `release`, results of old uploads.
+//! Garbage collection: deletes attempts in `garbage`, reclaims contents in `release` and expires old upload results.
 
 use node_backend::{BackendKey, ProviderVersion, Target, TargetKind};
 use node_planner::{CollectPlan, Held, Horizon, Sighting, held_releases, plan_garbage, plan_release};
@@ -275,13 +275,13 @@ fn show_held(pass: &Pass, held: Held, stuck: usize) {
         (held.by_age, "younger than garbage.min_age"),
         (
             held.by_reads,
-            "a read may need them, or a node with an open session is not heard of",
+            "a running read may need them, or a node with an open session is not reporting",
         ),
         (
             held.by_backup,
-            "the newest backup needs them, until the next one or garbage.backup_hold",
+            "needed by the newest backup, until the next backup or until garbage.backup_hold expires",
         ),
-        (stuck, "their rows break an invariant: see `admin incidents`"),
+        (stuck, "their rows violate an invariant: see `admin incidents`"),
     ];
     for (count, reason) in reasons.into_iter().filter(|(count, _)| *count > 0) {
         pass.hold(reason, count as u64);

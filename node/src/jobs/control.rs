@@ -1,4 +1,4 @@
-//! What steers the leader's jobs and outlives it: pauses, requests to run, cursors.
+//! Job control state that survives leader changes: pauses, run requests and cursors.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const LOOK_FOR_REQUESTS: Duration = Duration::from_millis(250);
 pub(crate) enum Job {
     /// Deletes the attempts in `garbage`.
     Collect,
-    /// Takes dead contents apart.
+    /// Reclaims the rows of unreferenced contents.
     Release,
     /// Deletes what no row refers to in sealed epochs.
     Sweep,
@@ -124,7 +124,7 @@ impl Shared {
             .map(drop)
     }
 
-    /// Executes a command; `false` where its rows are not as they were seen any more.
+    /// Executes a command. Returns `false` if its rows have changed since they were read.
     pub(super) async fn compare_and_set(&self, command: Command) -> Result<bool, JobError> {
         let name = command.name();
         match self.metadata.execute(command).await? {
@@ -141,12 +141,12 @@ impl Shared {
         self.itself.board.begin(job, backend)
     }
 
-    /// Whether a job may go by this node's clock (C6). Where not, that is shown.
+    /// Whether a job may rely on this node's clock. If not, the job status shows the reason.
     pub(super) fn may_go_by_clock(&self, job: Job, backend: Option<BackendId>) -> bool {
         let tells_time = self.metadata.tells_time();
         if !tells_time {
             self.begin_pass(job, backend)
-                .hold("the leader's clock does not agree with the others", 0);
+                .hold("the leader's clock disagrees with the other clocks", 0);
         }
         tells_time
     }

@@ -1,9 +1,9 @@
-//! Frees the bytes of attempts, also where the provider keeps versions and nobody has learnt theirs (H2).
+//! Deletes attempts, including those on versioned buckets whose version id is unknown.
 //!
-//! A put whose answer was lost may have made a version. A delete that names none would only hide it behind a marker,
-//! and the bytes would be billed although the quota has them back. So the versions of such a key are listed.
-//! All that was stored before versioning was switched on, or while it was suspended, is of this kind, so one listing
-//! serves as many keys as it can.
+//! A put whose response was lost may have created a version. Deleting without a version id would only add a delete
+//! marker, and the provider would keep billing for bytes that the quota counts as free. The versions of such a key
+//! are therefore listed first. This also applies to all data stored before versioning was enabled or while it was
+//! suspended, so each listing covers as many keys as possible.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,7 @@ pub(super) async fn delete_attempts(
         owners.resize(targets.len(), place);
     }
     if targets.is_empty() && gone.contains(&true) {
-        // An empty listing says something only of a place that is ours. A delete would have checked that.
+        // An empty listing is only meaningful if the backend's identity matches. A delete would have checked that.
         attached.confirm_identity().await?;
     }
     for (targets, owners) in targets

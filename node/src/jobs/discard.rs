@@ -1,4 +1,4 @@
-//! Gives up the attempts of requests that ended without a commit.
+//! Discards the attempts of requests that ended without a commit.
 
 use raft::ExecuteError;
 use raft_types::commands::GiveUpAttempts;
@@ -43,7 +43,7 @@ impl Shared {
         let session = self.metadata.session();
         let attempts: Vec<BlobAttempt> = batch
             .iter()
-            // Those of a sealed session are the sweep's, and no other session may speak for them.
+            // Attempts of a fenced session are left to the sweep; no other session may discard them.
             .filter(|discarded| discarded.session() == session.id())
             .map(|discarded| discarded.attempt.clone())
             .collect();
@@ -53,17 +53,17 @@ impl Shared {
         let give_up = GiveUpAttempts { attempts };
         let executed = session.execute(Command::GiveUpAttempts(give_up)).await;
         if let Err(ExecuteError::Unknown { number }) = executed {
-            // Settling its number hands them over. Under another one they could be given up again after their
-            // deletion, and be taken off their reservation twice.
+            // Settling the command's number discards the attempts. Resending under a new number could discard them
+            // again after their deletion and subtract them from their reservation twice.
             session.settled(number).await;
             return Ok(());
         }
         match executed? {
             Outcome::Done => Ok(()),
-            // An attempt is live that should not be. Apply has handed over all others and left an
-            // incident; to say it again would change nothing.
+            // An attempt is unexpectedly live. The state machine has discarded all others and recorded an incident,
+            // so a retry would change nothing.
             Outcome::Rejected(rejection) => {
-                tracing::error!(?rejection, "attempts to be given up were refused");
+                tracing::error!(?rejection, "the command to discard attempts was rejected");
                 Ok(())
             }
             outcome => Err(JobError::Unexpected {

@@ -1,5 +1,5 @@
-//! Ends drains (DESIGN 3.5, C7). The copies are moved by `replicate` and their bytes deleted by `collect`; here every
-//! node lets go of the backend, and the leader sweeps it a last time and removes it.
+//! Completes drains. `replicate` moves the replicas and `collect` deletes their data. This job makes every node stop
+//! using the backend; the leader then runs a final sweep and removes it.
 
 use node_backend::identity::Verdict;
 use node_planner::{SealedEpochs, SweepReach, SweepTask, obstacles};
@@ -97,7 +97,7 @@ impl Shared {
             .get(backend)
             .filter(|_| self.backends.is_usable(backend))
         else {
-            pass.hold("the leader cannot use the backend for its last sweep", 0);
+            pass.hold("the leader cannot use the backend for its final sweep", 0);
             return Ok(());
         };
         let sealed = SealedEpochs::read(&self.metadata.local())?;
@@ -107,7 +107,7 @@ impl Shared {
         };
         let outstanding: Vec<_> = sealed.outstanding(backend).map(last).collect();
         if !self.sweep_last(&attached, stopped).await? {
-            pass.hold("the last sweep is repeated until it finds nothing", 0);
+            pass.hold("repeating the final sweep until it finds nothing", 0);
             return Ok(());
         }
         // A backend that returns to use needs its second sweeps and its identity.
@@ -132,7 +132,8 @@ impl Shared {
         }
     }
 
-    /// Makes the drain final. Says whether it is still the one that was swept for, neither begun anew nor given up.
+    /// Makes the drain irreversible. Returns whether it is still the drain that was swept for, neither restarted nor
+    /// cancelled.
     async fn rule_out_return(&self, backend: BackendId, swept: &BackendRecord) -> Result<bool, JobError> {
         let goal = DrainGoal::Vacate;
         if !swept.is_past_return() {
@@ -147,8 +148,9 @@ impl Shared {
         Ok(row.is_some_and(|row| row.state_index == swept.state_index && row.drain_goal() == Some(goal)))
     }
 
-    /// One sweep that stands for all that are outstanding, and covers forgotten epochs too: nobody will look there
-    /// again. Counts only if it finds nothing, since a backend may acknowledge a delete and keep the bytes.
+    /// The final sweep. It replaces all outstanding sweeps and also covers forgotten epochs, because the backend is
+    /// never listed again. It counts only if it finds nothing, since a backend may acknowledge a delete and keep the
+    /// data.
     async fn sweep_last(
         &self,
         attached: &AttachedBackend,
@@ -188,7 +190,8 @@ impl Shared {
             to: BackendState::Removed,
         };
         if self.compare_and_set(Command::SetBackendState(remove)).await? {
-            tracing::warn!(backend = %row.name, abandoned = row.is_abandoned(), "a backend was removed; its second sweeps are waived");
+            tracing::warn!(backend = %row.name, abandoned = row.is_abandoned(), "backend removed; skipping its \
+                second sweeps");
         }
         Ok(())
     }

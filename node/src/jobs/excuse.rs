@@ -1,5 +1,6 @@
-//! Lets a new bucket key take effect without the nodes that are away (H9): the first upload into a bucket
-//! must not wait for a node that is down. It proves the key at its next session, or is not ready.
+//! Activates a new bucket key without waiting for unreachable nodes, so that a node that is down does not block the
+//! first upload to a bucket. A skipped node must prove that it can unwrap the key in its next session to become
+//! ready.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -71,7 +72,8 @@ impl Shared {
             });
             match self.metadata.execute(activate).await? {
                 Outcome::Done => {
-                    tracing::info!(bucket = %place.bucket, ?silent, "a key takes effect without nodes that are away");
+                    tracing::info!(bucket = %place.bucket, ?silent, "activated a bucket key without waiting for \
+                        unreachable nodes");
                 }
                 // The keyring does not hold it yet, or somebody else was faster.
                 Outcome::Rejected(_) => {}

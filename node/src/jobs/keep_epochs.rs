@@ -1,4 +1,4 @@
-//! Closes and seals the epochs of this session as they are used up.
+//! Closes and fences this session's epochs when they are used up.
 
 use tokio::sync::watch;
 

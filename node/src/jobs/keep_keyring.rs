@@ -1,4 +1,4 @@
-//! Keeps the keyring on the backends that of the state's keys.
+//! Job that keeps the keyring on the backends in sync with the keys in the metadata.
 
 use tokio::sync::watch;
 

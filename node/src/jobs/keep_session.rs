@@ -1,4 +1,4 @@
-//! Opens another session where this node's was sealed by somebody else (DESIGN 3.5).
+//! Opens a new session when this node's session has been fenced externally.
 
 use raft::OpenSessionError;
 use raft_machine::queries;
@@ -11,10 +11,10 @@ use crate::lifecycle::Failure;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SessionLost {
     /// The state refuses one to this process.
-    #[error("the session is sealed and no other was opened: {0}")]
+    #[error("the session was fenced and a new one could not be opened: {0}")]
     Refused(OpenSessionError),
     /// The cluster was restored meanwhile: what this process knows is of an earlier life.
-    #[error("the session is sealed, and another life of the cluster has begun")]
+    #[error("the session was fenced and the cluster has a new incarnation")]
     OtherLife,
     /// The state could not be read.
     #[error(transparent)]
@@ -25,14 +25,14 @@ impl From<SessionLost> for Failure {
     fn from(lost: SessionLost) -> Self {
         let why = lost.to_string();
         match lost {
-            // It was removed from the cluster; whether it hears of that by this way or by a peer is chance.
+            // The node was removed from the cluster. It may learn that here or from a peer, whichever comes first.
             SessionLost::Refused(OpenSessionError::NoSuchNode) => Self::ForOperator(why),
             _ => Self::Passing(why),
         }
     }
 }
 
-/// Ends when there is no way to go on, which it says to `lost`, or when it is told to stop.
+/// Runs until it is told to stop or no session can be opened, which it reports to `lost`.
 pub(super) async fn run(
     shared: Shared,
     lost: watch::Sender<Option<Failure>>,
@@ -44,11 +44,11 @@ pub(super) async fn run(
             _ = stopped.changed() => return,
             () = session.sealed() => {}
         }
-        tracing::warn!(session = %session.id(), "the session of this node was sealed; another is opened");
+        tracing::warn!(session = %session.id(), "this node's session was fenced; opening a new one");
         if let Err(cause) = shared.open_another_session(&mut stopped).await {
             tracing::error!(
                 error = &cause as &dyn std::error::Error,
-                "the node has no session"
+                "failed to open a new session; the node has no session"
             );
             lost.send_replace(Some(cause.into()));
             return;
@@ -75,7 +75,7 @@ impl Shared {
                 Err(error @ (OpenSessionError::NoAnswer(_) | OpenSessionError::Boot(_))) => {
                     tracing::warn!(
                         error = &error as &dyn std::error::Error,
-                        "no session was opened yet"
+                        "failed to open a session; will retry"
                     );
                 }
                 Err(error) => return Err(SessionLost::Refused(error)),
@@ -85,7 +85,7 @@ impl Shared {
             }
         }
         metrics::counter!("s3o_sessions_replaced_total").increment(1);
-        // What this node knew of its backends may be as old as the silence for which it was sealed.
+        // This node's view of its backends may be as stale as the silence that got it fenced.
         for attached in self.backends.all() {
             if let Err(error) = attached.check_identity().await {
                 JobError::from(error).report("session");

@@ -1,12 +1,11 @@
-//! What keeps the backends free of bytes that nobody refers to.
+//! Background jobs: garbage collection, reclamation, sweeps, repair, epoch and session upkeep, and node reports.
 //!
-//! Lives here: the loops and executors of collection, release, sweeps, repair, epochs, the session and reports.
-//! May not: a decision of what is due (that is `node-planner`), a deletion that no row or sealed epoch
-//! allows.
+//! This module contains the loops and executors; `node-planner` decides what is due. A job may delete data only if a
+//! row or a fenced epoch permits it.
 //!
-//! Each job is a reconciler: it looks at a view, carries out what is due in bounded steps, reports by a
-//! command, and tries again at its next turn. A crash between any two steps costs a repetition. What
-//! fails for one backend, epoch or row holds up no other.
+//! Each job is a reconciler: it reads a view, performs due work in bounded steps, records the result with a command,
+//! and retries on its next pass. A crash between two steps only causes repeated work. A failure on one backend,
+//! epoch or row does not block the others.
 
 mod abandon;
 mod activate;
@@ -65,8 +64,8 @@ use crate::lifecycle::Failure;
 use crate::metadata::Metadata;
 use crate::replicas::{Backends, Discarded, Epochs, Suspicion};
 
-/// How long jobs that are told to stop may take for their present step. One that hangs, or waits for a majority
-/// that stops as well, is cut off: what it does is done again by the next boot.
+/// Shutdown timeout for a job's current step. A job that hangs, or waits for a majority that is also stopping, is
+/// aborted; its work is repeated after the next start.
 const STOP_LIMIT: Duration = Duration::from_secs(2);
 
 /// Bounds of jobs in time, from the settings; tests shrink them.
@@ -141,10 +140,10 @@ enum JobError {
     #[error(transparent)]
     Begin(#[from] crate::replicas::BeginError),
     /// A backend was taken away after the plan was made.
-    #[error("backend {0} is not attached here")]
+    #[error("backend {0} is not attached on this node")]
     NotAttached(raft_types::BackendId),
     /// The thread that read the state panicked, or the process is going down.
-    #[error("the state was not read")]
+    #[error("failed to read the metadata")]
     Reader(#[from] tokio::task::JoinError),
     /// The keyring was not written.
     #[error(transparent)]
@@ -156,13 +155,13 @@ enum JobError {
     #[error(transparent)]
     Key(#[from] node_backend::KeyError),
     /// A row names a life of the cluster that has no row.
-    #[error("incarnation {0} is not known")]
+    #[error("unknown incarnation {0}")]
     UnknownIncarnation(raft_types::IncarnationCounter),
     /// Nodes of an earlier release could not read the command.
     #[error("the cluster is not at feature level {} yet", .0.since())]
     LevelTooLow(raft_types::Feature),
     /// An answer that the command should not have.
-    #[error("{command} was answered with {outcome:?}")]
+    #[error("unexpected outcome of {command}: {outcome:?}")]
     Unexpected {
         /// The command.
         command: &'static str,
@@ -177,7 +176,7 @@ impl JobError {
         tracing::warn!(
             job,
             error = self as &dyn std::error::Error,
-            "a job will try again"
+            "job failed; will retry"
         );
     }
 }
@@ -260,12 +259,12 @@ impl Jobs {
         let ended = async {
             while let Some(ended) = self.tasks.join_next().await {
                 if let Err(error) = ended {
-                    tracing::error!(%error, "a job ended with a panic");
+                    tracing::error!(%error, "job panicked");
                 }
             }
         };
         if tokio::time::timeout(STOP_LIMIT, ended).await.is_err() {
-            tracing::warn!("a job took too long for its present step and is cut off");
+            tracing::warn!("a job did not finish its current step before the shutdown timeout; aborting it");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Work on backends, each for itself: one that hangs or fails holds up no other (M2).
+//! Runs one task per backend, so a hung or failing backend does not block the others.
 
 use std::collections::HashMap;
 
@@ -39,7 +39,7 @@ impl PerBackend {
         let id = match ended {
             Ok((id, ())) => id,
             Err(error) => {
-                tracing::error!(%error, "work on a backend ended with a panic");
+                tracing::error!(%error, "per-backend job task panicked");
                 error.id()
             }
         };

@@ -1,4 +1,4 @@
-//! Proves that this node can unwrap the bucket keys that others make (H9).
+//! Confirms to the cluster that this node can unwrap bucket keys created by other nodes.
 
 use std::time::Duration;
 

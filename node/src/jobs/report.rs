@@ -1,4 +1,4 @@
-//! Tells the leader how far this node's reads have come, which backends it has identified, and how it is.
+//! Sends the node report to the leader: read watermark, identified backends and node status.
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
         let report = shared.own_report();
         match shared.metadata.report(&report).await {
             Ok(()) => told = None,
-            // Said once for each cause: without a leader everybody complains.
+            // Log once per cause, because every node fails to report while there is no leader.
             Err(error) if told.as_ref() == Some(&error) => {}
             Err(error) => {
-                tracing::info!(%error, "the leader does not hear of this node");
+                tracing::info!(%error, "failed to send the node report to the leader");
                 told = Some(error);
             }
         }

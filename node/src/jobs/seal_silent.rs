@@ -1,8 +1,8 @@
-//! Seals sessions that have been silent for long, so that what they left behind can be swept (DESIGN 3.5).
+//! Fences sessions that have stopped reporting for a long time, so that their leftover data can be swept.
 //!
-//! Silence is measured by the monotonic clock of whoever leads, and counted from its election: what an
-//! earlier leader heard is not known here. The command names the term and applies only in an entry of it, so
-//! the opinion of a leader that was deposed meanwhile counts for nothing, wherever it is delivered.
+//! Silence is measured on the current leader's monotonic clock, starting at its election, because reports to earlier
+//! leaders are not available. The command carries the leader's term and applies only in a log entry of that term, so
+//! a command from a deposed leader has no effect.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -53,7 +53,7 @@ impl Shared {
             .map(|(session, _)| session);
         let led = now.saturating_duration_since(reign.since);
         for (session, silence) in silent(others, &self.metadata.silences(), led, self.times.silent_after) {
-            tracing::warn!(%session, ?silence, "a session has been silent for long and is sealed");
+            tracing::warn!(%session, ?silence, "fencing a session that has stopped reporting");
             let term = reign.term;
             let seal = Command::SealSession(SealSession { session, term });
             match self.metadata.execute(seal).await? {

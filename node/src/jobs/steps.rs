@@ -1,4 +1,4 @@
-//! The jobs taken step by step, for tests.
+//! Runs the jobs one step at a time, for tests.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Rows on which commands fail because the state is not as it should be, and what is done all the same.
+//! Isolates rows whose commands fail because of inconsistent state, so that the other rows are still processed.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use raft_types::commands::GarbageRow;
 use raft_types::{BackendId, Outcome, Rejection, RowId};
 
-/// Rows at which a command met a broken invariant. Trying again would leave an incident each time and nothing
-/// else, so they are left to the operator who reads that, and to the next boot.
+/// Rows on which a command hit a broken invariant. A retry would only record another incident, so they are skipped
+/// until the next restart and left to the operator.
 #[derive(Debug, Default)]
 pub(super) struct Stuck {
     releases: Mutex<BTreeSet<RowId>>,
@@ -40,8 +40,8 @@ pub(super) fn met_broken_row(outcome: &Outcome) -> bool {
     )
 }
 
-/// Finds for which of many something fails that fails for all because of one: all are tried, and after a failure
-/// each half.
+/// Bisects a failing batch to find the items that cause the failure: tries the whole batch, then each half of a part
+/// that fails.
 #[derive(Debug)]
 pub(super) struct Halves<T> {
     parts: Vec<Vec<T>>,

@@ -1,4 +1,4 @@
-//! Reports replicas that could not be read.
+//! Marks replicas that could not be read as suspect.
 
 use node_backend::identity::Verdict;
 use raft_types::commands::MarkSuspect;
@@ -29,8 +29,8 @@ pub(super) async fn run(
 }
 
 impl Shared {
-    /// Looks first whether the backend is still ours: of a folder that is not mounted, or of another
-    /// one in its place, nothing that is missing speaks against a replica (DESIGN 3.4).
+    /// Verifies the backend's identity first: if a directory is unmounted or was replaced, a missing file is no
+    /// evidence against the replica.
     pub(super) async fn report(&self, suspicion: Suspicion) -> Result<(), JobError> {
         let Suspicion { blob, address } = suspicion;
         let Some(attached) = self.backends.get(address.backend) else {
@@ -42,7 +42,7 @@ impl Shared {
                 backend = %attached.backend.name(),
                 %verdict,
                 %blob,
-                "a replica is not suspected: its backend is not ours at the moment"
+                "not marking the replica as suspect: the backend's identity cannot be confirmed"
             );
             return Ok(());
         }

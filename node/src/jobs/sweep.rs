@@ -1,4 +1,4 @@
-//! Sweeps sealed epochs: lists their prefix and deletes what no row refers to.
+//! Sweeps fenced epochs: lists their prefix and deletes unreferenced objects.
 
 use std::sync::Arc;
 
@@ -101,7 +101,7 @@ impl Shared {
         pass.set_remaining(outstanding as u64);
         if outstanding > due.len() {
             pass.hold(
-                "the second sweep waits for sessions.second_sweep_after",
+                "the second sweep is waiting for sessions.second_sweep_after",
                 (outstanding - due.len()) as u64,
             );
         }
@@ -134,11 +134,12 @@ impl Shared {
     async fn sweep_ended(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
         let task = SweepTask::ended_epochs(self.incarnation.counter);
         let warn = |error: &(dyn std::error::Error + 'static)| {
-            tracing::warn!(backend = %attached.backend.name(), error, "ended epochs were not swept: ask again");
+            tracing::warn!(backend = %attached.backend.name(), error, "failed to sweep ended epochs; request the \
+                sweep again");
         };
         match self.sweep(attached, &task, stopped).await {
             Ok(Swept::Clean | Swept::Wholly) => {
-                tracing::info!(backend = %attached.backend.name(), "all ended epochs were swept");
+                tracing::info!(backend = %attached.backend.name(), "swept all ended epochs");
             }
             Ok(Swept::Stopped) => {}
             Ok(Swept::Partly(error)) => warn(&error),
@@ -269,7 +270,7 @@ impl Shared {
             backend = %attached.backend.name(),
             epoch = %task.epoch,
             count = targets.len(),
-            "a sweep deletes what no row refers to"
+            "sweep is deleting unreferenced objects"
         );
         let results = attached.backend.delete(&targets).await?;
         let deleted = results.iter().filter(|result| result.is_ok()).count();

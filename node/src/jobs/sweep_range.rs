@@ -1,4 +1,4 @@
-//! Which keys of a backend a sweep is about.
+//! The range of backend keys that a sweep covers.
 
 use node_backend::capabilities::ListOrder;
 use node_backend::{KeyError, KeyPrefix, Position};

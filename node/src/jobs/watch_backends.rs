@@ -1,5 +1,5 @@
-//! Probes backends that have failed, listens to what other nodes say of them, and passes on the time that they tell.
-//! Runs on every node; a backend against which nothing speaks gets no request from here.
+//! Backend health monitor: probes failed backends, takes other nodes' reports into account, and forwards provider
+//! clock readings. Runs on every node and sends no requests to a backend with no sign of failure.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What an executor has learnt of one blob since it began to work on it.
+//! Results that a repair task has collected for its blob so far.
 
 use raft_types::records::Replica;
 use raft_types::{AttemptAddress, BackendId};

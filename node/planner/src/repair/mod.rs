@@ -1,7 +1,8 @@
-//! What makes the copies of a blob match the policy: the next step for one blob, and which blobs have one.
+//! Repair planning: finds blobs whose replicas do not match the policy and computes the next step for each.
 //!
-//! One rule serves a missing copy, a suspect, a changed factor, a backend that is away or back, and a drain: choose
-//! the copies that stay, add what they lack, and remove the others once those that stay were seen to be sound.
+//! One algorithm handles missing replicas, suspects, replication factor changes, backend outages and recoveries, and
+//! drains: choose the replicas to keep, add any that are missing, and remove the rest once the kept ones are
+//! verified.
 
 mod findings;
 mod page;

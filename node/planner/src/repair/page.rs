@@ -1,4 +1,4 @@
-//! Which blobs have a next step: one page of the work index, or of the table of blobs.
+//! Finds the blobs that need repair in one page of the work index or the blob table.
 
 use std::collections::BTreeMap;
 

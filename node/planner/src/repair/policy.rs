@@ -1,4 +1,4 @@
-//! How many copies are wanted, and which backends can hold them.
+//! Replication policy: the target replica count and the eligible backends.
 
 use raft_types::BackendId;
 use raft_types::records::{BackendState, BlobRecord, Replica, ReplicaState};
@@ -18,7 +18,8 @@ pub struct Policy {
     pub away: Vec<BackendId>,
     /// Those that have refused copies lately, and are offered none for the moment.
     pub refusing: Vec<BackendId>,
-    /// Those that count as down and can be read all the same. They are sources, and no copy goes on their word.
+    /// Backends that count as down but are still readable. They serve as sources, but their replicas never justify
+    /// removing another.
     pub read_only: Vec<BackendId>,
 }
 
@@ -72,8 +73,8 @@ impl Policy {
         others.iter().any(|other| self.domain(other.backend) == domain)
     }
 
-    /// The copies that stay, `factor` at most: in as many domains as can be, then those that can be reached, then
-    /// the oldest. So what was made for a backend that was away goes when that returns.
+    /// The replicas to keep, at most `factor`. Prefers distinct failure domains, then reachable backends, then the
+    /// oldest replicas, so a substitute for an unavailable backend is removed when that backend returns.
     pub(super) fn keepers<'a>(&self, record: &'a BlobRecord) -> Vec<&'a Replica> {
         let mut counted: Vec<_> = self
             .counted(record)

@@ -1,4 +1,4 @@
-//! The next step for one blob.
+//! Computes the next repair step for one blob.
 
 use std::fmt;
 
@@ -8,8 +8,8 @@ use raft_types::{AttemptAddress, BackendId, limits};
 use super::{Finding, Findings, Policy};
 use crate::{Placement, Precedence, place};
 
-/// Dead attempts of one blob on one backend after which it gets no other until they are deleted. They stand in the
-/// blob's row, which holds [`limits::REPLICAS`]: one backend that fails must not fill it for all.
+/// Maximum undeleted garbage attempts of one blob on one backend before it gets no new attempt. They occupy entries
+/// in the blob's row, which holds [`limits::REPLICAS`], and one failing backend must not use them all.
 pub(super) const DEAD_ATTEMPTS: usize = 8;
 
 /// One thing to do for a blob. After it the next is planned, on the row as it is then.
@@ -33,7 +33,7 @@ pub enum Step {
         /// All others that are present now: apply refuses the removal if there are fewer by then.
         keep: u32,
     },
-    /// End a shortage that was recorded under a higher factor.
+    /// Clear an under-replication mark that was recorded under a higher factor.
     EndShortage {
         /// The copies that are wanted now.
         wanted: u32,
@@ -64,17 +64,19 @@ pub enum Obstacle {
 impl fmt::Display for Obstacle {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
-            Self::Pending => "the node that took the upload is still writing the copy",
+            Self::Pending => "the node that received the upload is still writing the replica",
             Self::NoTarget => {
-                "no backend takes another copy: the others are down, draining, full or refusing"
+                "no backend can accept another replica: the others are down, draining, full or \
+                 rejecting writes"
             }
-            Self::NoSource => "no backend that has a copy can be read",
-            Self::NoSoundCopy => "every copy is missing or damaged",
-            Self::Unverified => "a copy has to be verified on a backend that cannot be read",
-            Self::AwaitsRepair => "a copy is missing or suspect, which the job `repair` mends first",
-            Self::NotRecorded => "the last change was not recorded and is tried again",
+            Self::NoSource => "no backend with a replica is readable",
+            Self::NoSoundCopy => "all replicas are missing or corrupt",
+            Self::Unverified => "a replica must be verified on a backend that is not readable",
+            Self::AwaitsRepair => "waiting for the `repair` job to fix a missing or suspect replica",
+            Self::NotRecorded => "the last change was not recorded and will be retried",
             Self::FeatureLevel => {
-                "a shortage under an earlier factor ends after `holdfast admin upgrade finalize`"
+                "marked under-replicated under an earlier replication factor; run `holdfast admin \
+                 upgrade finalize` to clear"
             }
         })
     }
@@ -136,7 +138,7 @@ struct Copies<'a> {
 }
 
 impl Copies<'_> {
-    /// A report may come of a bad wire or a bad node, so the bytes are asked first.
+    /// A report may be caused by a bad network link or node, so verify the data first.
     fn examine_suspect(&self) -> Option<Step> {
         self.in_state(ReplicaState::Suspect)
             .filter(|suspect| {
@@ -158,7 +160,7 @@ impl Copies<'_> {
         Ok(Step::Copy { sources, target })
     }
 
-    /// A suspect that was replaced on its own backend goes even while the blob is short.
+    /// A suspect that was replaced on its own backend is removed even while the blob is under-replicated.
     fn remove_replaced(&self) -> Option<Step> {
         let is_replaced =
             |suspect: &&Replica| self.keepers.iter().any(|kept| kept.backend == suspect.backend);
@@ -176,7 +178,8 @@ impl Copies<'_> {
             })
     }
 
-    /// No copy goes on the word of a row. Either one was just written in its place, or all that stay were just read.
+    /// Metadata alone never justifies removing a replica: either its replacement was just written, or all kept
+    /// replicas were just verified.
     fn remove(&self, replica: &Replica) -> Result<Step, Obstacle> {
         let keepers = || self.keepers.iter().copied();
         let written = keepers().filter(|kept| self.findings.of(kept) == Some(Finding::Written));

@@ -1,4 +1,5 @@
-//! When so many copies are suspected that the fault is more likely one of a node or a whole backend (M4).
+//! Threshold for the repair safety stop: so many suspect replicas that a faulty node or backend is the likelier
+//! cause.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +8,10 @@ use raft_types::{BlobId, MillisUtc};
 /// The time over which suspicions are counted: an hour.
 pub const SUSPICION_WINDOW_MILLIS: u64 = 60 * 60 * 1000;
 
-/// So many are never a mass: in a small cluster a single one is more than one per cent.
+/// Up to this many suspects never trigger the safety stop: in a small cluster a single one exceeds one per cent.
 const ALWAYS_TOLERATED: u64 = 32;
 
-/// More are always one, which bounds what is remembered.
+/// More suspects than this always trigger the safety stop, which bounds memory use.
 const MOST_TOLERATED: u64 = 100_000;
 
 /// The blobs that were suspected within the window, mended since or not.
@@ -21,8 +22,8 @@ pub struct Suspicions {
 }
 
 impl Suspicions {
-    /// Takes in work rows, and forgets all that arose at or before `since`. A blob counts once, however often it is
-    /// suspected: one that is read all the time over a bad wire is no mass.
+    /// Adds work rows and drops all that were created at or before `since`. Each blob counts once, so one that is
+    /// read repeatedly over a bad link does not trigger the safety stop.
     pub fn observe(&mut self, rows: &[(MillisUtc, BlobId)], since: MillisUtc) {
         for (arose, blob) in rows {
             if self.blobs.insert(*blob) {

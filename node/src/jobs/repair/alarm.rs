@@ -1,4 +1,5 @@
-//! Mass suspicion pauses repair, and with it the walk, until an operator resumes it (M4).
+//! Repair safety stop ("mass suspicion" in the pause reason and the metric): too many suspect replicas pause
+//! `repair` and `replicate` until an operator resumes `repair`.
 
 use bytes::Bytes;
 use node_planner::repair::{SUSPICION_WINDOW_MILLIS, Suspicions};
@@ -23,7 +24,7 @@ pub(super) struct Alarm {
 }
 
 impl Alarm {
-    /// Whether the last count was a mass. Holds repair also where the pause could not be recorded.
+    /// Whether the last count exceeded the threshold. Stops repair even if the pause could not be recorded.
     pub(super) fn is_raised(&self) -> bool {
         self.is_raised
     }
@@ -46,7 +47,8 @@ impl Alarm {
         let record = shared.job_record(Job::Repair)?;
         let mut cursor = record.cursor;
         if cursor == RAISED && !record.paused {
-            // What an operator has looked into goes on being found for a while: that raises no second alarm.
+            // The problem that the operator has acknowledged keeps producing suspects for a while; they must not
+            // raise a second alarm.
             cursor = Bytes::copy_from_slice(&(now().0 + SUSPICION_WINDOW_MILLIS).to_be_bytes());
             shared
                 .save_cursor(Job::Repair, RAISED.into(), cursor.clone())

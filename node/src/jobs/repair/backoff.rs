@@ -1,4 +1,4 @@
-//! What has failed is left alone for a time that doubles: requests are money.
+//! Exponential backoff after failures, because providers bill per request.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use node_planner::repair::Obstacle;
 /// How many are remembered: a few megabytes.
 const CAPACITY: usize = 65_536;
 
-/// Blobs or backends that have failed, and until when each rests.
+/// Blobs or backends that have failed, and when each one's backoff ends.
 #[derive(Debug)]
 pub(super) struct Backoff<K> {
     first: Duration,
@@ -25,7 +25,7 @@ struct Failing {
 }
 
 impl<K: Copy + Ord> Backoff<K> {
-    /// Rests from `first` to `longest`, after more than `tolerated` failures in a row.
+    /// Backs off from `first` up to `longest`, after more than `tolerated` consecutive failures.
     pub(super) fn new(first: Duration, longest: Duration, tolerated: u32) -> Self {
         Self {
             first,
@@ -37,7 +37,7 @@ impl<K: Copy + Ord> Backoff<K> {
 
     pub(super) fn fail(&mut self, key: K, obstacle: Obstacle, now: Instant) {
         let times = match self.failing.get(&key) {
-            // What was under way when the rest began says nothing new.
+            // Ignore failures of requests that were in flight when the backoff began.
             Some(failing) if failing.until > now => return,
             Some(failing) => failing.times,
             None if self.is_full() => return,
@@ -60,7 +60,7 @@ impl<K: Copy + Ord> Backoff<K> {
         self.failing.remove(&key);
     }
 
-    /// Why it rests, if it does.
+    /// The reason for the backoff, if one is active.
     pub(super) fn obstacle(&self, key: K, now: Instant) -> Option<Obstacle> {
         let failing = self.failing.get(&key)?;
         (failing.until > now).then_some(failing.obstacle)

@@ -1,4 +1,4 @@
-//! The stored bytes of a replica, held against length and checksum in the blob's row. Needs no key.
+//! Verifies a replica's stored bytes against the length and checksum in the blob's row. Needs no key.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ impl CheckedBody {
         };
         if opened.left != content.stored {
             return Err(opened.corrupt(format!(
-                "{} bytes are stored instead of {}",
+                "found {} stored bytes, expected {}",
                 opened.left, content.stored
             )));
         }
@@ -66,7 +66,9 @@ impl CheckedBody {
             return Ok(());
         }
         let (found, expected) = (self.found.value(), self.expected.0);
-        Err(self.corrupt(format!("the checksum is {found:016x} instead of {expected:016x}")))
+        Err(self.corrupt(format!(
+            "checksum mismatch: found {found:016x}, expected {expected:016x}"
+        )))
     }
 
     fn corrupt(&self, what: String) -> Error {

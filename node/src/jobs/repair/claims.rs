@@ -1,4 +1,4 @@
-//! Which blobs are being worked on, so that no copy is made twice.
+//! Tracks the blobs under repair, so that no replica is created twice.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The visits of one job: how many run at once, and which blobs and backends rest.
+//! Worker pool for repair tasks: concurrency limit, backoff per blob and backend.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,16 +20,17 @@ use super::visit::Visit;
 use crate::config::ReplicationSettings;
 use crate::jobs::{Job, Pass, Shared};
 
-/// Visits for each transfer that may run. The others wait for their commands, which share syncs of the log.
+/// Repair tasks per permitted transfer. The extra tasks wait for their commands, which share log syncs.
 const VISITS_PER_TRANSFER: usize = 4;
 
-/// The longest rest of a blob, in ticks: an hour by default. Each try may read a gigabyte in vain.
+/// Maximum backoff for a blob, in ticks: an hour by default. Each failed try may read a gigabyte.
 const BLOB_REST: u32 = 3_600;
 
-/// The longest rest of a backend that refuses copies, in ticks: a minute by default. All blobs may wait for it.
+/// Maximum backoff for a backend that rejects replicas, in ticks: a minute by default. All blobs may be waiting for
+/// it.
 const TARGET_REST: u32 = 60;
 
-/// Failures in a row that a backend may have without a rest: providers fail now and then.
+/// Consecutive failures tolerated before a backend is backed off, since providers fail occasionally.
 const TARGET_FAILURES: u32 = 2;
 
 /// What a job shares with its visits.
@@ -95,7 +96,7 @@ impl Context {
     }
 }
 
-/// Owns the visits of a job. They outlast the pass that began them, so that a slow one holds up no other.
+/// Owns a job's repair tasks. They outlive the pass that started them, so a slow one does not block the others.
 #[derive(Debug)]
 pub(super) struct Crew {
     pub(super) context: Arc<Context>,
@@ -130,7 +131,8 @@ impl Crew {
         }
     }
 
-    /// Whether the policy has changed or an operator has asked for a run since the last call. Either ends all rests.
+    /// Whether the policy has changed or an operator has requested a run since the last call. Either resets all
+    /// backoffs.
     pub(super) fn take_news(&mut self) -> Result<bool, Fault> {
         let Context {
             shared,
@@ -158,7 +160,7 @@ impl Crew {
         Ok(true)
     }
 
-    /// The job does not run for now. Whatever it finds when it does again is news.
+    /// Marks the job as not running. When it resumes, the policy counts as changed.
     pub(super) fn stand_by(&mut self) {
         self.policy = None;
     }
@@ -167,7 +169,8 @@ impl Crew {
         self.policy.as_ref().is_some_and(Policy::has_drain)
     }
 
-    /// Begins a visit for each blob of the page that is due, waiting for room. Those that rest become held.
+    /// Starts a repair task for each due blob of the page, waiting for a free slot. Blobs in backoff are counted as
+    /// held.
     pub(super) async fn dispatch(&mut self, lane: Lane, page: &mut Page, pass: &Arc<Pass>) {
         let now = Instant::now();
         page.due.retain(|blob| {
@@ -188,8 +191,8 @@ impl Crew {
         }
     }
 
-    /// Ends a pass, and returns how long the job has to rest at least: where more blobs fail than can rest each for
-    /// itself, all do.
+    /// Ends a pass and returns the job's minimum pause. If more blobs fail than per-blob backoff can track, the
+    /// whole job backs off.
     pub(super) fn end_pass(&self) -> Duration {
         let mut blobs = self.context.blobs.lock();
         blobs.prune(Instant::now());
@@ -237,7 +240,8 @@ impl Crew {
         };
         self.visits.spawn(async move {
             match Box::pin(visit.run()).await {
-                // What waits for an upload costs no request, and is due as soon as that gives up.
+                // A blob that waits for an upload costs no requests, and is due as soon as the upload's attempt is
+                // abandoned.
                 None | Some(Obstacle::Pending) => context.blobs.lock().succeed((lane, blob)),
                 Some(obstacle) => context.blobs.lock().fail((lane, blob), obstacle, Instant::now()),
             }
@@ -248,6 +252,6 @@ impl Crew {
 
 fn note_end(ended: Result<(), JoinError>) {
     if let Err(error) = ended {
-        tracing::error!(%error, "work on a blob ended with a panic");
+        tracing::error!(%error, "repair task panicked");
     }
 }

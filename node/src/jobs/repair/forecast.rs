@@ -1,6 +1,6 @@
-//! How many blobs a walk still has to work on, without reading the table twice.
+//! Estimates how many blobs a walk still has to process, without a second table scan.
 //!
-//! Blob ids are drawn at random, so the stretch that a pass has covered is a fair sample of the rest.
+//! Blob ids are random, so the range that a pass has covered is an unbiased sample of the rest.
 
 use raft_types::BlobId;
 

@@ -1,9 +1,9 @@
-//! Makes the copies of every blob match the policy.
+//! Repair: makes the replicas of every blob match the replication policy.
 //!
-//! Two jobs of the leader find the blobs: [`Repair`] in the work index, [`Walk`] in the table of blobs. Each hands
-//! them to a crew of its own, so that a drain holds up no repair. A crew runs one visit per blob, which takes the
-//! steps that `node_planner::repair` names. Commands fence by rows, not by terms: a visit that outlasts its
-//! leadership costs a copy too many at worst (H14).
+//! Two leader jobs find the blobs: [`Repair`] scans the work index and [`Walk`] scans the blob table. Each has its
+//! own worker pool, so a drain does not delay repair. A pool runs one task per blob, which executes the steps
+//! planned by `node_planner::repair`. Commands are validated against rows, not Raft terms, so a task that outlives
+//! its node's leadership at worst creates a surplus replica.
 
 mod alarm;
 mod backoff;

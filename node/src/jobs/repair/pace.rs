@@ -1,7 +1,7 @@
-//! Work that can wait makes way for clients (ADR 39).
+//! Adaptive throttling of non-urgent transfers in favour of client requests (ADR 39).
 //!
-//! What a transfer takes from them depends on processors, lines and providers, so no rate fits everywhere. The work
-//! stands still now and then to see how fast reads are without it, and slows down while they are slower than that.
+//! The impact of a transfer depends on CPU, network and provider, so no fixed rate suits all deployments. Transfers
+//! pause periodically to measure baseline read latency, and slow down while latency is above that baseline.
 
 use std::time::Duration;
 
@@ -20,18 +20,18 @@ const SAMPLE: Duration = Duration::from_secs(1);
 const PER_BLOB: Duration = Duration::from_millis(100);
 const BYTES_PER_SECOND: f64 = 8.0 * 1024.0 * 1024.0;
 
-/// It never gets less than this part of that: a drain ends under any load.
+/// The minimum fraction of that rate, so that a drain finishes under any load.
 const SLOWEST: f64 = 1.0 / 16.0;
 
-/// What one sample does to the speed. Clients are relieved faster than they are burdened.
+/// Speed adjustment per sample. Slowing down is faster than speeding up.
 const BRAKE: f64 = 0.5;
 const SPEED_UP: f64 = 1.2;
 
-/// The p99 of reads may be so many times that without the work. Below the aim of 1.5, since a sample shows harm only
-/// once it is done.
+/// Tolerated ratio of read p99 to its baseline. Lower than the target of 1.5, because a sample shows a slowdown only
+/// after it has happened.
 const TOLERATED: f64 = 1.2;
 
-/// How long a baseline holds: standing still takes a twentieth of the time.
+/// How long a baseline stays valid. Pausing to measure it takes a twentieth of the time.
 const BASELINE_AGE: Duration = Duration::from_secs(40);
 
 /// Time for the requests that the work has under way to end, before a baseline is taken.
@@ -49,11 +49,12 @@ pub(super) enum Cost {
     Bytes(usize),
 }
 
-/// Whether a blob at risk is among the visits of a job. It may wait for a transfer's turn to end, so none may dawdle.
+/// Whether any of a job's tasks is for an at-risk blob. That task may be waiting for a transfer slot, so no transfer
+/// is throttled meanwhile.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Haste(watch::Sender<()>);
 
-/// Calls for haste until it is dropped.
+/// Disables throttling until it is dropped.
 pub(super) type HasteGuard = watch::Receiver<()>;
 
 impl Haste {
@@ -155,7 +156,8 @@ impl Pace {
         self.free += cost.div_f64(self.speed * concurrency.max(1) as f64);
     }
 
-    /// Takes the calmer of two samples: one hiccup would else excuse all harm for as long as the baseline holds.
+    /// Uses the better of two samples. Otherwise one latency spike would mask all slowdowns until the baseline
+    /// expires.
     async fn stand_still(&mut self) {
         sleep(SETTLING).await;
         let calmer = std::cmp::min_by_key(self.listen().await, self.listen().await, |reads| {

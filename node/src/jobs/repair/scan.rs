@@ -1,4 +1,4 @@
-//! Reads a lane page by page, off the threads that serve clients, and with a bounded share of a processor.
+//! Paginated scan of a lane, off the threads that serve clients and with bounded CPU use.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,8 +12,8 @@ use crate::jobs::{JobError, Pass};
 /// A scan pauses after so much reading, for as long as that took.
 const BURST: Duration = Duration::from_millis(2);
 
-/// A scan is repeated after so many times its reading at the earliest: a million rows that cannot be helped take a
-/// tenth of one processor.
+/// The minimum pause before a scan repeats, as a multiple of its read time: a million unrepairable rows use a tenth
+/// of one CPU.
 const REST_PER_READING: u32 = 9;
 
 /// One reading of a lane. Each page is read from the state and under the policy of its own moment.

@@ -1,4 +1,4 @@
-//! Moves the stored bytes of one blob, verbatim and verified.
+//! Copies the stored bytes of one blob between backends, unchanged and verified.
 
 use std::sync::Arc;
 
@@ -65,7 +65,8 @@ impl Transfer<'_> {
     ) -> Result<VerifiedCopy, CopyError> {
         let BlobContent { stored, crc, .. } = *self.content;
         let of_source = |error: Error| CopyError::Source(error.into());
-        // Room first: a full target costs no read. A source that fails before the put costs no deletion.
+        // Reserve capacity first, so a full target costs no read. A source that fails before the put costs no
+        // deletion.
         let destination = self.begin(target).await?;
         let source = match self.open(source).await {
             Ok(source) => source,
@@ -119,8 +120,8 @@ impl Transfer<'_> {
         Ok(())
     }
 
-    /// Another copy may be removed for this one, so the answer to its put is not enough: the backend has to find
-    /// it, and to give it back whole where it proves nothing of what it takes.
+    /// Another replica may be removed in favour of this one, so a successful put is not enough. The backend must
+    /// find the object, and must return it in full if it confirms no checksum on upload.
     async fn confirm(&self, address: AttemptAddress) -> Result<(), JobError> {
         let (attached, key) = self.locate(address)?;
         if attached.backend.capabilities().evidence == EvidenceSupport::None {
@@ -130,7 +131,7 @@ impl Transfer<'_> {
         if found == stored {
             return Ok(());
         }
-        let kind = ErrorKind::corrupt(format!("{found} bytes are stored instead of {stored}"));
+        let kind = ErrorKind::corrupt(format!("found {found} stored bytes, expected {stored}"));
         Err(Error::new(kind, Operation::Head, attached.backend.name())
             .with_key(&key)
             .into())

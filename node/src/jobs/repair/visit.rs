@@ -1,4 +1,4 @@
-//! Takes the steps for one blob until it needs nothing, or cannot be helped.
+//! The repair task for one blob: executes steps until the blob matches the policy or no step is possible.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -202,7 +202,7 @@ impl Visit {
         Ok(flow)
     }
 
-    /// A replica could not be read. What speaks against its bytes is reported as a client's read would.
+    /// Handles a replica that could not be read. Evidence of loss or corruption is reported as for a client read.
     async fn unread(&mut self, address: AttemptAddress, error: &JobError) -> Result<Flow, JobError> {
         let blob = self.blob;
         let is_in_doubt = matches!(error, JobError::Backend(error) if error.class() == Class::Suspect);
@@ -212,13 +212,13 @@ impl Visit {
             self.findings.note(address, Finding::Unreadable);
             return Ok(Flow::Continue(()));
         }
-        tracing::warn!(%blob, replica = %address, %error, "a replica is missing or damaged");
+        tracing::warn!(%blob, replica = %address, %error, "replica is missing or corrupt");
         self.findings.note(address, Finding::Damaged);
         self.context.shared.report(Suspicion { blob, address }).await?;
         if self.lane == Lane::Suspect {
             return Ok(Flow::Continue(()));
         }
-        // Only the lane of suspects mends them, so that the alarm counts each.
+        // Only the suspect lane repairs suspects, so that the safety stop counts each one.
         Ok(Flow::Break(Some(Obstacle::AwaitsRepair)))
     }
 
@@ -233,7 +233,7 @@ impl Visit {
             Outcome::Done => Ok(Flow::Continue(())),
             // The blob died, or its copies or their backends are not those of the plan any more.
             Outcome::Rejected(rejection) => {
-                tracing::debug!(blob = %self.blob, command, ?rejection, "a change of copies was rejected");
+                tracing::debug!(blob = %self.blob, command, ?rejection, "replica change was rejected");
                 Ok(Flow::Break(Some(Obstacle::NotRecorded)))
             }
             outcome => Err(JobError::Unexpected { command, outcome }),

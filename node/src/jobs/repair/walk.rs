@@ -1,10 +1,10 @@
-//! The job `replicate`: a walk over all blobs, for what no row announces (H13). That is a changed factor or domain, a
-//! backend that is away or back, and a drain.
+//! The `replicate` job: scans all blobs for work that the work index does not list, caused by a changed replication
+//! factor or failure domain, a backend outage or recovery, or a drain.
 //!
-//! The walk goes in circles and plans each page under the policy of its moment. So a change in mid-pass needs no
-//! restart, only another pass, and a backend that flaps does not keep it from the end of the table.
+//! The scan wraps around and plans each page under the current policy. A change during a pass therefore needs one
+//! more pass but no restart, and a flapping backend cannot keep the scan from reaching the end of the table.
 //!
-//! Work that can wait may take days under load (ADR 39). Blobs with too few copies do not queue behind it.
+//! Non-urgent work may take days under load (ADR 39). Under-replicated blobs do not queue behind it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,7 +28,8 @@ const SAVE_EVERY: u32 = 30;
 /// Ticks between two passes at most during a drain: uploads that began before it still add copies.
 const DRAIN_PAUSE: u32 = 4;
 
-/// A pass that found all in order rests so many times longer than a scan has to: it takes a hundredth of a processor.
+/// After a pass that found no work, the scan's minimum pause is multiplied by this, so it uses a hundredth of one
+/// CPU.
 const IDLE_REST: u32 = 11;
 
 /// Walks at once when the policy changes, and then at pauses that double while it finds nothing to do.
@@ -166,7 +167,8 @@ impl Walk {
         let from = self.shared.job_record(Job::Replicate)?.cursor;
         let to = after.map_or_else(Bytes::new, |blob| Bytes::copy_from_slice(&blob.0));
         if from != to {
-            // Where another leader has moved it meanwhile, its place in the circle is as good as this one.
+            // If another leader has moved the cursor meanwhile, its position is equally valid because the scan wraps
+            // around.
             self.shared.save_cursor(Job::Replicate, from, to).await?;
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The job `repair`: blobs that the work index lists as suspect or short.
+//! The `repair` job: processes blobs that the work index lists as suspect or under-replicated.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

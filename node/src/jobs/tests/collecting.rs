@@ -1,4 +1,4 @@
-//! Deleting what died.
+//! Tests of garbage collection.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;

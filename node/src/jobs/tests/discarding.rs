@@ -1,4 +1,4 @@
-//! Handing over what requests dropped.
+//! Tests of discarding the attempts of uncommitted requests.
 
 use raft_types::commands::DismissIncident;
 use raft_types::records::IncidentKind;

@@ -1,4 +1,4 @@
-//! The jobs as they run in a process.
+//! Tests of the running job loops.
 
 use api::port::Error;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};

@@ -1,4 +1,4 @@
-//! The jobs on a real state and backends that fail as told.
+//! Job tests, using a real state machine and backends with fault injection.
 
 mod collecting;
 mod discarding;

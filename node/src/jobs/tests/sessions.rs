@@ -1,4 +1,4 @@
-//! A session that somebody else sealed while the process runs (DESIGN 3.5).
+//! Tests of a session that is fenced while its process is running.
 
 use api::port::{Error, WriteConditions};
 use raft_types::commands::{OpenSession, Proposal, RemoveNode};

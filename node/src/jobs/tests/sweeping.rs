@@ -1,4 +1,4 @@
-//! Sweeping what sealed epochs left.
+//! Tests of sweeping fenced epochs.
 
 use bytes::Bytes;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};

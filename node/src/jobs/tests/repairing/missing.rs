@@ -1,4 +1,4 @@
-//! Blobs that were committed with too few copies.
+//! Tests of blobs that were committed under-replicated.
 
 use node_backend::{BackendKey, KeyPrefix, Verdict};
 use node_planner::Availability;

@@ -1,4 +1,4 @@
-//! Repair and the walk. `World::finish` compares every copy with the checksum of its blob, byte for byte.
+//! Tests of `repair` and `replicate`. `World::finish` verifies every replica against its blob's checksum.
 
 mod missing;
 mod suspects;

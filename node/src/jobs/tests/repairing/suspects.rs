@@ -1,4 +1,4 @@
-//! Copies against which something speaks.
+//! Tests of suspect replicas.
 
 use raft_types::commands::MarkSuspect;
 

@@ -1,4 +1,4 @@
-//! What a change of the policy or of the backends calls for.
+//! Tests of replication after policy or backend changes.
 
 use raft_types::commands::SetBackendState;
 use raft_types::records::BackendState::{self, Active, Draining};
