@@ -1,7 +1,7 @@
-//! The replicated metadata as use cases and jobs see it: a barrier, a view, a command.
+//! Access to the replicated metadata for request handlers and jobs: read barriers, views and commands.
 //!
-//! A thin layer over [`raft`]: it ties each view to a registered read, so that nothing which the view
-//! refers to is deleted while the request lasts, and words failures as the surface does.
+//! A thin layer over [`raft`]. It registers each view as a running read, so data that the view references is not
+//! deleted during the request, and it converts failures to S3 errors.
 
 mod session;
 
@@ -27,8 +27,8 @@ use crate::replicas::{ReadGuard, Reads};
 
 pub(crate) use session::{AnySession, SessionPort};
 
-/// How long a query may wait for the disk of the metadata, where one page of anything takes
-/// milliseconds. A disk that hangs for longer holds up commits too; who only reads is told so.
+/// Timeout for a query that waits on the metadata disk, where a page normally takes milliseconds. A disk that hangs
+/// for longer also blocks commits; readers get an error.
 const LONGEST_QUERY: Duration = Duration::from_secs(30);
 
 /// How long it may take until a leader is known, in a cluster that has one.
@@ -38,7 +38,7 @@ const LEADER_KNOWN: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub(crate) struct Metadata {
     handle: MetadataHandle,
-    /// Another one takes its place when it was sealed by somebody else.
+    /// Replaced by a new session when it is fenced externally.
     session: Arc<ArcSwap<AnySession>>,
     applied: watch::Receiver<u64>,
     reads: Reads,
@@ -118,10 +118,7 @@ impl Metadata {
                 guard: Arc::new(guard),
             }),
             Err(error) => {
-                tracing::warn!(
-                    error = &error as &dyn std::error::Error,
-                    "no read barrier could be had"
-                );
+                tracing::warn!(error = &error as &dyn std::error::Error, "read barrier failed");
                 Err(crate::objects::unavailable())
             }
         }
@@ -156,13 +153,13 @@ impl Metadata {
         self.session().execute(command).await
     }
 
-    /// What died at or before this index is needed by no read of this node.
+    /// No read on this node needs data that became unreferenced at or before this index.
     pub(crate) fn horizon(&self) -> u64 {
         self.reads.horizon(self.applied_index())
     }
 
-    /// What died at or before this index is needed by no read of any open session, as far as this node has
-    /// heard.
+    /// No read of any open session needs data that became unreferenced at or before this index, according to the
+    /// reports that this node has received.
     ///
     /// # Errors
     /// The state could not be read.
@@ -176,13 +173,13 @@ impl Metadata {
         node_planner::reads_horizon(&self.local(), &reached)
     }
 
-    /// Whether this node leads, as far as it knows. No authority: what a job does under it is a command that
-    /// looks for itself, or may be done by two.
+    /// Whether this node believes it is the leader. Advisory only: a job's actions are either commands that validate
+    /// their own preconditions or safe to run on two nodes.
     pub(crate) fn leads(&self) -> bool {
         self.handle.leadership().borrow().role == Role::Leader
     }
 
-    /// As [`leads`](Self::leads), once it is known who does, or nobody does for long.
+    /// Like [`leads`](Self::leads), but first waits until a leader is known or a timeout expires.
     pub(crate) async fn leads_once_known(&self) -> bool {
         let mut leadership = self.handle.leadership();
         let known = leadership.wait_for(|now| now.leader.is_some() || now.role == Role::Stopped);
@@ -324,7 +321,7 @@ impl RequestView {
             // The thread panicked, or the process is going down.
             Ok(Err(_)) => Err(Error::Internal),
             Err(_) => {
-                tracing::error!("a query of the metadata had no answer for {LONGEST_QUERY:?}");
+                tracing::error!("metadata query timed out after {LONGEST_QUERY:?}");
                 Err(crate::objects::unavailable())
             }
         }

@@ -1,4 +1,4 @@
-//! The keys as the state holds them, in the form of `node-crypto`.
+//! Converts the key rows in the metadata to `node-crypto` keyring contents.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(crate) enum ContentsError {
     #[error(transparent)]
     Fault(#[from] Fault),
     /// A row cannot be understood.
-    #[error("key version {version} of bucket {bucket}")]
+    #[error("invalid key version {version} of bucket {bucket}")]
     Stored {
         /// The bucket.
         bucket: raft_types::BucketId,
@@ -32,7 +32,7 @@ pub(crate) enum ContentsError {
         source: StoredKeyError,
     },
     /// Two rows say different things of one master key version.
-    #[error("two rows disagree about master key version {}", .0.0)]
+    #[error("conflicting key rows for master key version {}", .0.0)]
     Masters(MasterVersion),
 }
 

@@ -1,4 +1,5 @@
-//! Which backends should hold the keyring: all that stay, so that it survives whatever a blob survives (ADR 5).
+//! Selects the backends that store the keyring: all that are not being removed, so the keyring is at least as
+//! durable as any blob (ADR 5).
 
 use std::sync::Arc;
 

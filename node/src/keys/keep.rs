@@ -1,4 +1,4 @@
-//! Keeps the keyring on the backends in step with the keys of the state (ADR 5).
+//! Keeps the keyring on the backends in sync with the keys in the metadata (ADR 5).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -252,7 +252,7 @@ async fn write_copies(
                 tracing::warn!(
                     backend = %attached.backend.name(),
                     error = &error as &dyn std::error::Error,
-                    "the keyring could not be written"
+                    "failed to write the keyring"
                 );
                 last = Some(error);
             }

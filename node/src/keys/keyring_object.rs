@@ -1,5 +1,5 @@
-//! The keyring object: the wrapped bucket keys on the backends, so that backends and master key are
-//! enough to read every blob (DESIGN 5, promise 7).
+//! The keyring object: wrapped bucket keys stored on the backends, so that the backends and the master key are
+//! enough to read every blob.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ pub(crate) enum KeyringObjectError {
     #[error(transparent)]
     Key(#[from] KeyError),
     /// What was read back says something else.
-    #[error("the keyring on {0} reads back as another")]
+    #[error("the keyring read back from {0} differs from the one written")]
     Differs(String),
 }
 
@@ -110,7 +110,7 @@ async fn remove(
         tracing::warn!(
             backend = %attached.backend.name(),
             error = &error as &dyn std::error::Error,
-            "earlier keyrings could not be removed"
+            "failed to remove old keyring objects"
         );
     }
 }

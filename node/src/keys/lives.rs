@@ -1,4 +1,4 @@
-//! What earlier lives of the cluster mean for its keyrings (ADR 5).
+//! Handling of keyrings from earlier cluster incarnations (ADR 5).
 
 use raft_machine::{Fault, ReadTables, queries};
 
@@ -32,10 +32,11 @@ impl Spared {
     }
 }
 
-/// Whether the recorded keyring is known to be of the present life. One from before may have been replaced on the
-/// backends, by one that lacks keys of this state.
+/// Whether the recorded keyring is known to belong to the current incarnation. An older one may have been replaced
+/// on the backends by one that lacks keys of this state.
 ///
-/// The record names no life, but the replicated time never falls. It may stand still, and then the answer is no.
+/// The record names no incarnation, so this relies on cluster time never decreasing. If cluster time has not
+/// advanced, the result is `false`.
 pub(super) fn has_own_keyring(tables: &impl ReadTables) -> Result<bool, Fault> {
     let lives = queries::incarnations(tables)?;
     let [_, .., (_, present)] = lives.as_slice() else {

@@ -1,4 +1,4 @@
-//! Which key a body is sealed with, and the making of a bucket's first key.
+//! Selects the encryption key for a body and creates a bucket's first key.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -48,7 +48,7 @@ pub(crate) enum KeysError {
     #[error(transparent)]
     Execute(#[from] ExecuteError),
     /// A command was answered otherwise than expected.
-    #[error("{command} was answered with {outcome:?}")]
+    #[error("unexpected outcome of {command}: {outcome:?}")]
     Refused {
         /// The command.
         command: &'static str,
@@ -59,16 +59,16 @@ pub(crate) enum KeysError {
     #[error("the keyring could not be written and verified on any backend")]
     Keyring(#[source] Option<KeyringObjectError>),
     /// The configured master key is not the one that wraps the keys of this cluster.
-    #[error("the configured master key is not version {}, which wraps the keys of this cluster", .0.0)]
+    #[error("the configured master key does not match version {}, which wraps this cluster's keys", .0.0)]
     WrongMaster(MasterVersion),
     /// The bucket's blobs are encrypted, and this node has no master key.
-    #[error("bucket {0} is encrypted, and no master key is configured here")]
+    #[error("bucket {0} is encrypted, but no master key is configured on this node")]
     NoMaster(BucketId),
     /// The bucket was deleted meanwhile.
-    #[error("bucket {0} does not exist any more")]
+    #[error("bucket {0} no longer exists")]
     NoSuchBucket(BucketId),
     /// The task that makes keys ended without an answer: the process is going down.
-    #[error("no key was made: the task that does it has ended")]
+    #[error("failed to create a bucket key: the key creation task has stopped")]
     Ended,
     /// No randomness.
     #[error(transparent)]
@@ -101,10 +101,10 @@ impl Master {
 pub(crate) enum Sealing {
     /// Encrypted, under keys that this master key wraps.
     Enabled(Master),
-    /// In clear, because the operator said so, where a bucket has no key. One that has a key stays
-    /// encrypted: what was written to it is read with the master key, and what will be is sealed.
+    /// Unencrypted by the operator's choice, for buckets without a key. A bucket that has a key stays encrypted:
+    /// existing data is read with the master key and new data is sealed.
     Disabled {
-        /// That word.
+        /// The operator's explicit opt-out.
         disabled: EncryptionDisabled,
         /// Needed where a bucket has a key.
         master: Option<Master>,
@@ -176,8 +176,8 @@ impl BucketKeys {
         self.table.load_full()
     }
 
-    /// The keys to read a blob with. Reads them anew where they do not name the one that wraps its data
-    /// key: another node may have made that one (H11).
+    /// Returns the keys for reading a blob. Reloads them if they lack the bucket key that wraps the blob's data key,
+    /// because another node may have just created it.
     pub(crate) fn for_reading(&self, content: &BlobContent) -> Arc<KeyTable> {
         let table = self.current();
         if table.knows(content) {
@@ -186,7 +186,7 @@ impl BucketKeys {
         self.refresh().unwrap_or_else(|error| {
             tracing::error!(
                 error = &error as &dyn std::error::Error,
-                "the keys of the state could not be read"
+                "failed to load bucket keys from the metadata"
             );
             table
         })

@@ -1,8 +1,7 @@
-//! The bucket keys of this node: unwrapped for use, made when a bucket needs one, kept in the state and
-//! in a keyring object on the backends.
+//! Bucket key management on this node: unwraps keys for use, creates them on demand, and stores them in the metadata
+//! and in a keyring object on the backends.
 //!
-//! Lives here: the table of usable keys, the making of a key version, the keyring object. May not: a
-//! cipher (that is `node-crypto`), a path that stores plaintext because a key was missing.
+//! Ciphers belong in `node-crypto`. No code path may fall back to storing plaintext when a key is missing.
 
 mod contents;
 mod holders;

@@ -1,4 +1,4 @@
-//! What a row of `keys` holds for this node: opaque to the state machine.
+//! Encoding of the wrapped key in a `keys` row. It is opaque to the state machine.
 
 use node_crypto::keys::{KeyCheck, MasterEntry, WRAPPED_KEY_LEN, WrappedKey};
 use node_crypto::{KeyId, KeyRef, KeyVersion, MasterVersion};
@@ -31,7 +31,7 @@ pub(crate) struct StoredKey {
 
 /// A row of `keys` that cannot be understood.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the wrapped key is damaged: its {0} has an impossible length or form")]
+#[error("the wrapped key is corrupt: its {0} has an invalid length or format")]
 pub(crate) struct StoredKeyError(&'static str);
 
 /// A row of `keys`, understood.

@@ -1,4 +1,4 @@
-//! The unwrapped bucket keys of one revision of the state.
+//! The unwrapped bucket keys of one metadata revision.
 
 use std::collections::HashMap;
 use std::sync::Arc;

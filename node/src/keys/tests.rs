@@ -1,4 +1,4 @@
-//! The making of bucket keys, whatever fails meanwhile.
+//! Tests of bucket key creation, including under failures.
 
 use api::port::Error;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};

@@ -1,4 +1,4 @@
-//! The session of this boot, as use cases and jobs see it.
+//! Handle to this process's current session, for request handlers and jobs.
 
 use std::fmt;
 use std::sync::Arc;

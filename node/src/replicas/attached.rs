@@ -93,7 +93,7 @@ impl AttachedBackend {
             tracing::info!(
                 backend = %self.backend.name(),
                 error = &error as &dyn std::error::Error,
-                "a backend has failed its probe"
+                "backend probe failed"
             );
         }
     }

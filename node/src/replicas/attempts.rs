@@ -1,4 +1,4 @@
-//! The attempts of a body from its last byte on: those that the commit decides, and those that run on after it.
+//! Tracks a body's attempts after its last byte: those included in the commit, and those still running after it.
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -62,8 +62,9 @@ impl Attempts {
         written.blobs.push(blob);
     }
 
-    /// Executes the command that names them. Those still running are added or given up only when its outcome is known:
-    /// had their end overtaken it, repair would wait for them as long as the session lasts.
+    /// Executes the command that names the attempts. Those still running are added or discarded only after its
+    /// outcome is known. If their completion were recorded before the command, repair would wait for them until the
+    /// session ends.
     ///
     /// # Errors
     /// As [`commit`](super::commit::commit).
@@ -104,7 +105,7 @@ async fn run_on(mut put: PutTask, metadata: &Metadata) -> bool {
         // A blob that has died meanwhile misses nothing.
         Ok(Outcome::Done | Outcome::Rejected(Rejection::NoSuchBlob | Rejection::ReplicaExists)) => true,
         answer => {
-            tracing::warn!(%blob, %backend, ?answer, "a copy that came after its commit was not added");
+            tracing::warn!(%blob, %backend, ?answer, "failed to add a replica that finished after the commit");
             false
         }
     }

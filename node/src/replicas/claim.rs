@@ -1,4 +1,4 @@
-//! Room on a backend that is set aside for attempts which have not begun.
+//! Backend capacity reserved for attempts that have not started.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Sends the command of a write and lets its tickets go by what became of it.
+//! Submits a write's commit command and resolves its tickets according to the outcome.
 
 use futures_util::future::BoxFuture;
 use raft::ExecuteError;
@@ -8,12 +8,12 @@ use tokio::sync::oneshot;
 use super::ticket::Ticket;
 use crate::metadata::Metadata;
 
-/// Executes `command` in a task of its own, which goes on when the client goes away: a write whose
-/// outcome nobody waited for would leave its bytes' fate open (C4).
+/// Executes `command` in a separate task that continues if the client disconnects. Otherwise the outcome would never
+/// be observed and the write's attempts would stay unresolved.
 ///
 /// # Errors
-/// The command did not get through, or its outcome is unknown; the bytes are then left to the settling
-/// of its number.
+/// The command was not delivered or its outcome is unknown. The attempts are then resolved when the command's number
+/// is settled.
 pub(crate) async fn commit(
     metadata: &Metadata,
     command: Command,
@@ -35,8 +35,8 @@ pub(super) async fn commit_then(
         let named = Named(tickets);
         let result = session.execute(command).await;
         let is_in_effect = if let Err(ExecuteError::Unknown { number }) = result {
-            // The client hears at once that nothing is known. The tickets are kept until it is, so that
-            // the end of their epoch does not come before.
+            // Tell the client immediately that the outcome is unknown. Keep the tickets until it is known, so their
+            // epoch cannot end first.
             let _ = answer.send(result);
             let Some(outcome) = session.settled(number).await else {
                 return;
@@ -65,8 +65,8 @@ fn took_effect(outcome: &Outcome) -> bool {
     )
 }
 
-/// The tickets of the attempts that a command names which may be applied. Until that is known nobody
-/// touches their bytes: dropped, they are not handed over.
+/// The tickets of attempts named by a command that may be applied. Their data must not be touched until the outcome
+/// is known, so dropping this does not discard them.
 struct Named(Vec<Ticket>);
 
 impl Named {

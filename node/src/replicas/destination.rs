@@ -1,4 +1,4 @@
-//! One attempt: its put, and the proof that the backend has stored what was sent.
+//! One attempt: its put, and verification that the backend stored the data sent.
 
 use std::sync::{Arc, OnceLock};
 
@@ -175,7 +175,7 @@ impl Destination {
         self.ticket.set_provider_version(version.clone());
         self.attempt.provider_version = version;
         let Some(checksum) = checksum.get().copied() else {
-            return Err(self.corrupt("acknowledged before its last byte was sent"));
+            return Err(self.corrupt("the backend acknowledged the put before the last byte was sent"));
         };
         let verdict = match stored.confirms(self.attempt.stored, checksum) {
             Confirmation::SizeOnly => self.ask().await?.confirms(self.attempt.stored, checksum),
@@ -183,7 +183,7 @@ impl Destination {
         };
         match verdict {
             Confirmation::Confirmed | Confirmation::SizeOnly => Ok(()),
-            Confirmation::Differs => Err(self.corrupt("what was stored is not what was sent")),
+            Confirmation::Differs => Err(self.corrupt("the stored data does not match the data sent")),
         }
     }
 

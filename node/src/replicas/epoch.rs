@@ -1,4 +1,4 @@
-//! The epoch in use: the key prefix under which this session's attempts lie (DESIGN 3.5).
+//! The current epoch: the key prefix under which this session stores its attempts.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -30,7 +30,7 @@ const MAX_ATTEMPTS: u32 = 100_000;
 /// Use after which a session opens another epoch, so that the safety net of the sweep does not
 /// depend on crashes.
 const MAX_USE: Duration = Duration::from_secs(24 * 60 * 60);
-/// How long a closing epoch waits for its attempts before it is sealed under them.
+/// How long a closing epoch waits for its attempts before it is fenced regardless.
 const FORCE_SEAL_AFTER: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// Why no attempt could be begun.
@@ -40,22 +40,22 @@ pub(crate) enum EpochsError {
     #[error("backend {0} is draining")]
     Draining(BackendId),
     /// The command that opens an epoch did not get through.
-    #[error("no epoch could be opened")]
+    #[error("failed to open an epoch")]
     Execute(#[from] ExecuteError),
     /// The state answered with something else than an epoch.
-    #[error("no epoch was opened: {0:?}")]
+    #[error("failed to open an epoch: unexpected outcome {0:?}")]
     Refused(Outcome),
     /// The task that opens one ended without an answer: the process is going down.
-    #[error("no epoch was opened: the task that does it has ended")]
+    #[error("failed to open an epoch: the task that opens it has stopped")]
     Ended,
     /// The quota of the backend is used up; another backend may have room.
-    #[error("the quota of backend {backend} leaves no room")]
+    #[error("not enough free quota on backend {backend}")]
     NoRoom {
         /// The backend.
         backend: BackendId,
     },
     /// Whether its quota leaves room was not found out.
-    #[error("nothing was reserved on backend {backend}")]
+    #[error("failed to reserve quota on backend {backend}")]
     Reserve {
         /// The backend.
         backend: BackendId,
@@ -68,7 +68,7 @@ pub(crate) enum EpochsError {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AdvanceError {
     /// A command did not get through.
-    #[error("epoch {epoch}")]
+    #[error("command for epoch {epoch} failed")]
     Execute {
         /// The epoch.
         epoch: EpochId,
@@ -76,7 +76,7 @@ pub(crate) enum AdvanceError {
         source: ExecuteError,
     },
     /// What it holds of a quota was not given back.
-    #[error("epoch {epoch} keeps what it has reserved")]
+    #[error("failed to release the quota reservation of epoch {epoch}")]
     Trim {
         /// The epoch.
         epoch: EpochId,
@@ -84,7 +84,7 @@ pub(crate) enum AdvanceError {
         source: ReserveError,
     },
     /// A command was answered otherwise than expected.
-    #[error("epoch {epoch}: {command} was answered with {outcome:?}")]
+    #[error("epoch {epoch}: unexpected outcome of {command}: {outcome:?}")]
     Refused {
         /// The epoch.
         epoch: EpochId,
@@ -366,8 +366,9 @@ impl Epochs {
         }
     }
 
-    /// Whether apply would refuse a replica of this epoch there. A long body then goes on elsewhere instead of
-    /// failing at its commit (C7). Reads the state only once per epoch, and for a backend that was draining then.
+    /// Whether the state machine would reject a replica of this epoch on the backend. Lets a large body switch to
+    /// another backend instead of failing at commit. Reads the metadata only once per epoch, and again for a backend
+    /// that was draining at that time.
     fn is_barred(&self, epoch: &EpochInUse, backend: BackendId) -> bool {
         let draining = || -> Vec<BackendId> {
             // Where the rows cannot be read, apply decides.

@@ -1,4 +1,4 @@
-//! One blob on its way to several backends at once.
+//! Streams one blob to several backends concurrently.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -22,11 +22,11 @@ use super::route::Route;
 use super::writer::WriteError;
 use crate::telemetry::copies;
 
-/// How long a backend that the acknowledgement does not need may hold the others up. Longer than the hiccups of
-/// providers, since a copy that is left to repair costs egress.
+/// How long a backend that is not needed for the acknowledgement may delay the others. Longer than typical provider
+/// latency spikes, because leaving a replica to repair costs egress.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Each byte restores so much patience: a backend that keeps up 1 MB/s is never left behind.
+/// Allowance restored per byte accepted: a backend that sustains 1 MB/s is never dropped.
 const PATIENCE_PER_BYTE: Duration = Duration::from_micros(1);
 
 /// The attempts of one blob. Dropped, all of them are given up.
@@ -179,7 +179,8 @@ impl<'a> FanOut<'a> {
         }
         // Its body ends short, so its task fails and gives the attempt up.
         let slow = self.lanes.remove(behind).put.backend;
-        tracing::warn!(blob = %self.blob, backend = %slow.backend.name(), "a write goes on without a slow backend");
+        tracing::warn!(blob = %self.blob, backend = %slow.backend.name(), "continuing the write without a slow \
+            backend");
         slow.circuit.write_failed();
         self.patience = PATIENCE;
         self.replace(&slow).await

@@ -1,4 +1,4 @@
-//! How long reads have waited for their first bytes: what background work is held against.
+//! Time-to-first-byte statistics of reads, used to throttle background work.
 
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
-//! Bytes on backends: how a body becomes blobs with replicas, and how a range is read back.
+//! The data path: writes a body as replicated blobs and reads ranges back.
 //!
-//! Lives here: attempts and their tickets, the epoch in use, the fan-out of a write, the failover of
-//! a read. May not: a decision about placement (`node-planner`), what a commit says (`objects`), a deletion
-//! (`jobs`). Nothing written here is visible to a client before a use case commits it.
+//! This module contains attempts and their tickets, the current epoch, write fan-out and read failover. Placement
+//! belongs in `node-planner`, commit contents in `objects` and deletion in `jobs`. Data written here is invisible to
+//! clients until a request handler commits it.
 //!
-//! Entry points: [`Epochs`] hands out tickets, [`BlobWriter`] writes a body, [`BlobReader`] reads one.
+//! Entry points: [`Epochs`] issues tickets, [`BlobWriter`] writes a body and [`BlobReader`] reads one.
 
 mod attached;
 mod attempts;

@@ -1,4 +1,4 @@
-//! The identity of an attached backend: confirmed, written again, and deleted at the end (DESIGN 3.4).
+//! Verifies, rewrites and finally deletes the identity object of an attached backend.
 
 use node_backend::identity::{self, Verdict};
 use node_backend::{BackendKey, ListRequest, Listing, Operation, Result};

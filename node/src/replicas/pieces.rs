@@ -1,4 +1,4 @@
-//! From rows to what a decoder needs: one piece of an object as it is read from its blob.
+//! Builds the decoder input for one piece of an object from its metadata rows.
 
 use std::ops::Range;
 
@@ -30,7 +30,7 @@ pub(crate) enum OpenError {
     #[error(transparent)]
     Key(#[from] keys::Error),
     /// The row names a bucket key version that this node's keyring does not name.
-    #[error("blob {blob}: bucket {bucket} has no key version {version} here")]
+    #[error("blob {blob}: key version {version} of bucket {bucket} is not available on this node")]
     UnknownKey {
         /// The blob.
         blob: BlobId,
@@ -40,7 +40,7 @@ pub(crate) enum OpenError {
         version: KeyVersion,
     },
     /// The row contradicts itself.
-    #[error("the row of blob {blob} is damaged: {what}")]
+    #[error("the row of blob {blob} is corrupt: {what}")]
     Row {
         /// The blob.
         blob: BlobId,
@@ -48,7 +48,7 @@ pub(crate) enum OpenError {
         what: &'static str,
     },
     /// The row's lengths cannot be.
-    #[error("the row of blob {blob} is damaged")]
+    #[error("the row of blob {blob} is corrupt")]
     Layout {
         /// The blob.
         blob: BlobId,
@@ -80,8 +80,8 @@ impl PieceOpener<'_> {
     pub(crate) fn decoder(&self, piece: &PieceRead) -> Result<Decoder, OpenError> {
         let blob = piece.blob;
         let row = |what| OpenError::Row { blob, what };
-        let log2 = u8::try_from(piece.content.frame.chunk_log2).map_err(|_| row("its chunk size"))?;
-        let chunk = ChunkSize::from_log2(log2).ok_or(row("its chunk size"))?;
+        let log2 = u8::try_from(piece.content.frame.chunk_log2).map_err(|_| row("invalid chunk size"))?;
+        let chunk = ChunkSize::from_log2(log2).ok_or(row("invalid chunk size"))?;
         let layout =
             Layout::new(chunk, piece.content.size).map_err(|source| OpenError::Layout { blob, source })?;
         let map = if piece.content.size == 0 {
@@ -105,7 +105,7 @@ impl PieceOpener<'_> {
         let sealing = match (frame.suite, &frame.sealing) {
             (Suite::Clear, None) => return Ok(Protection::Clear),
             (Suite::Aes256Gcm, Some(sealing)) => sealing,
-            (Suite::Clear, Some(_)) | (Suite::Aes256Gcm, None) => return Err(row("its suite")),
+            (Suite::Clear, Some(_)) | (Suite::Aes256Gcm, None) => return Err(row("invalid suite")),
         };
         let version = sealing.key_version;
         let bucket = piece.content.bucket;
@@ -118,12 +118,12 @@ impl PieceOpener<'_> {
             .wrapped
             .as_ref()
             .try_into()
-            .map_err(|_| row("its wrapped key"))?;
+            .map_err(|_| row("invalid wrapped key"))?;
         let commitment: [u8; 32] = sealing
             .commitment
             .as_ref()
             .try_into()
-            .map_err(|_| row("its commitment"))?;
+            .map_err(|_| row("invalid commitment"))?;
         Ok(Protection::Encrypted(EncryptionDescriptor {
             domain: self.keyring.domain(),
             key: KeyRef {

@@ -1,4 +1,4 @@
-//! What the planner is told of the backends: rows, settings and health brought together.
+//! Builds the planner's view of the backends from rows, settings and health.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl Backends {
         self.health(id).availability != Availability::Down
     }
 
-    /// Whether a backend answers and its identity is gone, which leaves it readable (DESIGN 3.4).
+    /// Whether a backend responds but its identity object is missing. Such a backend stays readable.
     pub(crate) fn is_read_only(&self, id: BackendId) -> bool {
         self.get(id).is_some_and(|attached| {
             attached.guard.verdict() == Some(Verdict::Missing)

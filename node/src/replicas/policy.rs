@@ -1,4 +1,4 @@
-//! The part of the cluster's settings that says where copies go.
+//! The cluster settings that control replica placement.
 
 use node_planner::Domain;
 use raft_types::BackendName;

@@ -1,7 +1,7 @@
-//! What one epoch holds of the quota of one backend: the node's side of a row in `reservations`.
+//! One epoch's quota reservation on one backend: the node's side of a `reservations` row.
 //!
-//! The node never counts on more than the state has granted. It raises its own figure after an answer and lowers it
-//! before it asks, so a command whose outcome is unknown, or whose request is dropped, errs on the safe side.
+//! The node never uses more than the state machine has granted. It raises its local limit after the response and
+//! lowers it before the request, so a cancelled command or one with an unknown outcome cannot cause a quota overrun.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +17,10 @@ use tokio::time::timeout;
 use super::quotas::{Limits, Quotas};
 use crate::metadata::Metadata;
 
-/// An epoch asks for as much to spare as it has written, and at least this: some two thousand small objects.
+/// An epoch reserves as many spare bytes as it has written, and at least this many: about two thousand small
+/// objects.
 const MIN_SPARE: u64 = 8 << 20;
-/// And at most this, since a crash blocks what was spare until the second sweep.
+/// Maximum spare bytes, because after a crash they stay reserved until the second sweep.
 const MAX_SPARE: u64 = 256 << 20;
 /// How long holders have to answer a recall, which takes them one commit. Leaves time for an election.
 const RECALL_LIMIT: Duration = Duration::from_secs(5);
@@ -30,13 +31,13 @@ const CLAIM_LIMIT: Duration = Duration::from_secs(20);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReserveError {
     /// The quota is used up, or held by sessions that do not answer.
-    #[error("its quota leaves no room")]
+    #[error("not enough free quota on the backend")]
     Full,
     /// The epoch ends; the next one goes by the new quota.
-    #[error("a quota has changed")]
+    #[error("a backend quota has changed")]
     Outdated,
     /// No majority answers, or this node does not take over the settings of the cluster.
-    #[error("nothing was decided within {:?}", CLAIM_LIMIT)]
+    #[error("quota reservation timed out after {:?}", CLAIM_LIMIT)]
     TimedOut,
     /// The state could not be read.
     #[error(transparent)]
@@ -45,7 +46,7 @@ pub(crate) enum ReserveError {
     #[error(transparent)]
     Execute(#[from] ExecuteError),
     /// A command was answered otherwise than expected.
-    #[error("the state answered {0:?}")]
+    #[error("unexpected outcome of the reservation command: {0:?}")]
     Refused(Outcome),
 }
 
@@ -218,7 +219,7 @@ impl Portion {
         let mut exchange = self.exchange.lock().await;
         if exchange.unanswered < recall {
             exchange.unanswered = recall;
-            tracing::warn!(backend = %self.backend, "the rest of a quota is held by a node that does not answer");
+            tracing::warn!(backend = %self.backend, "the remaining quota is reserved by an unresponsive node");
         }
     }
 
@@ -246,7 +247,7 @@ impl Portion {
             claimed,
         };
         match metadata.execute(Command::TrimReservation(trim)).await? {
-            // What a sealed epoch holds is the sweep's.
+            // The sweep releases the reservation of a fenced epoch.
             Outcome::Done | Outcome::Rejected(Rejection::EpochNotOpen(_)) => Ok(()),
             other => Err(ReserveError::Refused(other)),
         }

@@ -1,4 +1,4 @@
-//! The portions that one epoch holds of the quotas of backends.
+//! One epoch's quota reservations on all backends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

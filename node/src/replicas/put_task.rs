@@ -1,4 +1,4 @@
-//! A put that goes on whether or not anybody waits for it.
+//! Runs a put in a background task that continues if the caller stops waiting.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use super::destination::{Destination, FailedCopy, VerifiedCopy};
 /// How a put has ended; `None` where it panicked, which the panic hook has told the operator, or ends with the process.
 pub(super) type Ended = Option<Result<VerifiedCopy, FailedCopy>>;
 
-/// The task of one put. It holds the attempt's ticket: a put that nobody waits for any more goes on until its backend
-/// has answered or timed out, and the attempt is handed over only then. Handed over before, its bytes could arrive
-/// after their deletion, and stay.
+/// The task of one put. It holds the attempt's ticket, so an abandoned put continues until the backend responds or
+/// times out, and only then is the attempt discarded. If it were discarded earlier, its data could arrive after the
+/// deletion and leak.
 #[derive(Debug)]
 pub(super) struct PutTask {
     pub(super) attempt: BlobAttempt,
@@ -58,7 +58,7 @@ impl Future for PutTask {
             tracing::warn!(
                 backend = %cause.backend(),
                 error = cause as &dyn std::error::Error,
-                "a replica could not be written"
+                "failed to write a replica"
             );
         }
         Poll::Ready(ended)

@@ -1,4 +1,4 @@
-//! The quotas of backends, as the settings in use state them.
+//! Backend quotas from the current settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Reads one piece of a blob: replica after replica until every chunk was checked and handed out.
+//! Reads one piece of a blob, failing over between replicas until every chunk has been verified and returned.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +17,8 @@ use super::attached::{AttachedBackend, Backends};
 use super::pieces::{OpenError, PieceOpener, PieceRead};
 use crate::telemetry::sealing::{self, SealingFailure, SealingOperation};
 
-/// Replicas in doubt that wait to be reported. More at once than this are a failing backend or node,
-/// which reports of single replicas would not describe any better.
+/// Capacity of the queue of suspect replicas to report. An overflow indicates a failing backend or node, for which
+/// more per-replica reports add nothing.
 const SUSPICION_QUEUE: usize = 1_024;
 
 /// How often broken connections are opened again for one piece, which has a gigabyte at most. A backend that breaks
@@ -55,17 +55,17 @@ pub(crate) enum ReplicaError {
     #[error(transparent)]
     Damaged(#[from] node_crypto::frame::DecodeError),
     /// This node has not attached the backend.
-    #[error("backend {0} is not attached here")]
+    #[error("backend {0} is not attached on this node")]
     NotAttached(raft_types::ids::BackendId),
     /// The life of the cluster in which it was written is not known.
-    #[error("incarnation {0} is not known")]
+    #[error("unknown incarnation {0}")]
     UnknownIncarnation(IncarnationCounter),
     /// A defect of this node.
-    #[error("the physical key cannot be formed")]
+    #[error("failed to build the backend key")]
     Key(#[from] node_backend::KeyError),
 }
 
-/// Something speaks against a replica; to be reported to the state.
+/// A report that a replica may be missing or corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Suspicion {
     /// The blob.
@@ -282,8 +282,8 @@ impl PieceStream {
         })
     }
 
-    /// Providers answer one request in some hundreds with a 500 and expect it again. One replica of a piece gets a second
-    /// try for that, after the others; none whose backend asks for patience or is known to be down.
+    /// Providers return a 500 for one request in a few hundred and expect a retry. One replica per piece is
+    /// therefore retried, after the others, unless its backend is throttling or known to be down.
     fn note_refusal(&mut self, replica: Replica, error: ReplicaError, waited: Duration) {
         let may_pass =
             matches!(&error, ReplicaError::Backend(error) if matches!(error.kind(), ErrorKind::Unavailable));
@@ -298,8 +298,9 @@ impl PieceStream {
         }
     }
 
-    /// A connection that has served and then breaks says little against its replica: providers close those that a slow
-    /// client leaves idle. That replica gets another turn, after the others. One that breaks sooner has refused.
+    /// A connection that breaks after serving data is weak evidence against its replica, because providers close
+    /// connections that a slow client leaves idle. That replica is retried after the others. An earlier break counts
+    /// as a refusal.
     fn note_break(&mut self, source: Source, error: ReplicaError) {
         if !source.has_served {
             return self.note_refusal(source.replica, error, source.asked.elapsed());
@@ -318,7 +319,7 @@ impl PieceStream {
             blob = %self.piece.blob,
             replica = %address,
             error = &error as &dyn std::error::Error,
-            "a replica could not be read"
+            "failed to read a replica"
         );
         let in_doubt = match &error {
             ReplicaError::Backend(error) => error.class() == Class::Suspect,

@@ -1,4 +1,4 @@
-//! Which reads are running, so that nothing they may still need is deleted (DESIGN 3.7, H5).
+//! Registry of running reads, so that garbage collection does not delete data they may still need.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What is kept of a blob, so that another backend can take the place of one that fails.
+//! Replay buffer for a blob being written, so that another backend can replace one that fails.
 
 use std::sync::{Arc, OnceLock};
 

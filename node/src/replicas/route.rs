@@ -1,4 +1,4 @@
-//! Where the copies of one body go, and how many of them are enough.
+//! Selects the backends for one body's replicas and decides when enough replicas are written.
 
 use std::sync::Arc;
 
@@ -21,13 +21,13 @@ pub(crate) enum PlaceError {
     #[error(transparent)]
     Fault(#[from] Fault),
     /// It would not fit even if every backend answered.
-    #[error("too few backends have room for {bytes} bytes")]
+    #[error("too few backends have free capacity for {bytes} bytes")]
     NoRoom {
         /// Its length.
         bytes: u64,
     },
     /// Too few backends take writes at the moment.
-    #[error("{usable} backends take writes, and {needed} are needed")]
+    #[error("too few writable backends: {usable} available, {needed} required")]
     TooFew {
         /// How many do.
         usable: usize,
@@ -90,8 +90,8 @@ impl Route {
         Err(PlaceError::TooFew { usable, needed })
     }
 
-    /// Keeps to the backends of an upload while they take writes, and else to the same substitutes: an object whose
-    /// parts lie on every pair of backends is lost with any two of them (M5).
+    /// Prefers the upload's backends while they accept writes, and otherwise the same substitutes each time. An
+    /// object whose parts are spread over every pair of backends would be lost if any two of them failed.
     pub(crate) fn pinned_to(mut self, pinned: &[BackendId]) -> Self {
         self.strategy = RoutingStrategy::Pack;
         for candidate in &mut self.candidates {
@@ -186,8 +186,8 @@ impl Route {
             || (holders.len() >= self.fewest() && self.place(1, holders).is_empty())
     }
 
-    /// Whether those of `holders` that are `ready` need not wait for the rest: they are `write_copies`, in as many
-    /// domains as there can be (M3).
+    /// Whether the `ready` members of `holders` are enough to commit without the rest: there are `write_copies` of
+    /// them, in as many failure domains as possible.
     pub(super) fn is_quorum(&self, holders: &[BackendId], ready: impl Fn(BackendId) -> bool) -> bool {
         let needed = self.write_copies();
         holders.iter().filter(|id| ready(**id)).count() >= needed

@@ -1,4 +1,4 @@
-//! A ticket stands for one attempt from before its first byte until its fate is in the state.
+//! A ticket tracks one attempt from before its first byte until its outcome is recorded in the metadata.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use super::epoch::EpochInUse;
 /// their epoch: a node that drops so many uploads in one moment has lost its backend or its clients.
 pub(super) const DISCARD_QUEUE: usize = 16_384;
 
-/// One attempt under way.
+/// One attempt in progress.
 ///
-/// Dropped without having been settled, as happens when a client goes away, it hands the attempt over
-/// for deletion. While it lives its epoch is not sealed, so that a commit may still name it.
+/// If it is dropped unsettled, for example when the client disconnects, the attempt is queued for deletion. Its
+/// epoch is not fenced while it exists, so a commit may still name the attempt.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     attempt: Option<BlobAttempt>,
@@ -107,8 +107,8 @@ impl Ticket {
         }
     }
 
-    /// Nobody knows the attempt's fate yet. Its bytes are not touched; the settling of the command's
-    /// number decides about them, or the sweep of the epoch once its session is sealed.
+    /// The attempt's outcome is unknown. Its data is left in place until the command's number is settled, or until
+    /// the epoch is swept after its session is fenced.
     pub(crate) fn leave_unknown(mut self) {
         self.attempt = None;
         self.epoch.note_unknown();

@@ -1,4 +1,5 @@
-//! Writes one body: splits it into blobs, seals them, fans each out, and gathers what a commit needs.
+//! Writes one body: splits it into blobs, seals them, fans each out to its backends and collects the data for the
+//! commit.
 
 use std::sync::Arc;
 
@@ -36,7 +37,7 @@ const UNSEALED: u64 = (128 + 512) * 1024;
 /// before it sends anything. Enough to outlast a refused connection or request.
 pub(super) const REPLAY: u64 = 1024 * 1024;
 
-/// Plaintext bytes of one blob at most (DESIGN 3.3).
+/// Maximum plaintext size of one blob, in bytes.
 const BLOB_BYTES: u64 = raft_types::limits::BLOB_SIZE;
 
 /// Why a body was not written. What had been begun is given up by its tickets.
@@ -52,7 +53,7 @@ pub(crate) enum WriteError {
     #[error(transparent)]
     Key(#[from] keys::Error),
     /// Too few backends took the bytes.
-    #[error("too few backends took blob {blob}")]
+    #[error("too few backends stored blob {blob}")]
     Backends {
         /// The blob.
         blob: BlobId,
@@ -83,7 +84,7 @@ pub(crate) struct BodyFacts {
     pub(crate) computed: Option<ChecksumAlgorithm>,
 }
 
-/// A verified body that lies on backends and is nobody's yet.
+/// A verified body that is stored on backends but not committed yet.
 #[derive(Debug)]
 pub(crate) struct WrittenBody {
     /// For the commit.
@@ -221,7 +222,7 @@ impl BlobWriter {
         }
         Err(WriteError::Internal {
             blob: BlobId([0; 16]),
-            what: "a body has no blob".to_owned(),
+            what: "the body produced no blob".to_owned(),
         })
     }
 

@@ -1,4 +1,4 @@
-//! Epochs from their first attempt to their seal.
+//! Tests of the epoch lifecycle, from the first attempt to fencing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Attempts, their tickets and their epochs, on a real state.
+//! Tests of attempts, tickets and epochs, using a real state machine.
 
 mod epochs;
 mod quotas;

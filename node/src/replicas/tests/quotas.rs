@@ -1,4 +1,4 @@
-//! Quotas (H1), judged by the bytes that lie on the backends.
+//! Tests of quotas, checked against the bytes actually stored on the backends.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a ticket does with its attempt.
+//! Tests of how a ticket resolves its attempt.
 
 use raft_types::BlobId;
 use raft_types::records::DeathCause;
