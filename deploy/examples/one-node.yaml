@@ -1,11 +1,11 @@
-# One node, one directory, everything encrypted. A cluster of one is complete: metadata and bytes are
-# durable when a request was answered.
+# A single node that stores encrypted objects in one directory. Metadata and object data are durable
+# before a write is acknowledged.
 #
 #   openssl rand -base64 32 | install -m 0640 -g holdfast /dev/stdin /etc/holdfast/master.key
 #   holdfast config check /etc/holdfast/holdfast.yaml
 #   holdfast serve --config /etc/holdfast/holdfast.yaml
 #
-# Secrets come from the environment, such as EnvironmentFile=/etc/default/holdfast.
+# Secrets come from the environment, for example from EnvironmentFile=/etc/default/holdfast.
 
 server:
   listen_addr: ":9000"

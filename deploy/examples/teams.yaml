@@ -1,5 +1,5 @@
-# Several users on one node: TLS, a domain for virtual-hosted requests, metrics on a port of their own,
-# buckets with keys of their own and users with a list of buckets.
+# A single node for several teams: TLS, virtual-hosted-style requests, a separate metrics port,
+# per-bucket credentials and per-user bucket lists.
 
 server:
   listen_addr: ":443"
@@ -23,7 +23,7 @@ encryption:
   enabled: true
   master_key_file: /etc/holdfast/master.key
 
-# A key here opens this bucket and nothing else. The bucket exists from the first start on.
+# These credentials can access only this bucket. The bucket is created at first start.
 buckets:
   - name: backups
     credentials:
@@ -31,17 +31,17 @@ buckets:
         secret_access_key: ${BACKUPS_SECRET_KEY}
 
 users:
-  # Opens every bucket, and owns those that it creates.
+  # Can access every bucket, and owns the buckets it creates.
   - name: admin
     access_key_id: ${HOLDFAST_ADMIN_ACCESS_KEY}
     secret_access_key: ${HOLDFAST_ADMIN_SECRET_KEY}
     allowed_buckets: ["*"]
-  # Opens these buckets, whoever owns them.
+  # Can access these buckets, regardless of their owner.
   - name: photos-team
     access_key_id: ${PHOTOS_ACCESS_KEY}
     secret_access_key: ${PHOTOS_SECRET_KEY}
     allowed_buckets: [photos-raw, photos-web]
-  # Creates buckets of its own and opens no other.
+  # Can create buckets, and can access only those.
   - name: ci
     access_key_id: ${CI_ACCESS_KEY}
     secret_access_key: ${CI_SECRET_KEY}

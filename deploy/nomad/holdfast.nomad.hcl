@@ -1,24 +1,24 @@
-# A cluster of three nodes on Nomad 1.5 or later, one per machine.
+# A three-node cluster on Nomad 1.5 or later, one node per machine.
 #
-# What an allocation keeps is found by its index: allocation 0 runs where the volume holdfast[0] is, with the
-# certificate of node-0, and so on, also after a machine was away. Each of the three machines says in its client
-# configuration (number and addresses are its own):
+# The allocation index selects a node's data and certificate: allocation 0 always runs on the machine with the volume
+# holdfast[0] and uses the certificate of node-0, and so on, even after an outage. Add this to each machine's Nomad
+# client configuration, with that machine's index and paths:
 #
 #   client {
-#     max_kill_timeout = "60s"                                  # a node that stops finishes its requests
+#     max_kill_timeout = "60s"                                  # lets a stopping node finish its requests
 #     host_volume "holdfast[0]"     { path = "/var/lib/holdfast" }
-#     host_volume "holdfast-shared" { path = "/srv/holdfast" }  # the same directory on all, such as NFS
+#     host_volume "holdfast-shared" { path = "/srv/holdfast" }  # shared by all machines, such as NFS
 #   }
 #
-# and has the binary at /usr/local/bin/holdfast and the user that runs it:
+# On each machine, install the binary as /usr/local/bin/holdfast and create the service user:
 #
 #   useradd --system --uid 990 --shell /usr/sbin/nologin holdfast
 #
-# Certificates and secrets lie in one Nomad variable, which the job alone may read:
+# Store the certificates and secrets in one Nomad variable, which only this job can read:
 #
 #   holdfast pki init --dir pki --cluster example
 #   for node in node-0 node-1 node-2; do holdfast pki issue $node --dir pki; done
-#   head -c 32 /dev/urandom | base64 > pki/master.key            # keep a copy of all of it in a safe place
+#   head -c 32 /dev/urandom | base64 > pki/master.key            # back up the whole pki directory
 #   nomad var put nomad/jobs/holdfast \
 #     ca_crt=@pki/ca.crt cluster_secret=@pki/cluster.secret master_key=@pki/master.key \
 #     node_0_crt=@pki/node-0.crt node_0_key=@pki/node-0.key \
@@ -26,7 +26,7 @@
 #     node_2_crt=@pki/node-2.crt node_2_key=@pki/node-2.key \
 #     access_key=AN-ACCESS-KEY secret_key="$(head -c 30 /dev/urandom | base64)"
 #
-# With Vault, `with secret "secret/data/holdfast"` and `.Data.data` take the place of `with nomadVar …` and `.`.
+# To use Vault, replace `with nomadVar …` with `with secret "secret/data/holdfast"`, and `.` with `.Data.data`.
 
 job "holdfast" {
   type = "service"
@@ -38,7 +38,7 @@ job "holdfast" {
       distinct_hosts = true
     }
 
-    # One node at a time, and the next one once it is ready: the other two are a majority.
+    # Rolling update: replace one node at a time and wait until it is ready, so that the other two keep a quorum.
     update {
       max_parallel     = 1
       health_check     = "checks"
@@ -46,9 +46,9 @@ job "holdfast" {
       healthy_deadline = "5m"
     }
 
-    # What a node keeps is on its machine: it is started again there, however often, and nowhere else. Nomad cannot tell
-    # exit codes apart, so that is true of a node with exit code 5 too, which was removed from the cluster or is refused:
-    # its log says what to do. Until then it is tried ten times in five minutes.
+    # A node's data is local to its machine, so always restart it in place. Nomad cannot distinguish exit codes, so it
+    # also restarts a node that exits with code 5 (removed from the cluster or rejected), ten times every five minutes,
+    # until you fix the cause given in its log.
     restart {
       attempts = 10
       interval = "5m"
@@ -192,7 +192,7 @@ EOT
 EOT
       }
 
-      # These two stay as they are for the life of the cluster.
+      # The cluster secret and the master key never change.
       template {
         destination = "secrets/cluster.secret"
         perms       = "0400"
@@ -209,7 +209,7 @@ EOT
         data        = "{{ with nomadVar \"nomad/jobs/holdfast\" }}{{ .master_key }}{{ end }}"
       }
 
-      # server.shutdown_delay, server.drain_timeout and 30 s to end in order.
+      # Covers server.shutdown_delay, server.drain_timeout and 30 s for a clean shutdown.
       kill_timeout = "60s"
 
       resources {

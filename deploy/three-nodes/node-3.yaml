@@ -1,16 +1,16 @@
-# One of three nodes on three machines, 10.0.0.11 to 10.0.0.13. The three files differ in `node_name` alone.
-# docs/guides/three-nodes.md leads through it.
+# One node of a three-node cluster on 10.0.0.11 to 10.0.0.13. The three files differ only in `node_name`.
+# See docs/guides/three-nodes.md.
 #
-# Secrets come from the environment, such as EnvironmentFile=/etc/default/holdfast; the same on every node.
+# Secrets come from the environment (EnvironmentFile=/etc/default/holdfast) and must be the same on every node.
 
 node_name: node-3
 
 server:
   listen_addr: ":9000"
-  # Requests are served for so long after SIGTERM, while balancers look elsewhere.
+  # Keep serving this long after SIGTERM, while load balancers take the node out of rotation.
   shutdown_delay: 5s
 
-# Names, versions and places: a disk of this machine alone, quick to sync.
+# Metadata. Use a local disk with fast fsync.
 data_dir: /var/lib/holdfast/metadata
 
 cluster:
@@ -27,7 +27,7 @@ cluster:
     cert_file: /etc/holdfast/node.crt
     key_file: /etc/holdfast/node.key
 
-# What objects consist of: a directory that all three see under this path, such as an NFS mount.
+# Object data. All three nodes must see the same directory at this path, for example over NFS.
 backends:
   - name: shared
     type: fs
