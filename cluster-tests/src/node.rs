@@ -30,7 +30,7 @@ pub const ACCESS_KEY: &str = "TESTTESTTESTTESTTEST";
 pub const SECRET_KEY: &str = "a-secret-of-the-tests-0123456789abcdefgh";
 
 /// What a node says when it was asked for the digest of its state.
-const DIGEST_LINE: &str = "the state has this digest";
+const DIGEST_LINE: &str = "computed state digest";
 /// Names the binary to test instead of the one that was built beside the tests.
 pub const BINARY: &str = "HOLDFAST_BINARY";
 

@@ -110,7 +110,7 @@ fn a_renewed_certificate_is_served_after_a_reload_and_no_connection_is_dropped()
     running.signal("TERM");
     let (code, _, log) = running.end();
     assert_eq!(code, Some(0), "{log}");
-    assert!(log.contains("the certificate in use stays in use"), "{log}");
+    assert!(log.contains("keeping the current certificate"), "{log}");
 }
 
 #[test]

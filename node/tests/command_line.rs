@@ -58,9 +58,9 @@ fn every_problem_of_a_configuration_is_named_and_nothing_starts() {
     );
     let expected = "\
 holdfast: server.listen_adr: is not a known key; did you mean listen_addr?
-holdfast: data_dir: \"here\" is wrong: it is an absolute path
+holdfast: data_dir: \"here\" is invalid: expected an absolute path
 holdfast: backends: is required
-holdfast: redis: Holdfast needs no Redis: nodes share what they know among themselves. Remove this section
+holdfast: redis: Holdfast needs no Redis: nodes share state directly. Remove this section
 ";
     for arguments in [
         &["config", "check", &path][..],
@@ -91,7 +91,7 @@ fn warnings_go_to_standard_error_and_a_missing_file_is_refused() {
     assert_eq!((code, printed.as_str()), (Some(0), "ok\n"));
     assert_eq!(
         words,
-        "holdfast: warning: cache: has no effect: there is no cache of objects yet\n"
+        "holdfast: warning: cache: has no effect: there is no object cache yet\n"
     );
     let (code, _, words) = output(&["serve", "--config", "/nowhere/holdfast.yaml"]);
     assert_eq!(code, Some(1));
@@ -139,8 +139,8 @@ fn a_node_whose_backend_is_missing_does_not_start_and_names_the_key() {
     let objects = folder.path().join("objects");
     fs::remove_dir(&objects).unwrap();
     let told = format!(
-        "backends[0].path: {}: No such file or directory (os error 2). It is not made here, since it may be a \
-         disk that is not mounted\n",
+        "backends[0].path: {}: No such file or directory (os error 2). The directory is not created automatically \
+         because it may be an unmounted disk\n",
         objects.display()
     );
     assert_eq!(

@@ -182,7 +182,7 @@ fn a_port_that_is_taken_is_told_and_the_folder_is_not_touched_by_a_node() {
     assert_eq!((code, said.as_str()), (Some(1), ""));
     assert!(
         words.ends_with(&format!(
-            "holdfast: cannot listen on 127.0.0.1:{port}: another program listens there already; \
+            "holdfast: cannot listen on 127.0.0.1:{port}: the address is already in use; \
              use --port to choose another port\n"
         )),
         "{words}"

@@ -339,11 +339,14 @@ async fn what_the_guide_of_disasters_tells_to_type_ends_in_a_cluster_that_serves
     };
     let said = run(look);
     assert!(
-        said.contains("life          1\n") && said.contains("nothing was changed"),
+        said.contains("incarnation   1\n") && said.contains("nothing was changed"),
         "{said}"
     );
     let said = run(recover);
-    assert!(said.contains("begins its life 2 with node-1 alone"), "{said}");
+    assert!(
+        said.contains("started incarnation 2 with node-1 as its only member"),
+        "{said}"
+    );
     serves();
 
     let secret = fs::read(data.join("cluster.secret")).unwrap();
@@ -353,6 +356,9 @@ async fn what_the_guide_of_disasters_tells_to_type_ends_in_a_cluster_that_serves
     fs::set_permissions(data.join("cluster.secret"), fs::Permissions::from_mode(0o600)).unwrap();
     // The backend has seen a life that the backup knows nothing of.
     let said = run(restore);
-    assert!(said.contains("begins its life 3 with node-1 alone"), "{said}");
+    assert!(
+        said.contains("started incarnation 3 with node-1 as its only member"),
+        "{said}"
+    );
     serves();
 }

@@ -170,11 +170,13 @@ fn what_is_there_is_kept_and_the_refusal_says_so() {
     for (arguments, told) in [
         (
             &["init", "--dir", &dir][..],
-            format!("holdfast: {dir}/ca.crt exists already; nothing was changed\n"),
+            format!("holdfast: {dir}/ca.crt already exists; nothing was changed\n"),
         ),
         (
             &["issue", "node-1", "--dir", &dir],
-            format!("holdfast: {dir}/node-1.crt exists already; nothing was changed, --force replaces it\n"),
+            format!(
+                "holdfast: {dir}/node-1.crt already exists; nothing was changed (use --force to replace it)\n"
+            ),
         ),
     ] {
         assert_eq!(pki(arguments), (Some(1), told));

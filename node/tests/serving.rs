@@ -116,5 +116,5 @@ fn a_reload_changes_the_level_of_the_log_and_a_broken_file_changes_nothing() {
         !log.contains("\"unlogged\"") && log.contains("\"logged\""),
         "{log}"
     );
-    assert!(log.contains("is a section with keys of its own"), "{log}");
+    assert!(log.contains("expected a section (a mapping of keys)"), "{log}");
 }

@@ -26,7 +26,10 @@ async fn a_backend_is_replaced_without_a_restart_and_its_drain_outlives_the_lead
             .expect(200);
     }
     let refused = admin(&cluster, 0, "backends drain old").expect(1);
-    assert!(refused.words.contains("would fall short"), "{refused:?}");
+    assert!(
+        refused.words.contains("replication factor cannot be met"),
+        "{refused:?}"
+    );
     cluster.set_stores(&[&old, &new]);
     cluster.reload().await;
     until_answer(&cluster, 0, "backends list", |list| list[1]["state"] == "active").await;
@@ -63,7 +66,7 @@ async fn a_backend_is_replaced_without_a_restart_and_its_drain_outlives_the_lead
     let attached = admin(&cluster, 1, "backends attach old --json").expect(0).json();
     assert_eq!(attached[2]["state"], "active");
     let removed = admin(&cluster, 1, "backends drain new --remove").expect(0);
-    assert!(removed.words.contains("second sweep is waived"), "{removed:?}");
+    assert!(removed.words.contains("second sweep is skipped"), "{removed:?}");
 
     cluster.set_stores(&[&old]);
     cluster.reload().await;
@@ -170,7 +173,12 @@ async fn a_node_that_lacks_the_key_of_a_backend_does_not_give_it_up() {
     })
     .await;
     let refused = admin(&cluster, 2, "backends remove sound --accept-loss --yes").expect(1);
-    assert!(refused.words.contains("uses it: ask that node"), "{refused:?}");
+    assert!(
+        refused
+            .words
+            .contains("can use it: run the command against that node"),
+        "{refused:?}"
+    );
 
     restart_with(&mut cluster, "a-mistyped-secret", SECRET_KEY).await;
     assert_eq!(s3.get("/kept/only-there").await.expect(200).text(), "kept");

@@ -158,7 +158,7 @@ async fn three_wiped_nodes_come_back_from_backends_and_master_key_and_grow_to_th
     wipe(&mut cluster, 0);
     let refused = rebuild(&cluster, &[]).expect(1).words;
     assert!(
-        refused.contains("only where no other member is left"),
+        refused.contains("requires that no other member is left"),
         "{refused}"
     );
     wipe(&mut cluster, 1);
@@ -278,7 +278,7 @@ async fn a_backup_is_brought_up_to_date_also_from_a_backend_and_a_bucket_that_it
 
     let arguments = [&DEAD[..], &["--backup", backup]].concat();
     let said = rebuild(&cluster, &arguments).expect(0).out;
-    assert!(said.contains("of this node's file"), "{said}");
+    assert!(said.contains("from this node's configuration file"), "{said}");
     rebuild(&cluster, &arguments).expect(1);
     let s3 = start(&mut cluster, 0).await;
     assert_eq!(findings(&cluster, "object").len(), later.len());
@@ -326,7 +326,7 @@ async fn copies_beyond_the_factor_of_a_backup_are_told_and_stay_where_it_is_rais
     let said = rebuild(&cluster, &[&DEAD[..], &["--backup", backup]].concat())
         .expect(0)
         .out;
-    let warning = "6 blobs have more copies than replication.factor 1 of the backup";
+    let warning = "6 blobs have more replicas than replication.factor 1 from the backup";
     assert!(said.contains(warning), "{said}");
     let s3 = start(&mut cluster, 0).await;
     admin(&cluster, &raise).expect(0);

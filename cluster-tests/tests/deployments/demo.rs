@@ -199,7 +199,7 @@ async fn a_demo_of_three_nodes_bears_the_death_of_one_stops_in_order_and_finds_i
         let answer = demo.client[survivor].get("/demo/kept").await;
         assert_eq!(answer.expect(200).text(), "by all");
     }
-    let again = demo.says("node-2 serves again").await;
+    let again = demo.says("node-2 is ready again").await;
     assert_eq!(
         demo.client[1].get("/demo/kept").await.expect(200).text(),
         "by all"

@@ -229,7 +229,7 @@ impl Rig {
         assert_eq!(status.code(), Some(COULD_NOT_GO_ON), "{}", self.node.log());
         let last = self.node.last_words();
         assert!(
-            last.starts_with("holdfast: cannot go on: ") && last.contains(why),
+            last.starts_with("holdfast: cannot continue: ") && last.contains(why),
             "{last}"
         );
     }

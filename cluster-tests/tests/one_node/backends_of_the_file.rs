@@ -231,7 +231,7 @@ async fn a_node_that_can_use_none_of_its_backends_does_not_start() {
     two.node.run();
     assert_eq!(two.node.end().await.code(), Some(1));
     let words = two.node.last_words();
-    assert!(words.contains("there is no identity"), "{words}");
+    assert!(words.contains("the identity object is missing"), "{words}");
     assert!(everything_in(&disk).is_empty());
 
     fs::rename(&second_aside, &two.second).unwrap();
@@ -262,7 +262,7 @@ async fn a_file_that_does_not_name_a_backend_which_holds_objects_is_refused() {
     assert_eq!(two.node.end().await.code(), Some(1));
     let words = two.node.last_words();
     assert!(
-        words.contains("backend disk holds 2 replicas") && words.contains("name it"),
+        words.contains("backend disk holds 2 replicas") && words.contains("add it back"),
         "{words}"
     );
 

@@ -76,8 +76,8 @@ async fn a_node_of_one_is_administered_by_its_owner_without_certificates() {
     let mut node = Node::start(&NodeConfig::default()).await;
     let status = until(&node, &["status"], 0).await;
     let lines: Vec<_> = status.out.lines().collect();
-    assert!(lines[1].starts_with("node-1 leads in term "), "{}", status.out);
-    assert!(lines.contains(&"all is well"), "{}", status.out);
+    assert!(lines[1].starts_with("leader node-1, term "), "{}", status.out);
+    assert!(lines.contains(&"no problems found"), "{}", status.out);
     assert_eq!(status.words, "");
 
     let client = node.client();
@@ -120,7 +120,7 @@ async fn a_node_of_one_is_administered_by_its_owner_without_certificates() {
     let gone = ask_at(&node, &["status"]).expect(4);
     assert!(
         gone.words
-            .starts_with("holdfast: cannot reach the node that runs on "),
+            .starts_with("holdfast: cannot connect to the node with data directory "),
         "{}",
         gone.words
     );
@@ -203,7 +203,9 @@ async fn every_node_tells_the_same_of_the_cluster_and_exit_codes_tell_what_is_wr
     // The certificate of a node opens nothing here.
     let refused = ask(&over_the_network(&cluster, 0, "n2"), &["status"]).expect(1);
     assert!(
-        refused.words.contains("is that of the node n2, not of an admin"),
+        refused
+            .words
+            .contains("expected an admin certificate, but got the certificate of node n2"),
         "{}",
         refused.words
     );
@@ -211,7 +213,7 @@ async fn every_node_tells_the_same_of_the_cluster_and_exit_codes_tell_what_is_wr
     let away = (leader + 1) % 3;
     let asked = (leader + 2) % 3;
     cluster.node_mut(away).kill();
-    let told = format!("! n{}: the leader has not heard of it for ", away + 1);
+    let told = format!("! n{}: unreachable from the leader for ", away + 1);
     until_problem(cluster.node(asked), &told).await;
     // The next address is tried where nobody answers at the first.
     let mut way = over_the_network(&cluster, away, "ann");
@@ -221,7 +223,7 @@ async fn every_node_tells_the_same_of_the_cluster_and_exit_codes_tell_what_is_wr
 
     cluster.node_mut(leader).kill();
     let alone = until(cluster.node(asked), &["status"], 4).await;
-    assert!(alone.out.contains("nobody leads a majority"), "{}", alone.out);
+    assert!(alone.out.contains("no leader with a majority"), "{}", alone.out);
     ask_at(cluster.node(asked), &["backends", "list"]).expect(4);
     cluster.node(asked).assert_no_orphans().await;
 }
@@ -250,16 +252,20 @@ async fn votes_and_leadership_go_where_an_admin_wants_them_or_he_is_told_why_not
     assert_eq!(role_of(&cluster, old), "learner");
     cluster.client(old).put("/by-a-learner", "").await.expect(200);
     let refused = ask_at(cluster.node(asked), &["nodes", "transfer-leader", &name(old)]).expect(1);
-    assert!(refused.words.contains("has no vote"), "{}", refused.words);
+    assert!(refused.words.contains("is not a voter"), "{}", refused.words);
     ask_at(cluster.node(asked), &["nodes", "promote", &name(old)]).expect(0);
     assert_eq!(role_of(&cluster, old), "follower");
 
     // It has a vote, and nobody is there who could lead.
     cluster.node_mut(old).kill();
-    let away = format!("! {}: the leader has not heard of it for ", name(old));
+    let away = format!("! {}: unreachable from the leader for ", name(old));
     until_problem(cluster.node(asked), &away).await;
     let refused = ask_at(cluster.node(asked), &["nodes", "transfer-leader", &name(old)]).expect(1);
-    assert!(refused.words.contains("has not heard of"), "{}", refused.words);
+    assert!(
+        refused.words.contains("has not responded to the leader"),
+        "{}",
+        refused.words
+    );
     cluster.client(asked).put("/still-written", "").await.expect(200);
     cluster.assert_no_orphans().await;
 }
@@ -294,7 +300,7 @@ async fn settings_that_an_admin_applies_hold_on_every_node_at_once_and_files_tha
     // Whoever has looked before decides on what he has not seen.
     let seen = before["revision"].to_string();
     let late = ask_at(node, &["settings", "apply", file, "--seen", &seen]).expect(1);
-    assert!(late.words.contains("are not those of revision"), "{}", late.words);
+    assert!(late.words.contains("are no longer at revision"), "{}", late.words);
 
     // The files of the nodes do not know the user.
     let drifted = until(cluster.node(2), &["status", "--json"], 1).await.json();
@@ -309,7 +315,7 @@ async fn settings_that_an_admin_applies_hold_on_every_node_at_once_and_files_tha
     }
     let table = ask_at(cluster.node(2), &["status"]).expect(1).out;
     assert!(
-        table.contains("n1: users[added] is not set in its file"),
+        table.contains("n1: users[added] is not set in its configuration file"),
         "{table}"
     );
 
@@ -388,7 +394,7 @@ async fn a_renewed_certificate_is_shown_after_a_reload_although_the_configuratio
     cluster.node(0).reload("users: nonsense\n").await;
     cluster
         .node(0)
-        .until_logged("the configuration stays as it was")
+        .until_logged("keeping the current configuration")
         .await;
     assert!(is_trusted(&new) && !is_trusted(&old), "{}", cluster.node(0).log());
     cluster.assert_no_orphans().await;

@@ -113,7 +113,7 @@ async fn whoever_may_not_join_is_told_why_and_nobody_founds_a_second_cluster() {
     assert_eq!(code, Some(FOR_OPERATOR), "{why}");
 
     let (code, why) = rig.refusal(2, "no-token").await;
-    assert!(why.contains("not a token"), "{why}");
+    assert!(why.contains("invalid join token"), "{why}");
     assert_eq!(code, Some(NOT_STARTED), "{why}");
 
     // A node that has lost its disk.
@@ -194,7 +194,7 @@ async fn a_node_that_knew_of_no_cluster_grows_and_whoever_has_another_secret_get
     for number in [1, 2] {
         let node = rig.cluster.node_mut(number);
         assert!(!node.end().await.success());
-        assert!(node.last_words().contains("another secret"), "{}", node.log());
+        assert!(node.last_words().contains("a different secret"), "{}", node.log());
     }
     rig.until_busy().await;
     rig.until_voters(1).await;

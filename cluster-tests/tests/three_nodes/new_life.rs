@@ -111,7 +111,7 @@ async fn the_survivor_of_three_goes_on_and_the_others_do_no_harm_when_they_come_
         // The backends tell it once both are there; one that is alone hears it from the survivor, and waits.
         wait::until("the end of an earlier life", PATIENCE, || async {
             let log = cluster.node(*node).log();
-            let told = ["later incarnation", "goes on in a later life"];
+            let told = ["later incarnation", "is in a later incarnation"];
             let is_told = told.iter().any(|words| log.contains(words));
             is_told.then_some(()).ok_or(log)
         })
@@ -197,7 +197,8 @@ async fn give_up_life(node: &Node, life: u32) {
     // Nobody is there who could consent.
     let declined = ask(&["quarantine", "end", &life]).expect(1);
     assert!(
-        declined.words.contains("deletes objects for ever") && declined.words.contains("nothing was changed"),
+        declined.words.contains("permanently deletes objects")
+            && declined.words.contains("nothing was changed"),
         "{}",
         declined.words
     );
@@ -283,7 +284,7 @@ async fn a_backup_brings_a_cluster_back_that_has_lost_all_nodes_and_what_it_does
     cluster.node_mut(2).run();
     wait::until("the end of an earlier life", PATIENCE, || async {
         let log = cluster.node(2).log();
-        let is_told = log.contains("goes on in a later life");
+        let is_told = log.contains("is in a later incarnation");
         is_told.then_some(()).ok_or(log)
     })
     .await;
@@ -373,7 +374,7 @@ async fn a_restore_with_the_file_of_a_living_node_is_refused_though_that_names_n
     };
     let refused = |lives: &str| {
         let refused = restore();
-        let expected = format!("{lives} answers and belongs to this cluster");
+        let expected = format!("{lives} is running and belongs to this cluster");
         assert!(
             !refused.status.success() && words(&refused).contains(&expected),
             "{}",
@@ -418,7 +419,7 @@ async fn a_member_that_lives_and_cannot_be_talked_to_is_not_taken_for_dead() {
     let refused = holdfast(cluster.node(0), "recover", &["--yes"]);
     let why = words(&refused);
     assert!(
-        !refused.status.success() && why.contains("n2 may live") && why.contains("--dead n2"),
+        !refused.status.success() && why.contains("n2 may still be running") && why.contains("--dead n2"),
         "{why}"
     );
     let done = holdfast(cluster.node(0), "recover", &["--yes", "--dead", "n2"]);
@@ -458,7 +459,7 @@ async fn what_is_no_backup_is_refused_and_nothing_is_made() {
     let restore = || holdfast(&node, "restore", &[file.to_str().unwrap()]);
     let refused = restore();
     assert!(
-        words(&refused).contains("the secret of the cluster is needed"),
+        words(&refused).contains("the cluster secret from the time of the backup is required"),
         "{}",
         words(&refused)
     );
@@ -468,7 +469,11 @@ async fn what_is_no_backup_is_refused_and_nothing_is_made() {
     std::fs::copy(node.master_key(), node.data_dir().join("cluster.secret")).unwrap();
     let refused = restore();
     assert_eq!(refused.status.code(), Some(1));
-    assert!(words(&refused).contains("no backup"), "{}", words(&refused));
+    assert!(
+        words(&refused).contains("not a Holdfast backup"),
+        "{}",
+        words(&refused)
+    );
     let left: Vec<_> = std::fs::read_dir(node.data_dir()).unwrap().collect();
     assert_eq!(left.len(), 1, "{left:?}");
     // There is no state to audit, so anything on the backend would be an orphan.

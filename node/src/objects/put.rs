@@ -228,6 +228,9 @@ pub(super) fn decide_early(
     key: &ObjectKey,
     conditions: &WriteConditions,
 ) -> Result<(), Error> {
+    // Failing early is linearizable: the view was taken after the barrier, so the condition was false at
+    // some moment during this request. It also avoids reading the body. A condition that passes here proves
+    // nothing, and the state machine checks it again at commit.
     if conditions.is_empty() {
         return Ok(());
     }

@@ -185,7 +185,7 @@ async fn c7_a_removal_waits_for_an_upload_that_began_before_the_drain() {
     drop(feeder);
     put.await.unwrap().unwrap();
     move_away(&world, "slow").await;
-    assert_waits_for(&world, "1 attempts wait").await;
+    assert_waits_for(&world, "1 attempts are awaiting deletion").await;
     world.jobs.collect().await;
     assert_removed_without_a_trace(world).await;
 }
@@ -218,7 +218,7 @@ async fn the_last_sweep_finds_what_deletes_have_left_in_forgotten_epochs() {
     first.memory.plant(".holdfast/probe/cut-off", bytes(2, 5));
     empty(&world).await;
     change(&world, BackendAction::Remove).await.unwrap();
-    assert_waits_for(&world, "last sweep").await;
+    assert_waits_for(&world, "final sweep").await;
     first.script.end_all();
     world.jobs.drain().await;
     assert_removed_without_a_trace(world).await;
@@ -361,7 +361,7 @@ async fn c2_attach_writes_a_missing_identity_but_not_into_an_empty_or_foreign_pl
     assert!(world.attached.is_usable(world.backends[0].id));
 
     memory.plant(IDENTITY, world.backends[1].memory.bytes(IDENTITY).unwrap());
-    assert_refused(&world, BackendAction::Attach, "identity is of backend").await;
+    assert_refused(&world, BackendAction::Attach, "identity belongs to backend").await;
     for key in memory.keys() {
         memory.lose(&key);
     }

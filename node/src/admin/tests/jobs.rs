@@ -57,7 +57,7 @@ async fn garbage_says_at_each_step_why_it_waits() {
     });
     assert_held(&world, "min_age").await;
     world.jobs.set_times(times);
-    assert_held(&world, "a read may need").await;
+    assert_held(&world, "a running read may need").await;
     drop(read);
 
     control(&world, "collect", JobAction::Pause).await.unwrap();

@@ -96,7 +96,7 @@ async fn settings_that_would_do_harm_are_refused_and_change_nothing() {
     let sealed = ClusterSettings::read(&sealed).unwrap();
     for (new, expected) in [
         (other, "backend memory-1 holds 1 replicas"),
-        (reserved, "the name of the bucket metrics is reserved"),
+        (reserved, "the bucket name metrics is reserved"),
         (sealed, "this node has no master key"),
     ] {
         let refused = apply(&office, &new, before.revision, ApplyMode::Replace)

@@ -151,9 +151,9 @@ async fn a_place_that_is_not_ours_is_neither_used_nor_changed() {
     };
     let key = Disk::identity_key();
     for (present, verdict) in [
-        (None, "there is no identity"),
-        (Some("garbage".to_owned()), "what lies there is no identity"),
-        (Some(stranger.to_string()), "another nonce"),
+        (None, "the identity object is missing"),
+        (Some("garbage".to_owned()), "the identity object is malformed"),
+        (Some(stranger.to_string()), "different nonce"),
     ] {
         disk.memory.lose(&key);
         if let Some(present) = &present {

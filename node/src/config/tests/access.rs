@@ -6,7 +6,7 @@ const REFUSED: &[(&str, &[&str])] = &[
     (
         "buckets: [{name: Photos}]",
         &[
-            "buckets[0].name: is not a valid bucket name: it consists of lower-case letters, digits, dots and hyphens",
+            "buckets[0].name: is not a valid bucket name: it must contain only lower-case letters, digits, dots and hyphens",
         ],
     ),
     ("buckets: [{credentials: []}]", &["buckets[0].name: is required"]),
@@ -77,7 +77,7 @@ const REFUSED: &[(&str, &[&str])] = &[
         "users: [{access_key: a, secret_key: secret-1, allowed_buckets: [team-*, x_y]}]",
         &[
             "users[0].allowed_buckets[0]: patterns are not supported; use a bucket name, or `*` alone for all buckets",
-            "users[0].allowed_buckets[1]: is not a valid bucket name: it consists of lower-case letters, digits, dots and hyphens",
+            "users[0].allowed_buckets[1]: is not a valid bucket name: it must contain only lower-case letters, digits, dots and hyphens",
         ],
     ),
     (

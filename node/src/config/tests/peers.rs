@@ -225,7 +225,7 @@ fn every_broken_section_is_refused_with_the_key_and_what_was_expected() {
                 &secret,
             ],
             &[
-                "cluster.peers[0].name: is not a valid node name: it consists of letters, digits, \
+                "cluster.peers[0].name: is not a valid node name: it must contain only letters, digits, \
                  dots, hyphens and underscores",
             ],
         ),
@@ -250,7 +250,7 @@ fn every_broken_section_is_refused_with_the_key_and_what_was_expected() {
         (
             &[THREE, &secret, "name: 'a/b'"],
             &[
-                "cluster.name: is not a valid cluster name: it consists of letters, digits, dots, \
+                "cluster.name: is not a valid cluster name: it must contain only letters, digits, dots, \
                  hyphens and underscores",
             ],
         ),

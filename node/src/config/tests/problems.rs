@@ -124,7 +124,7 @@ const REFUSED: &[(&str, &[&str])] = &[
     (
         "node_name: 'a b'",
         &[
-            "node_name: is not a valid node name: it consists of letters, digits, dots, hyphens and underscores",
+            "node_name: is not a valid node name: it must contain only letters, digits, dots, hyphens and underscores",
         ],
     ),
     (
@@ -171,12 +171,12 @@ const REFUSED: &[(&str, &[&str])] = &[
     ),
     (
         "encryption: {enabled: true, master_key: 'c2hvcnQ='}",
-        &["encryption.master_key: the inline master key is not the base64 of 32 bytes"],
+        &["encryption.master_key: the inline master key must be 32 base64-encoded bytes"],
     ),
     (
         "encryption: {enabled: true, master_key: 'AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA='}",
         &[
-            "encryption.master_key: the inline master key: all bytes of the key are equal (an unset or zeroed key?)",
+            "encryption.master_key: invalid inline master key: all bytes of the key are equal (an unset or zeroed key?)",
         ],
     ),
     (

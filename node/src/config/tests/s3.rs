@@ -89,7 +89,7 @@ fn plain_http_must_be_spelled_out_and_is_warned_of() {
     ] {
         let found = problems(&file(endpoint, "")).concat();
         assert!(
-            found.starts_with("backends[0].endpoint: is a URL") && !found.contains("canary"),
+            found.starts_with("backends[0].endpoint: must be a URL") && !found.contains("canary"),
             "{endpoint}: {found}"
         );
     }

@@ -135,7 +135,7 @@ async fn a_process_that_was_superseded_opens_no_other_session() {
     assert!(matches!(opened.outcome, Outcome::SessionOpened(_)));
     world.find_sealed().await;
     let why = world.jobs.renew_session().await.unwrap_err();
-    assert!(why.contains("a later boot of this node is known"), "{why}");
+    assert!(why.contains("a later boot of this node is registered"), "{why}");
     assert_eq!(
         world
             .rows()
@@ -166,7 +166,10 @@ async fn a_node_that_was_removed_opens_no_other_session() {
     assert!(seals.iter().all(|seal| seal.cause == SealCause::NodeRemoved));
     world.find_sealed().await;
     let why = world.jobs.renew_session().await.unwrap_err();
-    assert!(why.contains("not, or no longer, part of the cluster"), "{why}");
+    assert!(
+        why.contains("not a member of the cluster, or was removed"),
+        "{why}"
+    );
     world.assert_handed_over().await;
     world.shutdown().await;
 }

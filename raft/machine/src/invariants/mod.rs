@@ -94,7 +94,7 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         id: "I12",
-        sentence: "every completion has one due row, and every due row its completion",
+        sentence: "every upload completion has exactly one expiry row, and vice versa",
         check: objects::i12_completions,
     },
     Invariant {
@@ -119,7 +119,7 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         id: "I17",
-        sentence: "nothing was applied later than the replicated time",
+        sentence: "nothing was applied at a time later than cluster time",
         check: names::i17_time,
     },
     Invariant {
