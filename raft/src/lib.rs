@@ -23,7 +23,7 @@
 //!            state::View ◄──────── state (apply, tables) ◄── log  snapshot
 //!                                        │                    │     │
 //!                                        └──── directory: files, identity, lock
-//!                                               unsynced_end: torn-tail recovery
+//!                                               torn_tail: WAL tail recovery
 //! ```
 //!
 //! # Out of scope
@@ -42,7 +42,7 @@ mod directory;
 mod error;
 mod fatal;
 mod handle;
-mod life;
+mod incarnation;
 mod log;
 mod members;
 mod network;
@@ -52,7 +52,7 @@ mod session;
 mod snapshot;
 mod state;
 mod telemetry;
-mod unsynced_end;
+mod torn_tail;
 
 #[cfg(test)]
 mod storage_suite;
@@ -69,7 +69,7 @@ pub use handle::{
     Applied, BarrierError, Boot, Leadership, Member, MemberRole, MetadataHandle, NodeIdentity, Overview,
     OverviewError, ProposeError, ReadIndex, Report, ReportError, Role, TransferError,
 };
-pub use life::{Beginning, NewLife, OtherNode, Rebuilding, Scratch, ScratchRow, Survey, Whereabouts};
+pub use incarnation::{Beginning, NewLife, OtherNode, Rebuilding, Scratch, ScratchRow, Survey, Whereabouts};
 pub use network::{Admission, Dial, PeerIo, PeerStream, Peering};
 pub use node::{Join, Node, NodeOptions, Witness};
 pub use session::{ExecuteError, OpenSessionError, Session, SessionOptions};

@@ -7,11 +7,11 @@ use raft_machine::{ReadTables, queries};
 use raft_types::records::{self, BackendRecord};
 use raft_types::{BackendId, NodeId};
 
-use super::office::{Heard, Office, fault, name_of};
+use super::service::{AdminService, ReceivedReport, fault, name_of};
 use super::status::is_recent;
 use crate::replicas::Quotas;
 
-impl Office {
+impl AdminService {
     pub(super) async fn backends(&self) -> Result<Vec<Backend>, Error> {
         let heard = self.heard().await?;
         let quotas = self.backends.quotas().clone();
@@ -29,7 +29,7 @@ fn describe(
     tables: &impl ReadTables,
     id: BackendId,
     row: BackendRecord,
-    heard: &BTreeMap<NodeId, Heard>,
+    heard: &BTreeMap<NodeId, ReceivedReport>,
     quotas: &Quotas,
 ) -> Result<Backend, Error> {
     let counters = queries::backend_counters(tables, id).map_err(fault)?;

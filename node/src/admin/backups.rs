@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 
-use super::office::Office;
+use super::service::AdminService;
 use crate::backup::BackupError;
 use crate::lifecycle::chain;
 
@@ -17,7 +17,7 @@ fn failed(error: BackupError) -> Error {
     }
 }
 
-impl Office {
+impl AdminService {
     pub(super) async fn back_up(
         &self,
         admin: &Admin,

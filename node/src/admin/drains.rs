@@ -5,10 +5,10 @@ use node_planner::remaining_time;
 use raft::{Clock, SystemClock};
 use raft_machine::{Fault, ReadTables, queries};
 
-use super::office::{Office, fault};
+use super::service::{AdminService, fault};
 use crate::jobs::Job;
 
-impl Office {
+impl AdminService {
     pub(super) async fn drains(&self) -> Result<Vec<Drain>, Error> {
         let moving = self.held_by(&[Job::Replicate]).await?;
         let ending = self.held_by(&[Job::Drain, Job::Collect]).await?;

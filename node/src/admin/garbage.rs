@@ -9,13 +9,13 @@ use raft_machine::{Fault, ReadTables};
 use raft_types::NodeId;
 use raft_types::records::{BackendState, SweepPass};
 
-use super::office::{Heard, Office, fault, name_of};
+use super::service::{AdminService, ReceivedReport, fault, name_of};
 use crate::jobs::Job;
 
 /// Limit for counting pending reclaims: there is no counter, so each one costs a row read.
 const RELEASES_COUNTED: usize = 10_000;
 
-impl Office {
+impl AdminService {
     pub(super) async fn garbage(&self) -> Result<Garbage, Error> {
         let held = self.held_by(&[Job::Collect, Job::Release, Job::Sweep]).await?;
         let heard = self.heard().await?;
@@ -54,7 +54,10 @@ fn backends(tables: &impl ReadTables) -> Result<Vec<BackendGarbage>, Fault> {
     Ok(found)
 }
 
-fn sessions(tables: &impl ReadTables, heard: &BTreeMap<NodeId, Heard>) -> Result<Vec<Session>, Error> {
+fn sessions(
+    tables: &impl ReadTables,
+    heard: &BTreeMap<NodeId, ReceivedReport>,
+) -> Result<Vec<Session>, Error> {
     let mut found = BTreeMap::new();
     for (id, row) in queries::sessions(tables).map_err(fault)? {
         let horizon = heard

@@ -12,20 +12,20 @@ use api::port::admin::{
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 
-use super::office::Office;
+use super::service::AdminService;
 
 /// Serves admin requests once the node has started. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Administrator(Arc<OnceLock<Office>>);
+pub(crate) struct Administrator(Arc<OnceLock<AdminService>>);
 
 impl Administrator {
     /// Starts serving requests.
-    pub(crate) fn open(&self, office: Office) {
+    pub(crate) fn open(&self, office: AdminService) {
         // A node starts once.
         let _ = self.0.set(office);
     }
 
-    fn office(&self) -> Result<&Office, Error> {
+    fn office(&self) -> Result<&AdminService, Error> {
         self.0.get().ok_or_else(|| {
             let why =
                 "this node is starting: metadata is unavailable until a majority of the nodes is reachable";

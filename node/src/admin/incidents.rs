@@ -5,9 +5,9 @@ use raft_machine::{ReadTables, queries};
 use raft_types::records::IncidentRecord;
 use raft_types::{Command, Outcome, Rejection, RowId, commands, limits};
 
-use super::office::{Office, fault, no_outcome};
+use super::service::{AdminService, fault, no_outcome};
 
-impl Office {
+impl AdminService {
     pub(super) async fn incidents(&self) -> Result<Vec<Incident>, Error> {
         let known = self.ask(recorded).await?;
         Ok(known.into_iter().map(told).collect())

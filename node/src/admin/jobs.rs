@@ -6,11 +6,11 @@ use raft_types::commands::JobChange;
 use raft_types::records::BackendState;
 use raft_types::{BackendId, Feature, NodeId, Outcome};
 
-use super::office::{Office, by_node, fault, name_of, no_outcome, require};
+use super::service::{AdminService, by_node, fault, name_of, no_outcome, require};
 use crate::jobs::Job;
 use crate::node_report::JobReport;
 
-impl Office {
+impl AdminService {
     pub(super) async fn jobs(&self) -> Result<Vec<admin::Job>, Error> {
         self.some_jobs(&Job::ALL).await
     }

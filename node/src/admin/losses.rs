@@ -6,14 +6,14 @@ use raft_machine::queries::{self, LostContent};
 use raft_types::BackendId;
 use raft_types::records::{BackendRecord, BackendState, WorkKind};
 
-use super::office::{Office, backend_named, fault};
+use super::service::{AdminService, backend_named, fault};
 
 /// Rows read per response. An object takes two, so a response stays below 4 MiB even with the longest keys.
 const ROWS_PER_ANSWER: usize = 5_000;
 /// Work rows to scan: about a millisecond of reading, and more than the uploads in flight on a busy cluster.
 const WORK_LOOKED_AT: usize = 1_000;
 
-impl Office {
+impl AdminService {
     pub(super) async fn losses(&self, request: ListLosses) -> Result<LossPage, Error> {
         self.ask(move |tables| page(tables, &request)).await
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  cluster.admin_addr ──▶ peers::AdminDoor ──┐                          ┌─ status, nodes, backends, settings, objects, upgrade
-//!                                            ├─▶ api::admin::serve ──▶ Administrator ──▶ Office
+//!                                            ├─▶ api::admin::serve ──▶ Administrator ──▶ AdminService
 //!  DATA_DIR/admin.sock ──▶ LocalSocket ──────┘                          └─ empty until the node has started
 //! ```
 //!
@@ -10,25 +10,25 @@
 //! also checks preconditions that the state machine cannot. Authentication belongs in `peers` and gRPC in `api`; every
 //! change goes through a replicated command.
 
-mod backend_life;
+mod backend_changes;
 mod backends;
 mod backups;
 mod drains;
 mod garbage;
 mod gateway;
 mod incidents;
-mod itself;
 mod jobs;
 mod local;
+mod local_status;
 mod losses;
 mod nodes;
 mod objects;
-mod office;
 mod probe;
 mod quarantine;
 mod rebuild;
 mod sample;
 mod servers;
+mod service;
 mod settings;
 mod status;
 #[cfg(test)]
@@ -49,7 +49,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(600);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(crate) use gateway::Administrator;
-pub(crate) use itself::{Itself, SettingsStanding, Standing};
 pub(crate) use local::connect;
-pub(crate) use office::Office;
+pub(crate) use local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
 pub(crate) use servers::AdminServers;
+pub(crate) use service::AdminService;

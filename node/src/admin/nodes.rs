@@ -15,11 +15,11 @@ use raft_types::records::VoteWish;
 use raft_types::{Command, JoinToken, NodeId, NodeName, Outcome, Rejection, TokenId};
 use tokio::time::Instant;
 
-use super::office::{Office, fault, name_of, no_outcome};
+use super::service::{AdminService, fault, name_of, no_outcome};
 use super::status::is_recent;
 use super::{LONGEST_WAIT, LOOK_EVERY};
 
-impl Office {
+impl AdminService {
     pub(super) async fn set_vote(&self, admin: &Admin, request: SetVote) -> Result<(), Error> {
         let (vote, expected) = match request.vote {
             Vote::Automatic => (VoteWish::Automatic, None),

@@ -6,12 +6,12 @@ use raft_machine::{ReadTables, queries};
 use raft_types::records::{self, BlobContent, ObjectRecord, Replica, Suite, VersionName};
 use raft_types::{BlobId, BucketId, BucketName, ClusterId, Incarnation, ObjectKey, PhysicalKey};
 
-use super::office::{Office, fault};
+use super::service::{AdminService, fault};
 
 /// Blobs per response: far below the message size limit. Most objects have one.
 const BLOBS_PER_ANSWER: usize = 500;
 
-impl Office {
+impl AdminService {
     pub(super) async fn stat_object(&self, request: StatObject) -> Result<ObjectStat, Error> {
         let cluster = self.identity.cluster;
         self.ask(move |tables| stat(tables, cluster, &request)).await

@@ -3,10 +3,10 @@
 use api::port::admin::{Admin, Error, Probe};
 use node_backend::capabilities::{CreateSupport, ListOrder};
 
-use super::office::{Office, name_of};
+use super::service::{AdminService, name_of};
 use crate::lifecycle::chain;
 
-impl Office {
+impl AdminService {
     pub(super) async fn probe_backend(&self, admin: &Admin, name: &str) -> Result<Probe, Error> {
         let node = name_of(&self.metadata.local(), self.agreement.node)?;
         let mut all = self.backends.all().into_iter();

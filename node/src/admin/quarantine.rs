@@ -5,9 +5,9 @@ use raft_machine::{ReadTables, queries};
 use raft_types::commands;
 use raft_types::{Command, Feature, IncarnationCounter, Outcome};
 
-use super::office::{Office, fault, no_outcome};
+use super::service::{AdminService, fault, no_outcome};
 
-impl Office {
+impl AdminService {
     pub(super) async fn quarantines(&self) -> Result<Vec<Quarantine>, Error> {
         let mut lives = self.ask(earlier_lives).await?;
         lives.retain(|life| life.ended_ms.is_none() || life.epochs > 0);

@@ -6,7 +6,7 @@ use raft_types::commands::{AcceptRebuild, ForgetRebuild};
 use raft_types::records::FindingKind;
 use raft_types::{Command, Outcome};
 
-use super::office::{Office, fault, no_outcome};
+use super::service::{AdminService, fault, no_outcome};
 
 /// Report entries per response: under 2 MiB with the longest keys, half the message size limit.
 const PAGE: usize = 1_000;
@@ -15,7 +15,7 @@ const PAGE: usize = 1_000;
 pub(super) const PENDING: &str =
     "the cluster was rebuilt, and is read-only and deletes nothing until `holdfast admin rebuild accept`";
 
-impl Office {
+impl AdminService {
     pub(super) async fn rebuild(&self) -> Result<Rebuild, Error> {
         self.ask(last_rebuild).await
     }

@@ -11,7 +11,7 @@ use raft_types::{BackendId, ClusterId, PhysicalKey};
 use tokio::time::timeout;
 
 use super::objects::physical_key;
-use super::office::{Office, fault};
+use super::service::{AdminService, fault};
 use crate::lifecycle::chain;
 use crate::replicas::AttachedBackend;
 
@@ -42,7 +42,7 @@ impl Sample {
     }
 }
 
-impl Office {
+impl AdminService {
     pub(super) async fn sample(&self, attached: &AttachedBackend) -> Result<Sample, Error> {
         let (cluster, backend) = (self.identity.cluster, attached.id);
         let copies = self.ask(move |tables| draw(tables, cluster, backend)).await?;

@@ -9,14 +9,14 @@ use raft_types::records::SettingsRecord;
 use raft_types::{Command, Outcome, Rejection, SettingsVerdict};
 use tokio::time::Instant;
 
-use super::office::{Office, fault, name_of, no_outcome};
+use super::service::{AdminService, fault, name_of, no_outcome};
 use super::status::is_recent;
 use super::{LONGEST_WAIT, LOOK_EVERY};
-use crate::assembly::{SettingsError, Unfit};
+use crate::assembly::{InvalidSettings, SettingsError};
 use crate::config::{ClusterSettings, SettingChange};
 use crate::lifecycle::chain;
 
-impl Office {
+impl AdminService {
     pub(super) async fn settings(&self) -> Result<Settings, Error> {
         let (present, taken_by) = self.present().await?;
         let settings = self.agreement.open(&present).map_err(unreadable)?;
@@ -46,7 +46,7 @@ impl Office {
         }
         raft::failpoint::reach(&["cp_b4"]).await;
         self.agreement.judge(&new).map_err(|error| match error {
-            SettingsError::Unfit(unfit @ Unfit::Reserved(_)) => Error::Invalid(unfit.to_string()),
+            SettingsError::Unfit(unfit @ InvalidSettings::Reserved(_)) => Error::Invalid(unfit.to_string()),
             SettingsError::Unfit(unfit) => Error::Refused(unfit.to_string()),
             early @ SettingsError::NotRemoved(_) => Error::Refused(early.to_string()),
             SettingsError::Backends(unnamed) => Error::Refused(unnamed.to_string()),

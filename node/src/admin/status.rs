@@ -9,7 +9,7 @@ use raft_machine::queries;
 use raft_types::records::{BackendRecord, BackendState, Identity, NodeRecord, VoteWish};
 use raft_types::{BackendId, NodeId};
 
-use super::office::{Heard, Office, by_node, fault};
+use super::service::{AdminService, ReceivedReport, by_node, fault};
 use crate::node_report::{About, Drift};
 
 /// A node counts as unreachable once its last report is this old (six missed reports).
@@ -22,7 +22,7 @@ pub(super) fn is_recent(age: Duration) -> bool {
     age < RECENT
 }
 
-impl Office {
+impl AdminService {
     pub(super) async fn status(&self) -> Result<ClusterStatus, Error> {
         let leadership = self.metadata.leadership();
         let overview = self.overview().await.ok();
@@ -66,7 +66,7 @@ pub(super) struct Facts<'a> {
     /// `None` where no leader answers.
     pub(super) overview: Option<Overview>,
     /// What the nodes have said to the leader.
-    pub(super) heard: BTreeMap<NodeId, Heard>,
+    pub(super) heard: BTreeMap<NodeId, ReceivedReport>,
     pub(super) nodes: Vec<(NodeId, NodeRecord)>,
     pub(super) backends: Vec<(BackendId, BackendRecord)>,
     pub(super) incidents: u32,

@@ -11,11 +11,11 @@ use raft_types::{Command, Feature, FeatureLevel, NodeId, Outcome, Rejection, Ses
 use tokio::time::{Instant, sleep};
 
 use super::LOOK_EVERY;
-use super::office::{Heard, Office, by_node, fault, name_of, no_outcome};
+use super::service::{AdminService, ReceivedReport, by_node, fault, name_of, no_outcome};
 use super::status::{RECENT, is_recent};
 use crate::node_report::NodeReport;
 
-impl Office {
+impl AdminService {
     pub(super) async fn upgrade(&self) -> Result<Upgrade, Error> {
         Ok(self.levels().await?.upgrade())
     }
@@ -70,7 +70,7 @@ impl Office {
         let reports = self.overview().await?.reports;
         // The responding node knows its own levels without a report.
         let applied = self.metadata.applied_index();
-        let own = Heard {
+        let own = ReceivedReport {
             age: Duration::ZERO,
             leader_applied: applied,
             report: NodeReport {
@@ -100,7 +100,7 @@ pub(super) struct Levels {
     pub(super) present: FeatureLevel,
     pub(super) nodes: Vec<(NodeId, NodeRecord)>,
     /// What the nodes have said to the leader.
-    pub(super) heard: BTreeMap<NodeId, Heard>,
+    pub(super) heard: BTreeMap<NodeId, ReceivedReport>,
 }
 
 impl Levels {
@@ -115,7 +115,7 @@ impl Levels {
         self.nodes.iter().any(|(id, _)| self.recent(*id).is_none())
     }
 
-    fn recent(&self, node: NodeId) -> Option<&Heard> {
+    fn recent(&self, node: NodeId) -> Option<&ReceivedReport> {
         self.heard.get(&node).filter(|heard| is_recent(heard.age))
     }
 
@@ -170,6 +170,6 @@ impl Levels {
     }
 }
 
-fn known_level(heard: &Heard) -> FeatureLevel {
+fn known_level(heard: &ReceivedReport) -> FeatureLevel {
     FeatureLevel(heard.report.about.newest_level)
 }

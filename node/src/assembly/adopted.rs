@@ -12,9 +12,9 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 
 use super::buckets::{self, BucketsError};
-use super::house_rules::unshared;
 use super::settings::{Agreed, Agreement, SettingsError};
-use crate::admin::{SettingsStanding, Standing};
+use super::settings_validator::unshared;
+use crate::admin::{SettingsStatus, SharedSettingsStatus};
 use crate::backup::Backup;
 use crate::config::{ClusterSettings, Problems, SettingChange};
 use crate::identity_access::Grants;
@@ -46,7 +46,7 @@ pub(crate) struct Adopted {
     agreement: Arc<Agreement>,
     access: Arc<Access>,
     backends: Arc<Backends>,
-    standing: Standing,
+    standing: SharedSettingsStatus,
     /// Whether the newest settings cannot be read here. Requests are refused then.
     unreadable: AtomicBool,
     /// Whether instances may join through this node.
@@ -69,7 +69,7 @@ impl Adopted {
         agreement: Arc<Agreement>,
         access: Arc<Access>,
         backends: Arc<Backends>,
-        standing: Standing,
+        standing: SharedSettingsStatus,
         admission: watch::Sender<Admission>,
         file: &ClusterSettings,
         started_with: &ClusterSettings,
@@ -152,7 +152,7 @@ impl Adopted {
         let drift = present.changes_to(&texts.file)?;
         let later = texts.started_with.changes_to(&present)?;
         let later = later.into_iter().filter(|change| change.at_restart);
-        self.standing.store(Arc::new(SettingsStanding {
+        self.standing.store(Arc::new(SettingsStatus {
             revision,
             drift: drift.into_iter().map(Drift::from).collect(),
             awaiting_restart: later.map(|change| change.key).collect(),

@@ -5,21 +5,22 @@
 
 mod adopted;
 mod backends;
-mod barred;
 mod buckets;
 mod digests;
+mod existing_cluster;
+mod fatal_startup;
 mod gauges;
-mod house_rules;
+mod incarnation;
 mod inventory;
 mod keep_attaching;
-mod new_life;
-mod others;
+mod other_members;
 mod peering;
 mod read_probe;
 mod rebuild;
 mod running;
 mod secret;
 mod settings;
+mod settings_validator;
 mod start;
 #[cfg(test)]
 #[allow(
@@ -29,22 +30,21 @@ mod start;
     reason = "tests fail by panicking"
 )]
 mod tests;
-mod traces;
 mod used_backends;
 
 #[cfg(test)]
 pub(crate) use backends::Attacher;
 pub(crate) use backends::enter_backend;
-#[cfg(test)]
-pub(crate) use house_rules::HouseRules;
-pub(crate) use house_rules::Unfit;
-pub use new_life::{NewLifeError, Recovery, Restore};
-pub use others::{LifeSign, Other, Others};
+pub use incarnation::{NewLifeError, Recovery, Restore};
+pub use other_members::{LifeSign, Other, Others};
 pub(crate) use rebuild::rebuild;
 pub use running::RunningNode;
 #[cfg(test)]
 pub(crate) use settings::Agreed;
 pub(crate) use settings::{Agreement, SettingsError};
+pub(crate) use settings_validator::InvalidSettings;
+#[cfg(test)]
+pub(crate) use settings_validator::SettingsValidator;
 pub use start::NodeAssembly;
 #[cfg(test)]
 pub(crate) use start::compaction;

@@ -9,8 +9,8 @@ use node_crypto::keys::LoadRequest;
 use raft_types::records::SettingsRecord;
 use raft_types::{BackendName, NodeName};
 
-use super::new_life::{self, Restore};
-use super::others::Others;
+use super::incarnation::{self, Restore};
+use super::other_members::Others;
 use super::{backends, settings};
 use crate::config::Config;
 use crate::lifecycle::chain;
@@ -30,7 +30,7 @@ pub(crate) async fn rebuild(
 ) -> Result<Rebuilt, RebuildError> {
     let Config { node: local, cluster } = config;
     let backup = backup.map(|file| Restore::check(local, file)).transpose()?;
-    let store = new_life::open(local).await?;
+    let store = incarnation::open(local).await?;
     if let Some(life) = store.completed_life()? {
         return Ok(Rebuilt { life, summary: None });
     }
@@ -67,7 +67,7 @@ pub(crate) async fn rebuild(
             .map(|settings| settings.name.clone())
             .collect(),
         choices,
-        address: new_life::beginning(local, None).address,
+        address: incarnation::beginning(local, None).address,
         progress,
     };
     let mut copy = backup.as_ref().map(Restore::copy).transpose()?;

@@ -16,7 +16,7 @@ use raft_types::records::SettingsRecord;
 use raft_types::{BackendName, Command, Digest, NodeId, Outcome, SettingsVerdict};
 
 use super::buckets::{self, BucketsError};
-use super::house_rules::{HouseRules, Unfit, judge_level};
+use super::settings_validator::{InvalidSettings, SettingsValidator, judge_level};
 use super::used_backends::{UnnamedBackends, dropped_early, unnamed};
 use crate::config::{ClusterSettings, Problems};
 use crate::identity_access::Grants;
@@ -61,7 +61,7 @@ pub(crate) enum SettingsError {
     NotRemoved(BackendName),
     /// The nodes that there are cannot go by them.
     #[error(transparent)]
-    Unfit(#[from] Unfit),
+    Unfit(#[from] InvalidSettings),
     /// A bucket that they name could not be made.
     #[error(transparent)]
     Buckets(#[from] BucketsError),
@@ -85,7 +85,7 @@ pub(crate) struct Agreement {
     pub(crate) metadata: Metadata,
     pub(crate) node: NodeId,
     pub(crate) secret: Arc<ClusterSecret>,
-    pub(crate) rules: HouseRules,
+    pub(crate) rules: SettingsValidator,
 }
 
 impl Agreement {

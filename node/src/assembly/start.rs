@@ -22,19 +22,19 @@ use raft_types::{Command, Feature, Incarnation, Outcome};
 use tokio::sync::watch;
 
 use super::adopted::{Adopted, KeepAdopted};
-use super::barred;
 use super::digests::Digests;
+use super::existing_cluster::ExistingClusterCheck;
+use super::fatal_startup;
 use super::gauges::{GaugeParts, Gauges, clock_ahead};
-use super::house_rules::HouseRules;
 use super::inventory::Inventory;
 use super::keep_attaching::{AttachParts, KeepAttaching};
 use super::peering::Peers;
 use super::read_probe::ReadProbe;
 use super::running::{Parts, RunningNode};
 use super::settings::{Agreed, Agreement};
-use super::traces::Traces;
+use super::settings_validator::SettingsValidator;
 use super::{buckets, secret};
-use crate::admin::{AdminServers, Administrator, Itself, Office, Standing};
+use crate::admin::{AdminServers, AdminService, Administrator, LocalNodeStatus, SharedSettingsStatus};
 use crate::backup::Backup;
 use crate::config::{
     ClusterSettings, Config, EncryptionMode, JoinConfig, ListenHost, MasterKeySource, MetadataConfig,
@@ -70,7 +70,7 @@ impl Assemble for NodeAssembly {
     type S3 = S3Service<Gateway>;
 
     async fn assemble(self, config: Config) -> Result<Assembled<Self::S3>, AssembleError> {
-        let (s3, lifecycle) = self.start(config).await.map_err(barred::judged)?;
+        let (s3, lifecycle) = self.start(config).await.map_err(fatal_startup::judged)?;
         Ok(Assembled { s3, lifecycle })
     }
 }
@@ -144,7 +144,7 @@ fn nobody_joins() -> watch::Sender<Admission> {
 }
 
 /// Everything of a running node but the metadata itself.
-struct Around {
+struct NodeComponents {
     metadata: Metadata,
     settings: Arc<Adopted>,
     following: KeepAdopted,
@@ -156,7 +156,7 @@ struct Around {
     failed: watch::Receiver<Option<Failure>>,
 }
 
-impl Around {
+impl NodeComponents {
     fn running(self, node: raft::Node, peers: Option<Peers>, admins: AdminServers) -> RunningNode {
         let Self {
             metadata,
@@ -199,7 +199,7 @@ impl Started<'_> {
         self,
         node: &raft::Node,
         observer: Arc<dyn RequestObserver>,
-    ) -> Result<(S3Service<Gateway>, Around), AssembleError> {
+    ) -> Result<(S3Service<Gateway>, NodeComponents), AssembleError> {
         let Self {
             local,
             own,
@@ -229,7 +229,7 @@ impl Started<'_> {
             metadata: metadata.clone(),
             node: node_id,
             secret,
-            rules: HouseRules {
+            rules: SettingsValidator {
                 reserved_buckets: local.reserved_bucket_names(),
                 has_master_key: local.master_key.is_some(),
             },
@@ -292,8 +292,8 @@ impl Started<'_> {
             policy: Arc::new(Grants::of(settings)),
         };
         let access = Arc::new(Access::new(Arc::<Agreement>::clone(&agreement), granted));
-        let standing = Standing::default();
-        let itself = Arc::new(Itself::new(
+        let standing = SharedSettingsStatus::default();
+        let itself = Arc::new(LocalNodeStatus::new(
             local.data_dir.clone(),
             s3_address(local),
             began,
@@ -370,7 +370,7 @@ impl Started<'_> {
             backends,
             memory,
         });
-        administrator.open(Office {
+        administrator.open(AdminService {
             backup: Backup::new(metadata.clone(), Arc::clone(&agreement.secret)),
             metadata: metadata.clone(),
             identity,
@@ -381,7 +381,7 @@ impl Started<'_> {
         });
         Ok((
             s3,
-            Around {
+            NodeComponents {
                 metadata,
                 following: KeepAdopted::start(Arc::clone(&adopted)),
                 settings: adopted,
@@ -493,7 +493,7 @@ async fn enter_cluster(
     peers: Option<Peering>,
 ) -> Result<raft::Node, AssembleError> {
     let local = &config.node;
-    let traces = Traces::on_backends_of(config);
+    let traces = ExistingClusterCheck::on_backends_of(config);
     let running = NodeOptions {
         compaction: compaction(&local.metadata),
         leader_wait: local
@@ -563,7 +563,7 @@ fn fatal() -> (Fatal, watch::Receiver<Option<Failure>>) {
     let (sender, receiver) = watch::channel(None);
     let fatal = Fatal::with(move |cause| {
         tracing::error!(%cause, "fatal error; the process cannot continue");
-        sender.send_replace(Some(barred::failure(cause)));
+        sender.send_replace(Some(fatal_startup::failure(cause)));
     });
     (fatal, receiver)
 }

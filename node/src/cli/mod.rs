@@ -13,9 +13,9 @@
 
 mod admin;
 mod demo;
-mod life;
 mod pki;
 mod rebuild;
+mod recover;
 mod serve;
 
 use std::ffi::OsString;
@@ -32,9 +32,9 @@ use crate::supervisor::RunError;
 use admin::{AdminArgs, AdminError};
 use demo::nodes::{self, NodesError};
 use demo::{Demo, DemoArgs, DemoError, DemoNodeArgs};
-use life::{LifeError, RecoverArgs, RestoreArgs};
 use pki::PkiCommand;
 use rebuild::RebuildArgs;
+use recover::{LifeError, RecoverArgs, RestoreArgs};
 use serve::StartError;
 
 const REFUSED: u8 = 1;
@@ -105,7 +105,7 @@ struct ConfigFile {
 // A file given as a positional argument or with `--config`. No doc comment: clap would show it.
 #[derive(Args)]
 #[group(required = true, multiple = false)]
-struct LookedAt {
+struct ConfigPathArgs {
     /// Configuration file.
     file: Option<PathBuf>,
     /// Configuration file, as for `serve`. `-config FILE` is also accepted.
@@ -116,12 +116,12 @@ struct LookedAt {
 #[derive(Subcommand)]
 enum ConfigCommand {
     /// Validate a configuration and print all problems, or `ok`.
-    Check(LookedAt),
+    Check(ConfigPathArgs),
     /// Print the effective configuration, with defaults filled in and secrets redacted.
-    Print(LookedAt),
+    Print(ConfigPathArgs),
 }
 
-impl LookedAt {
+impl ConfigPathArgs {
     /// clap guarantees that exactly one of the two is set.
     fn path(self) -> PathBuf {
         self.file.or(self.config).unwrap_or_default()
@@ -200,8 +200,8 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
             say(load(looked_at)?.effective.to_string().trim_end())?;
         }
         Command::Pki(command) => pki::pki(command)?,
-        Command::Recover(arguments) => life::recover(&arguments)?,
-        Command::Restore(arguments) => life::restore(&arguments)?,
+        Command::Recover(arguments) => recover::recover(&arguments)?,
+        Command::Restore(arguments) => recover::restore(&arguments)?,
         Command::Rebuild(arguments) => rebuild::rebuild(arguments)?,
         Command::Version => say(&format!("holdfast {}", env!("CARGO_PKG_VERSION")))?,
     }
@@ -241,7 +241,7 @@ fn is_config_flag(argument: &OsString) -> bool {
 }
 
 /// Loads a configuration and prints its warnings, including those about paths on this machine.
-fn load(looked_at: LookedAt) -> Result<Loaded, CommandError> {
+fn load(looked_at: ConfigPathArgs) -> Result<Loaded, CommandError> {
     let loaded = Loader::new().file(&looked_at.path()).load()?;
     let places = Places::of(&loaded.config.cluster).as_warnings();
     for warning in loaded.warnings.iter().chain(&places) {

@@ -7,7 +7,7 @@ use indicatif::{HumanBytes, ProgressBar};
 use raft_types::records::FindingKind;
 use raft_types::{BackendName, BlobId, BucketName, InvalidName, NodeName, PrincipalName};
 
-use super::life::{LifeError, load, runtime, tell};
+use super::recover::{LifeError, load, runtime, tell};
 use super::{CommandError, say};
 use crate::assembly;
 use crate::rebuild::{Choices, Progress, Summary, Unencrypted};

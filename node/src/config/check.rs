@@ -8,7 +8,7 @@ use figment::{Figment, Profile, Provider};
 use super::expand::{Environment, expand};
 use super::nearest::nearest;
 use super::problem::{Problem, Warning};
-use super::schema::{Form, Key, Presence, Standing};
+use super::schema::{Form, Key, KeySupport, Presence};
 use super::tree::{Origin, Section, Value, expected, join, read};
 
 /// Most characters of a wrong value that a message repeats.
@@ -26,7 +26,7 @@ pub(crate) struct Check<'a> {
 
 /// Whether keys below may warn on their own, or their section did so for all of them.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Voice {
+enum WarningScope {
     Own,
     Muted,
 }
@@ -51,10 +51,10 @@ impl<'a> Check<'a> {
                 Dict::new()
             }
         };
-        self.section(keys, &dict, String::new(), Voice::Own)
+        self.section(keys, &dict, String::new(), WarningScope::Own)
     }
 
-    fn section(&mut self, keys: &'static [Key], dict: &Dict, path: String, voice: Voice) -> Section {
+    fn section(&mut self, keys: &'static [Key], dict: &Dict, path: String, voice: WarningScope) -> Section {
         let mut section = Section::empty(keys, path);
         for (name, raw) in dict {
             if !keys.iter().any(|key| key.is_called(name)) {
@@ -77,7 +77,13 @@ impl<'a> Check<'a> {
         self.report(raw.tag(), &join(path, name), message);
     }
 
-    fn key(&mut self, key: &'static Key, dict: &Dict, parent: &str, voice: Voice) -> Option<(Value, Origin)> {
+    fn key(
+        &mut self,
+        key: &'static Key,
+        dict: &Dict,
+        parent: &str,
+        voice: WarningScope,
+    ) -> Option<(Value, Origin)> {
         let mut given = std::iter::once(&key.name)
             .chain(key.aliases)
             .filter_map(|name| dict.get(*name).map(|raw| (*name, raw)))
@@ -97,7 +103,7 @@ impl<'a> Check<'a> {
         Some((value, Origin::Given))
     }
 
-    fn absent(&mut self, key: &'static Key, parent: &str, voice: Voice) -> Option<(Value, Origin)> {
+    fn absent(&mut self, key: &'static Key, parent: &str, voice: WarningScope) -> Option<(Value, Origin)> {
         let path = join(parent, key.name);
         if key.presence == Presence::Required {
             self.problems.push(Problem::new(path, "is required"));
@@ -115,30 +121,30 @@ impl<'a> Check<'a> {
         }
     }
 
-    fn present(&mut self, key: &'static Key, raw: &Raw, path: &str, voice: Voice) -> Value {
+    fn present(&mut self, key: &'static Key, raw: &Raw, path: &str, voice: WarningScope) -> Value {
         let mut below = voice;
         match key.standing {
-            Standing::Gone(instead) => {
+            KeySupport::Gone(instead) => {
                 self.report(raw.tag(), path, instead.to_owned());
                 return Value::Invalid;
             }
-            Standing::NotBuilt { why, .. } if matches!(key.form, Form::Any) => {
+            KeySupport::NotBuilt { why, .. } if matches!(key.form, Form::Any) => {
                 self.report(raw.tag(), path, format!("is not built yet: {why}"));
                 return Value::Invalid;
             }
-            Standing::NoEffect(why) => {
-                if voice == Voice::Own {
+            KeySupport::NoEffect(why) => {
+                if voice == WarningScope::Own {
                     self.warnings.push(Warning {
                         path: path.to_owned(),
                         message: format!("has no effect: {why}"),
                     });
                 }
-                below = Voice::Muted;
+                below = WarningScope::Muted;
             }
-            Standing::Works | Standing::GoesWith(_) | Standing::NotBuilt { .. } => {}
+            KeySupport::Works | KeySupport::GoesWith(_) | KeySupport::NotBuilt { .. } => {}
         }
         let value = self.value(key.form, raw, path, below);
-        if let Standing::NotBuilt { harmless, why } = key.standing
+        if let KeySupport::NotBuilt { harmless, why } = key.standing
             && value != Value::Invalid
             && !harmless
                 .iter()
@@ -149,7 +155,7 @@ impl<'a> Check<'a> {
         value
     }
 
-    fn value(&mut self, form: Form, raw: &Raw, path: &str, voice: Voice) -> Value {
+    fn value(&mut self, form: Form, raw: &Raw, path: &str, voice: WarningScope) -> Value {
         match (form, raw) {
             (Form::Section(keys), Raw::Dict(_, dict)) => {
                 Value::Section(self.section(keys, dict, path.to_owned(), voice))
@@ -200,7 +206,7 @@ impl<'a> Check<'a> {
         raw: &Raw,
         path: &str,
         index: usize,
-        voice: Voice,
+        voice: WarningScope,
     ) -> Option<Section> {
         let path = format!("{path}[{index}]");
         match raw {

@@ -3,7 +3,7 @@
 use std::fmt::{self, Write};
 
 use super::forms::{format_duration, format_size};
-use super::schema::{Change, Key, Standing};
+use super::schema::{Change, Key, KeySupport};
 use super::tree::{Origin, Section, Value};
 
 /// What is written where a secret stands.
@@ -93,15 +93,15 @@ impl fmt::Display for Effective {
 fn is_shown(key: &Key, origin: Origin, section: &Section) -> bool {
     match key.standing {
         _ if origin == Origin::Given => true,
-        Standing::Works | Standing::NotBuilt { .. } => true,
-        Standing::GoesWith(_) => section.keys.iter().any(|other| decides(other, section)),
-        Standing::NoEffect(_) | Standing::Gone(_) => false,
+        KeySupport::Works | KeySupport::NotBuilt { .. } => true,
+        KeySupport::GoesWith(_) => section.keys.iter().any(|other| decides(other, section)),
+        KeySupport::NoEffect(_) | KeySupport::Gone(_) => false,
     }
 }
 
 /// Whether this key was given and switches something on.
 fn decides(key: &Key, section: &Section) -> bool {
-    key.standing == Standing::Works && section.gives(key.name)
+    key.standing == KeySupport::Works && section.gives(key.name)
 }
 
 fn write_section(section: &Section, depth: usize, out: &mut String) -> fmt::Result {

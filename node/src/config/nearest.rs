@@ -9,7 +9,7 @@ const SHORT_WORD: usize = 4;
 
 /// How much a known key resembles a name; less is more.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Likeness {
+enum Similarity {
     /// So many edits turn one into the other.
     Edits(usize),
     /// One is the beginning or end of the other (`quota` and `quota_bytes`), which differ by so many.
@@ -25,10 +25,10 @@ pub(crate) fn nearest(name: &str, siblings: &[Key]) -> Option<String> {
         .flat_map(|key| std::iter::once(key.name).chain(key.aliases.iter().copied()))
         .filter_map(|known| Some((likeness(&name, known)?, known.to_owned())))
         .min();
-    if let Some((Likeness::Edits(_), known)) = sibling {
+    if let Some((Similarity::Edits(_), known)) = sibling {
         return Some(known);
     }
-    let mut elsewhere: Option<(Likeness, String)> = None;
+    let mut elsewhere: Option<(Similarity, String)> = None;
     visit(ROOT, "", &mut |path, known| {
         let flattened = path.replace("[]", "").replace('.', "_");
         let near = [likeness(&name, known), likeness(&name, &flattened)]
@@ -42,19 +42,19 @@ pub(crate) fn nearest(name: &str, siblings: &[Key]) -> Option<String> {
         }
     });
     match (sibling, elsewhere) {
-        (_, Some((Likeness::Edits(_), path))) => Some(path),
+        (_, Some((Similarity::Edits(_), path))) => Some(path),
         (Some((_, known)), _) => Some(known),
         (None, elsewhere) => elsewhere.map(|(_, path)| path),
     }
 }
 
 /// `None` where the two have too little in common.
-fn likeness(name: &str, known: &str) -> Option<Likeness> {
+fn likeness(name: &str, known: &str) -> Option<Similarity> {
     let edits = damerau_levenshtein(name, known);
     let length = name.len().max(known.len());
     let allowed = if length <= SHORT_WORD { 1 } else { length / 3 };
     if edits <= allowed {
-        return Some(Likeness::Edits(edits));
+        return Some(Similarity::Edits(edits));
     }
     let (short, long) = if name.len() < known.len() {
         (name, known)
@@ -62,7 +62,8 @@ fn likeness(name: &str, known: &str) -> Option<Likeness> {
         (known, name)
     };
     let part_of = |rest: Option<&str>| rest.is_some_and(|rest| rest.starts_with('_') || rest.ends_with('_'));
-    (part_of(long.strip_prefix(short)) || part_of(long.strip_suffix(short))).then_some(Likeness::Affix(edits))
+    (part_of(long.strip_prefix(short)) || part_of(long.strip_suffix(short)))
+        .then_some(Similarity::Affix(edits))
 }
 
 fn visit(keys: &'static [Key], prefix: &str, each: &mut impl FnMut(&str, &str)) {

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::forms::{format_duration, format_size};
-use super::schema::{Change, Form, Key, Presence, ROOT, Scope, Standing};
+use super::schema::{Change, Form, Key, KeySupport, Presence, ROOT, Scope};
 
 const INTRODUCTION: &str = "\
 # Configuration
@@ -60,7 +60,7 @@ fn section(key: &'static Key, path: &str, page: &mut String) {
         key.children().iter().filter(|child| !inline(child)),
         page,
     );
-    if let Standing::NoEffect(why) = key.standing {
+    if let KeySupport::NoEffect(why) = key.standing {
         // Directly below the heading's sentence, so that no table is read without it.
         let _ = writeln!(page, "\n**No effect**: {why}.");
     }
@@ -143,20 +143,20 @@ fn place(key: &Key) -> String {
     }
 }
 
-fn standing(standing: Standing) -> String {
+fn standing(standing: KeySupport) -> String {
     match standing {
-        Standing::Works => String::new(),
-        Standing::NoEffect(why) => format!(" **No effect**: {why}."),
-        Standing::GoesWith(what) => format!(" It {what}."),
-        Standing::NotBuilt { harmless: [], why } => format!(" **Not built**: {why}."),
-        Standing::NotBuilt { harmless, why } => {
+        KeySupport::Works => String::new(),
+        KeySupport::NoEffect(why) => format!(" **No effect**: {why}."),
+        KeySupport::GoesWith(what) => format!(" It {what}."),
+        KeySupport::NotBuilt { harmless: [], why } => format!(" **Not built**: {why}."),
+        KeySupport::NotBuilt { harmless, why } => {
             let values: Vec<_> = harmless.iter().map(|value| format!("`{value}`")).collect();
             format!(
                 " **Not built**, so only {} is accepted: {why}.",
                 values.join(", ")
             )
         }
-        Standing::Gone(instead) => format!(" **Rejected**: {instead}."),
+        KeySupport::Gone(instead) => format!(" **Rejected**: {instead}."),
     }
 }
 

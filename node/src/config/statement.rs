@@ -6,7 +6,7 @@ use zeroize::Zeroizing;
 
 use super::cluster::Statement;
 use super::forms::{format_duration, format_size};
-use super::schema::{Key, Scope, Standing};
+use super::schema::{Key, KeySupport, Scope};
 use super::tree::{Section, Value, read};
 
 /// One line per cluster-wide value that is given and not the default, in the order of the keys'
@@ -43,7 +43,7 @@ fn section(section: &Section, scope: Scope, out: &mut Vec<u8>) {
 pub(super) fn works(key: &Key) -> bool {
     matches!(
         key.standing,
-        Standing::Works | Standing::NotBuilt { .. } | Standing::GoesWith(_)
+        KeySupport::Works | KeySupport::NotBuilt { .. } | KeySupport::GoesWith(_)
     )
 }
 

@@ -11,7 +11,7 @@ use super::phase::after;
 
 /// Bounds of the times between requests.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience {
+pub(super) struct IdleTimeouts {
     /// From the first byte of a head to its last.
     pub(super) head: Duration,
     /// Between two requests.
@@ -29,7 +29,7 @@ pub(super) enum Multiplexing {
 
 /// What a connection is doing.
 #[derive(Clone, Copy, Debug)]
-enum Doing {
+enum ConnectionState {
     /// Just opened, and nothing came.
     New(Instant),
     /// Waiting for a request since then.
@@ -44,8 +44,8 @@ enum Doing {
 #[derive(Debug)]
 pub(super) struct Activity {
     opened: Instant,
-    doing: Mutex<Doing>,
-    patience: Patience,
+    doing: Mutex<ConnectionState>,
+    patience: IdleTimeouts,
     multiplexing: Multiplexing,
     /// The last request was answered without being read to its end.
     unread: AtomicBool,
@@ -72,11 +72,11 @@ pub(super) enum Overdue {
 
 impl Activity {
     /// A new connection: it was opened to send a request, so it has as long as a head has.
-    pub(super) fn new(patience: Patience, multiplexing: Multiplexing) -> Arc<Self> {
+    pub(super) fn new(patience: IdleTimeouts, multiplexing: Multiplexing) -> Arc<Self> {
         let opened = Instant::now();
         Arc::new(Self {
             opened,
-            doing: Mutex::new(Doing::New(opened)),
+            doing: Mutex::new(ConnectionState::New(opened)),
             patience,
             multiplexing,
             unread: AtomicBool::new(false),
@@ -94,9 +94,9 @@ impl Activity {
         }
         let mut doing = self.doing.lock();
         match *doing {
-            Doing::New(since) => *doing = Doing::Head(since),
-            Doing::Idle(_) => *doing = Doing::Head(Instant::now()),
-            Doing::Head(_) | Doing::Busy(_) => {}
+            ConnectionState::New(since) => *doing = ConnectionState::Head(since),
+            ConnectionState::Idle(_) => *doing = ConnectionState::Head(Instant::now()),
+            ConnectionState::Head(_) | ConnectionState::Busy(_) => {}
         }
     }
 
@@ -105,8 +105,10 @@ impl Activity {
         self.unread.store(false, Ordering::Relaxed);
         let mut doing = self.doing.lock();
         *doing = match *doing {
-            Doing::Busy(requests) => Doing::Busy(requests + 1),
-            Doing::New(_) | Doing::Idle(_) | Doing::Head(_) => Doing::Busy(1),
+            ConnectionState::Busy(requests) => ConnectionState::Busy(requests + 1),
+            ConnectionState::New(_) | ConnectionState::Idle(_) | ConnectionState::Head(_) => {
+                ConnectionState::Busy(1)
+            }
         };
         InFlight {
             activity: Arc::clone(self),
@@ -127,7 +129,7 @@ impl Activity {
     /// Whether the client may still be sending what will never be looked at: a body that was not read,
     /// or the rest of a head that was refused.
     pub(super) fn owes_reading(&self) -> bool {
-        let refused_head = || matches!(*self.doing.lock(), Doing::Head(_));
+        let refused_head = || matches!(*self.doing.lock(), ConnectionState::Head(_));
         self.multiplexing == Multiplexing::None && (self.unread.load(Ordering::Relaxed) || refused_head())
     }
 
@@ -135,17 +137,17 @@ impl Activity {
     /// `None` while it answers.
     pub(super) fn quiet(&self) -> Option<Quiet> {
         match *self.doing.lock() {
-            Doing::Idle(since) => Some(Quiet {
+            ConnectionState::Idle(since) => Some(Quiet {
                 since,
                 until: after(since, self.patience.idle),
                 overdue: Overdue::Idle,
             }),
-            Doing::New(since) | Doing::Head(since) => Some(Quiet {
+            ConnectionState::New(since) | ConnectionState::Head(since) => Some(Quiet {
                 since,
                 until: after(since, self.patience.head),
                 overdue: Overdue::Head,
             }),
-            Doing::Busy(_) => None,
+            ConnectionState::Busy(_) => None,
         }
     }
 
@@ -157,7 +159,7 @@ impl Activity {
 
     /// Whether nothing has come since it was opened.
     pub(super) fn is_new(&self) -> bool {
-        matches!(*self.doing.lock(), Doing::New(_))
+        matches!(*self.doing.lock(), ConnectionState::New(_))
     }
 
     /// How long it is open.
@@ -193,8 +195,8 @@ impl Drop for InFlight {
     fn drop(&mut self) {
         let mut doing = self.activity.doing.lock();
         *doing = match *doing {
-            Doing::Busy(requests) if requests > 1 => Doing::Busy(requests - 1),
-            _ => Doing::Idle(Instant::now()),
+            ConnectionState::Busy(requests) if requests > 1 => ConnectionState::Busy(requests - 1),
+            _ => ConnectionState::Idle(Instant::now()),
         };
     }
 }
@@ -209,7 +211,7 @@ impl Drop for InFlight {
 mod tests {
     use super::*;
 
-    const PATIENCE: Patience = Patience {
+    const PATIENCE: IdleTimeouts = IdleTimeouts {
         head: Duration::from_secs(10),
         idle: Duration::from_secs(120),
     };

@@ -15,13 +15,13 @@
 //!
 //! [`bind`] opens a port, [`Server::start`] serves it and [`Server::drain`] shuts it down.
 
+mod accept_queue;
 mod activity;
 mod answer;
 mod back_off;
 mod bind;
 mod connection;
 mod health;
-mod last_call;
 mod linger;
 mod offers;
 mod phase;

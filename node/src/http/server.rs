@@ -12,10 +12,10 @@ use tokio::sync::{SetOnce, watch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::activity::Patience;
+use super::accept_queue::last_call;
+use super::activity::IdleTimeouts;
 use super::back_off::{BackOff, is_of_one_connection};
 use super::bind::Listener;
-use super::last_call::last_call;
 use super::phase::{CROWDED_EVERY, Phase, Phases};
 use super::request::Shared;
 use super::routes::Routes;
@@ -31,7 +31,7 @@ const START_WAIT: Duration = Duration::from_secs(10);
 /// Bounds of one server.
 #[derive(Clone, Copy, Debug)]
 pub struct ServerOptions {
-    pub(super) patience: Patience,
+    pub(super) patience: IdleTimeouts,
     pub(super) write_timeout: Duration,
     pub(super) max_header_bytes: usize,
     pub(super) max_connections: usize,
@@ -42,7 +42,7 @@ pub struct ServerOptions {
 impl From<&ServerConfig> for ServerOptions {
     fn from(config: &ServerConfig) -> Self {
         Self {
-            patience: Patience {
+            patience: IdleTimeouts {
                 head: config.read_header_timeout,
                 idle: config.idle_timeout,
             },

@@ -148,7 +148,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Watched<S> {
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
-    use super::super::activity::{Multiplexing, Patience};
+    use super::super::activity::{IdleTimeouts, Multiplexing};
     use super::*;
 
     const LIMIT: Duration = Duration::from_secs(1);
@@ -156,7 +156,7 @@ mod tests {
     /// Writes for ever to a client that takes `bytes` every `pause`; how long it was put up with.
     async fn put_up_with(bytes: usize, pause: Duration, longest: Duration) -> Option<Duration> {
         let (near, mut far): (DuplexStream, DuplexStream) = duplex(64);
-        let patience = Patience {
+        let patience = IdleTimeouts {
             head: LIMIT,
             idle: LIMIT,
         };

@@ -16,12 +16,12 @@ const SIGHTINGS: usize = 1_024;
 
 /// What was seen when.
 #[derive(Debug, Default)]
-pub(super) struct Ages {
+pub(super) struct EntryAges {
     applied: Mutex<VecDeque<(u64, Instant)>>,
     sweeps: Mutex<BTreeMap<(BackendId, EpochId), Instant>>,
 }
 
-impl Ages {
+impl EntryAges {
     /// Notes that `applied` is applied, and says what was seen before.
     pub(super) fn sightings(&self, applied: u64) -> Vec<Sighting> {
         let now = Instant::now();
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn what_is_seen_is_remembered_in_a_bounded_space_and_by_rising_index() {
-        let ages = Ages::default();
+        let ages = EntryAges::default();
         for index in 1..=10 * SIGHTINGS as u64 {
             ages.sightings(index);
         }
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn an_epoch_is_forgotten_with_its_row_and_for_its_backend_alone() {
-        let (ages, one, two) = (Ages::default(), BackendId(1), BackendId(2));
+        let (ages, one, two) = (EntryAges::default(), BackendId(1), BackendId(2));
         ages.swept(one, vec![EpochId(1), EpochId(2)]);
         ages.swept(two, vec![EpochId(1)]);
         assert_eq!(ages.swept(one, vec![EpochId(2)]).len(), 1);

@@ -10,13 +10,12 @@
 mod abandon;
 mod activate;
 mod ages;
-mod board;
 mod collect;
 mod control;
 mod deletion;
 mod discard;
 mod drain;
-mod excuse;
+mod fence_silent;
 mod keep_epochs;
 mod keep_keyring;
 mod keep_session;
@@ -24,7 +23,8 @@ mod per_backend;
 mod prove_keys;
 mod repair;
 mod report;
-mod seal_silent;
+mod skip_unreachable;
+mod status_registry;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 mod steps;
@@ -42,8 +42,8 @@ mod sweep_range;
 mod tests;
 mod watch_backends;
 
-pub(crate) use board::Board;
 pub(crate) use control::Job;
+pub(crate) use status_registry::JobStatusRegistry;
 #[cfg(test)]
 pub(crate) use steps::Steps;
 
@@ -54,11 +54,11 @@ use raft_types::{ClusterId, Incarnation, MillisUtc};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use ages::Ages;
-use board::Pass;
+use ages::EntryAges;
+use status_registry::Pass;
 use stuck::Stuck;
 
-use crate::admin::Itself;
+use crate::admin::LocalNodeStatus;
 use crate::keys::{BucketKeys, KeysError};
 use crate::lifecycle::Failure;
 use crate::metadata::Metadata;
@@ -108,7 +108,7 @@ pub(crate) struct JobParts {
     pub(crate) backends: Arc<Backends>,
     pub(crate) epochs: Arc<Epochs>,
     pub(crate) keys: Arc<BucketKeys>,
-    pub(crate) itself: Arc<Itself>,
+    pub(crate) itself: Arc<LocalNodeStatus>,
     pub(crate) cluster: ClusterId,
     pub(crate) incarnation: Incarnation,
     pub(crate) discards: mpsc::Receiver<Discarded>,
@@ -188,11 +188,11 @@ struct Shared {
     backends: Arc<Backends>,
     epochs: Arc<Epochs>,
     keys: Arc<BucketKeys>,
-    itself: Arc<Itself>,
+    itself: Arc<LocalNodeStatus>,
     cluster: ClusterId,
     incarnation: Incarnation,
     times: JobTimes,
-    ages: Arc<Ages>,
+    ages: Arc<EntryAges>,
     stuck: Arc<Stuck>,
 }
 
@@ -235,9 +235,9 @@ impl Jobs {
         tasks.spawn(report::run(shared.clone(), stopped.clone()));
         tasks.spawn(watch_backends::run(shared.clone(), stopped.clone()));
         tasks.spawn(activate::run(shared.clone(), stopped.clone()));
-        tasks.spawn(seal_silent::run(shared.clone(), stopped.clone()));
+        tasks.spawn(fence_silent::run(shared.clone(), stopped.clone()));
         tasks.spawn(prove_keys::run(shared.clone(), stopped.clone()));
-        tasks.spawn(excuse::run(shared.clone(), stopped.clone()));
+        tasks.spawn(skip_unreachable::run(shared.clone(), stopped.clone()));
         tasks.spawn(keep_session::run(shared.clone(), lost, stopped.clone()));
         tasks.spawn(suspect::run(shared, suspicions, stopped));
         Self {

@@ -14,7 +14,7 @@ use raft_types::{BackendId, Command, Outcome, Rejection};
 use tokio::time::timeout;
 
 use super::contents::ContentsError;
-use super::lives::{self, Spared};
+use super::incarnations::{self, Spared};
 use super::make::{BucketKeys, KeysError, Master};
 use super::{holders, keyring_object};
 use crate::replicas::AttachedBackend;
@@ -117,12 +117,12 @@ impl BucketKeys {
         })
     }
 
-    /// See [`lives::has_own_keyring`]. Every encrypted write asks, so a yes is remembered.
+    /// See [`incarnations::has_own_keyring`]. Every encrypted write asks, so a yes is remembered.
     pub(super) fn has_own_keyring(&self) -> Result<bool, ContentsError> {
         if self.owns_keyring.load(Ordering::Relaxed) {
             return Ok(true);
         }
-        let is_own = lives::has_own_keyring(&self.metadata.local())?;
+        let is_own = incarnations::has_own_keyring(&self.metadata.local())?;
         self.owns_keyring.fetch_or(is_own, Ordering::Relaxed);
         Ok(is_own)
     }

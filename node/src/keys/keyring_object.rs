@@ -10,7 +10,7 @@ use node_backend::{
 };
 use node_crypto::keys::{Authority, KeyringContents, KeyringError, MasterKey, StoredKeyring};
 
-use super::lives::Spared;
+use super::incarnations::Spared;
 use crate::replicas::AttachedBackend;
 
 /// Where keyring objects lie under a backend's home.

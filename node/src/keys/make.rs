@@ -296,7 +296,7 @@ impl BucketKeys {
     async fn activate(&self, bucket: BucketId, version: KeyVersion) -> Result<(), KeysError> {
         let deadline = Instant::now() + PROOF_LIMIT;
         loop {
-            // Whoever leads does it where nodes are silent (`jobs::excuse`).
+            // Whoever leads does it where nodes are silent (`jobs::skip_unreachable`).
             let activate = Command::ActivateKey(ActivateKey {
                 bucket,
                 version,

@@ -5,9 +5,9 @@
 
 mod contents;
 mod holders;
+mod incarnations;
 mod keep;
 mod keyring_object;
-mod lives;
 mod make;
 mod stored;
 mod table;

@@ -17,7 +17,7 @@ use rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig}
 use super::PEER_HOST;
 use super::expiry::Expiry;
 use super::identity::{Identity, parse};
-use super::verifier::Only;
+use super::verifier::RoleVerifier;
 use crate::tls::{FromFiles, Reloadable, TlsError, TlsFile, read_chain, read_key};
 
 /// The files, and whose they must be.
@@ -185,8 +185,8 @@ impl Trust {
             .build()
             .map_err(|error| wrong(error.to_string()))?;
         Ok(Self {
-            clients: Arc::new(Only::peers(Arc::clone(&chain))),
-            admins: Arc::new(Only::admins(chain)),
+            clients: Arc::new(RoleVerifier::peers(Arc::clone(&chain))),
+            admins: Arc::new(RoleVerifier::admins(chain)),
             servers,
             until,
         })

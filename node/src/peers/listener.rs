@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::accepted::Accepted;
+use super::cert_policy::{Door, PeerDoor};
 use super::credentials::PeerTls;
-use super::door::{Door, PeerDoor};
 use super::socket;
 use crate::http::{BackOff, Listener, is_of_one_connection};
 use crate::telemetry::names;

@@ -18,9 +18,9 @@
 
 mod accepted;
 mod admin;
+mod cert_policy;
 mod credentials;
 mod dial;
-mod door;
 mod expiry;
 mod identity;
 mod listener;
@@ -39,9 +39,9 @@ mod tests;
 
 pub use accepted::Accepted;
 pub use admin::{AdminCredentials, AdminFiles};
+pub use cert_policy::{AdminDoor, Door, PeerDoor};
 pub use credentials::{Credentials, PeerFiles, PeerTls};
 pub use dial::{Dialer, dial_as_admin, is_listening};
-pub use door::{AdminDoor, Door, PeerDoor};
 pub use expiry::{Expiry, ExpiryWatch};
 pub use identity::{AdminName, Identity, IdentityError};
 pub use listener::{ListenerLimits, PeerListener, ProvenListener};

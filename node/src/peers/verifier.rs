@@ -15,13 +15,13 @@ use super::identity::{Identity, IdentityError};
 
 /// Verifies the chain as `chain` does, and then that the certificate names one of those who are let in.
 #[derive(Debug)]
-pub(super) struct Only {
+pub(super) struct RoleVerifier {
     chain: Arc<dyn ClientCertVerifier>,
     /// Refuses the others.
     judge: fn(&CertificateDer<'_>) -> Result<(), IdentityError>,
 }
 
-impl Only {
+impl RoleVerifier {
     /// Lets peers in.
     pub(super) fn peers(chain: Arc<dyn ClientCertVerifier>) -> Self {
         let judge = |shown: &CertificateDer<'_>| Identity::of_peer(Some(slice::from_ref(shown))).map(drop);
@@ -35,7 +35,7 @@ impl Only {
     }
 }
 
-impl ClientCertVerifier for Only {
+impl ClientCertVerifier for RoleVerifier {
     fn offer_client_auth(&self) -> bool {
         self.chain.offer_client_auth()
     }

@@ -24,7 +24,7 @@ pub(super) struct Backup {
 
 /// What the backup says of an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum AttemptInBackup {
     /// A replica of one of its blobs.
     Replica,
     /// Queued for deletion.
@@ -67,27 +67,27 @@ impl Backup {
         Ok(queries::blob(&self.view, blob)?.is_some_and(|record| record.is_live()))
     }
 
-    pub(super) fn standing(&self, listed: &Listed) -> Result<Standing, Fault> {
+    pub(super) fn standing(&self, listed: &Listed) -> Result<AttemptInBackup, Fault> {
         let address = listed.address();
         if let Some(record) = queries::blob(&self.view, listed.key.blob)? {
             match record.replica(&address).map(|replica| replica.state) {
-                Some(ReplicaState::Present | ReplicaState::Suspect) => return Ok(Standing::Replica),
-                Some(ReplicaState::Removing) => return Ok(Standing::Garbage),
-                None if record.is_live() => return Ok(Standing::Unknown),
-                None if record.content.is_some() => return Ok(Standing::Orphan),
+                Some(ReplicaState::Present | ReplicaState::Suspect) => return Ok(AttemptInBackup::Replica),
+                Some(ReplicaState::Removing) => return Ok(AttemptInBackup::Garbage),
+                None if record.is_live() => return Ok(AttemptInBackup::Unknown),
+                None if record.content.is_some() => return Ok(AttemptInBackup::Orphan),
                 None => {}
             }
         }
         if (address.incarnation, address.epoch) > (self.life, queries::counters(&self.view)?.epoch) {
-            return Ok(Standing::Unknown);
+            return Ok(AttemptInBackup::Unknown);
         }
         let epoch = queries::epoch(&self.view, address.epoch)?;
         let Some(epoch) = epoch.filter(|epoch| epoch.incarnation == address.incarnation) else {
-            return Ok(Standing::Orphan);
+            return Ok(AttemptInBackup::Orphan);
         };
         Ok(match queries::epoch_state(&self.view, &epoch)? {
-            EpochState::Open | EpochState::Closing => Standing::Unknown,
-            EpochState::Sealed(_) | EpochState::Quarantined => Standing::Orphan,
+            EpochState::Open | EpochState::Closing => AttemptInBackup::Unknown,
+            EpochState::Sealed(_) | EpochState::Quarantined => AttemptInBackup::Orphan,
         })
     }
 

@@ -11,7 +11,7 @@ use raft_types::commands::{Adopt, NewBlob, NewReplica};
 use raft_types::records::{FindingKind, FindingRecord};
 use raft_types::{BucketId, BucketName, Incarnation, PhysicalKey};
 
-use super::backup::{Backup, Standing};
+use super::backup::{AttemptInBackup, Backup};
 use super::catalog::{Catalog, Listed};
 use super::draft::Draft;
 use super::inspect::{Flaw, Inspected, inspect, open_footer};
@@ -93,10 +93,10 @@ impl Scan<'_> {
             return Ok(false);
         }
         match self.backup.standing(&seen.listed)? {
-            Standing::Unknown => return Ok(true),
-            Standing::Replica => self.catalog.add_listed(&seen.listed)?,
-            Standing::Garbage => {}
-            Standing::Orphan => {
+            AttemptInBackup::Unknown => return Ok(true),
+            AttemptInBackup::Replica => self.catalog.add_listed(&seen.listed)?,
+            AttemptInBackup::Garbage => {}
+            AttemptInBackup::Orphan => {
                 let why = "nothing referred to it at the time of the backup, and nothing could any more";
                 draft.note(FindingKind::Skipped, seen.finding(None, why))?;
             }

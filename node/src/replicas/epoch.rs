@@ -19,9 +19,9 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{Notify, broadcast, mpsc};
 
 use super::claim::Claim;
-use super::portion::{ReserveError, Trim};
-use super::portions::Portions;
 use super::quotas::Quotas;
+use super::reservation::{ReserveError, Trim};
+use super::reservations::QuotaReservations;
 use super::ticket::{Discarded, InFlight, Ticket};
 use crate::metadata::{AnySession, Metadata, SessionPort};
 
@@ -146,7 +146,7 @@ pub(crate) struct EpochInUse {
     usage: Mutex<Usage>,
     /// The backends that were draining at its first attempt.
     draining: OnceLock<Vec<BackendId>>,
-    portions: Portions,
+    portions: QuotaReservations,
     wake: Arc<Notify>,
 }
 
@@ -170,7 +170,7 @@ impl EpochInUse {
             unknown: AtomicU64::new(0),
             usage: Mutex::default(),
             draining: OnceLock::new(),
-            portions: Portions::new(id, quotas),
+            portions: QuotaReservations::new(id, quotas),
             wake,
         }
     }

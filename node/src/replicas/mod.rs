@@ -18,13 +18,13 @@ mod ownership;
 mod pieces;
 mod placing;
 mod policy;
-mod portion;
-mod portions;
 mod put_task;
 mod quotas;
 mod reader;
 mod reads;
 mod replay;
+mod reservation;
+mod reservations;
 mod route;
 #[cfg(test)]
 #[allow(

@@ -14,12 +14,12 @@ mod lines;
 mod logs;
 mod metrics;
 pub mod names;
+#[cfg(test)]
+mod orchestrator_names;
 mod panics;
 mod process;
 mod requests;
 pub(crate) mod sealing;
-#[cfg(test)]
-mod seed_names;
 
 #[cfg(test)]
 pub(crate) use current::current_request;

@@ -622,7 +622,7 @@ mod tests {
     use std::path::{Path, PathBuf};
 
     use super::*;
-    use crate::telemetry::seed_names;
+    use crate::telemetry::orchestrator_names;
 
     fn repository() -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -751,7 +751,7 @@ mod tests {
         let mut page = fs::read_to_string(&path).unwrap_or_default();
         let parts = [
             ("the catalogue", table()),
-            ("the orchestrator's names", seed_names::table()),
+            ("the orchestrator's names", orchestrator_names::table()),
         ];
         for (name, expected) in &parts {
             let (before, listed, after) = part(&page, name);

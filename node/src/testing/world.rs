@@ -24,7 +24,7 @@ use raft_types::{
 use tempfile::TempDir;
 
 use super::{Wire, until};
-use crate::admin::{Itself, Standing};
+use crate::admin::{LocalNodeStatus, SharedSettingsStatus};
 use crate::assembly::Attacher;
 use crate::jobs::{JobParts, JobTimes, Steps};
 use crate::keys::{BucketKeys, Master, Sealing};
@@ -159,7 +159,7 @@ pub(crate) struct World {
     pub(crate) epochs: Arc<Epochs>,
     pub(crate) keys: Arc<BucketKeys>,
     pub(crate) gateway: Gateway,
-    pub(crate) itself: Arc<Itself>,
+    pub(crate) itself: Arc<LocalNodeStatus>,
     pub(crate) jobs: Steps,
     /// Stamps entries.
     pub(crate) clock: Arc<WrongClock>,
@@ -312,11 +312,11 @@ impl World {
                 reserved_buckets: Vec::new(),
             },
         });
-        let itself = Arc::new(Itself::new(
+        let itself = Arc::new(LocalNodeStatus::new(
             folder.path().to_owned(),
             "127.0.0.1:9000".to_owned(),
             Instant::now(),
-            Standing::default(),
+            SharedSettingsStatus::default(),
         ));
         let jobs = Steps::new(JobParts {
             metadata: metadata.clone(),

@@ -22,10 +22,10 @@ const ENOUGH: usize = 3;
 
 /// The clocks of peers and backends, as this node has heard them.
 #[derive(Debug, Default)]
-pub(crate) struct PeerClocks(Mutex<Heard>);
+pub(crate) struct PeerClocks(Mutex<PeerReading>);
 
 #[derive(Debug, Default)]
-struct Heard {
+struct PeerReading {
     clocks: BTreeMap<NodeName, Reading>,
     backends: Vec<Reading>,
     /// Every peer was asked once: who has said nothing by then is not there.

@@ -9,7 +9,7 @@
 //!   state/00000001/  the state
 //!   snapshots/       the published snapshot   (crate::snapshot)
 //!   incoming/        a partially received snapshot (crate::snapshot)
-//!   new-life/        staging area of a restore or a recovery (crate::life)
+//!   new-life/        staging area of a restore or a recovery (crate::incarnation)
 //! ```
 //!
 //! Directories have mode 0700 and Holdfast's own files 0600. RocksDB creates its files under the process umask; the
@@ -27,7 +27,7 @@
 //! | pristine | `IDENTITY` | opens; may bootstrap or join |
 //! | bootstrapping | cluster id in `IDENTITY` → in the log → first membership → first entry committed | is bootstrapped again, under the same cluster id |
 //! | member | `IDENTITY` | opens |
-//! | renewing | see [`crate::life`] | the new incarnation is moved into place, then opens |
+//! | renewing | see [`crate::incarnation`] | the new incarnation is moved into place, then opens |
 //!
 //! From *pristine* on, nothing is ever recreated: a missing or inconsistent part is an error.
 

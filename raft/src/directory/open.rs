@@ -9,7 +9,7 @@ use raft_types::{BootNonce, ClusterId, DiskId, NodeId, NodeName};
 use super::{DirectoryLock, Identity, Membership, Phase, files};
 use crate::error::{Damage, Error};
 use crate::fatal::Fatal;
-use crate::life;
+use crate::incarnation;
 use crate::log::{self, LogIdentity, LogStore};
 use crate::random;
 use crate::snapshot::{self, SnapshotStore};
@@ -103,7 +103,7 @@ impl Store {
         let renewed = identity.life_phase() == Phase::Renewing;
         if renewed {
             tracing::info!("completing an interrupted switch to a new cluster incarnation");
-            life::put_in_place(&path, &mut identity, &mut |_| Ok(()))?;
+            incarnation::put_in_place(&path, &mut identity, &mut |_| Ok(()))?;
         }
         require_folders(&path)?;
         // Counted before anything is written under this boot.
@@ -111,10 +111,10 @@ impl Store {
         identity.write(&path)?;
         after(Step::BootCounted)?;
 
-        let left_over = path.join(life::FOLDER);
+        let left_over = path.join(incarnation::FOLDER);
         files::remove_directory(&left_over).map_err(Error::io("remove", &left_over))?;
         if identity.life_phase() == Phase::Member {
-            let scratch = path.join(life::SCRATCH);
+            let scratch = path.join(incarnation::SCRATCH);
             files::remove_directory(&scratch).map_err(Error::io("remove", &scratch))?;
         }
         let state = StateStore::open(&path, Arc::clone(&lock))?;

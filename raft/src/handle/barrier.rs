@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::leadership::Leadership;
-use super::sole::SoleLeader;
+use super::sole_leader::SoleLeader;
 use crate::telemetry::HandleMetrics;
 
 /// Readers that may wait at once: far more than connections are served.

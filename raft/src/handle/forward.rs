@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::propose::{Answer, Applied, ProposeError, Share};
-use crate::network::{Link, Reach, wire, within};
+use crate::network::{Link, PeerResolver, wire, within};
 
 /// Batches handed to the network and not taken by it yet. While all are, commands gather for the next one.
 const BATCHES_AHEAD: usize = 4;
@@ -42,7 +42,7 @@ pub(crate) struct Forwarder {
 
 impl Forwarder {
     /// Starts the task that keeps the call open, on the current runtime.
-    pub(crate) fn start(reach: Arc<Reach>) -> Self {
+    pub(crate) fn start(reach: Arc<PeerResolver>) -> Self {
         // Bounded by the shares.
         let (queue, received) = mpsc::unbounded_channel();
         tokio::spawn(route(reach, received));
@@ -65,7 +65,7 @@ impl Forwarder {
 }
 
 /// Hands each command to the call to its leader. A call to an earlier leader ends once it has its answers.
-async fn route(reach: Arc<Reach>, mut received: mpsc::UnboundedReceiver<(NodeId, Forwarded)>) {
+async fn route(reach: Arc<PeerResolver>, mut received: mpsc::UnboundedReceiver<(NodeId, Forwarded)>) {
     let mut open: Option<(NodeId, mpsc::UnboundedSender<Forwarded>)> = None;
     while let Some((leader, mut forwarded)) = received.recv().await {
         if let Some((known, queue)) = &open

@@ -2,13 +2,13 @@
 
 mod barrier;
 mod forward;
-mod hand_over;
 mod leadership;
 mod overview;
 mod propose;
 mod reads;
 mod reports;
-mod sole;
+mod sole_leader;
+mod transfer;
 
 use std::fmt;
 use std::path::PathBuf;
@@ -24,11 +24,11 @@ use raft_types::{
 use tokio::sync::{broadcast, watch};
 
 pub use barrier::{BarrierError, ReadIndex};
-pub use hand_over::TransferError;
 pub use leadership::{Leadership, Role};
 pub use overview::{Member, MemberRole, Overview, OverviewError};
 pub use propose::{Applied, ProposeError};
 pub use reports::{Report, ReportError};
+pub use transfer::TransferError;
 
 pub(crate) use barrier::{Barrier, OwnState};
 pub(crate) use forward::Forwarder;
@@ -36,13 +36,13 @@ pub(crate) use leadership::{alone_in, watch_leadership};
 pub(crate) use propose::Proposer;
 pub(crate) use reads::RoutedReads;
 pub(crate) use reports::Reports;
-pub(crate) use sole::SoleLeader;
+pub(crate) use sole_leader::SoleLeader;
 
 use crate::clock::{ClockVerdict, ComparedClock, PeerClocks};
 use crate::consensus::TypeConfig;
 use crate::directory::Identity;
 use crate::error::Error;
-use crate::network::{Reach, wire, within};
+use crate::network::{PeerResolver, wire, within};
 use crate::snapshot::SnapshotStore;
 use crate::state::{StateMachine, StateStore, View};
 
@@ -94,7 +94,7 @@ pub(crate) struct Shared {
     /// `None` in a cluster of one.
     pub(crate) forwarder: Option<Forwarder>,
     /// The way to peers. `None` in a cluster of one.
-    pub(crate) reach: Option<Arc<Reach>>,
+    pub(crate) reach: Option<Arc<PeerResolver>>,
     pub(crate) reports: Reports,
     pub(crate) clock: ComparedClock,
     pub(crate) clocks: Arc<PeerClocks>,

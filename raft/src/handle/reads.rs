@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::RaftCore;
 use super::barrier::{ReadIndex, ReadIndexSource, RoundError};
 use super::leadership::Leadership;
-use crate::network::{Reach, wire, within};
+use crate::network::{PeerResolver, wire, within};
 
 /// Timeout for the leader's response, which needs one round trip to a majority. After a timeout the caller retries
 /// with the current leader.
@@ -23,7 +23,7 @@ pub(crate) struct RoutedReads {
     pub(crate) own: NodeId,
     pub(crate) leadership: watch::Receiver<Leadership>,
     /// `None` in a cluster of one.
-    pub(crate) reach: Option<Arc<Reach>>,
+    pub(crate) reach: Option<Arc<PeerResolver>>,
 }
 
 impl ReadIndexSource for RoutedReads {
@@ -51,7 +51,7 @@ impl RoutedReads {
         }
     }
 
-    async fn ask(&self, reach: &Reach, leader: NodeId) -> Result<ReadIndex, RoundError> {
+    async fn ask(&self, reach: &PeerResolver, leader: NodeId) -> Result<ReadIndex, RoundError> {
         let Some((mut link, header)) = reach.to(leader) else {
             return Err(RoundError::NoLeader);
         };

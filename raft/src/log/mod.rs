@@ -21,7 +21,7 @@
 //! 4. `committed` is written with the next append. It is a hint for restarts and needs no sync.
 //! 5. The current WAL is synced before RocksDB starts a new one. Only the last WAL can have an unsynced tail, so a
 //!    power loss leaves no gap.
-//! 6. Each write records which earlier writes were synced ([`crate::unsynced_end`]). Startup uses this to distinguish
+//! 6. Each write records which earlier writes were synced ([`crate::torn_tail`]). Startup uses this to distinguish
 //!    a torn tail, which is truncated, from corruption, which is an error.
 //! 7. Truncation and purge need no sync of their own: they precede the next acknowledged write in the same WAL. A
 //!    purge that is lost in a power failure is redone at the next start.

@@ -19,7 +19,7 @@ use crate::directory::DirectoryLock;
 use crate::error::{Damage, Error};
 use crate::fatal::Fatal;
 use crate::telemetry::LogMetrics;
-use crate::unsynced_end::{self, Syncs};
+use crate::torn_tail::{self, Syncs};
 
 /// Folder of the database in the data directory, and its name in messages.
 pub(crate) const FOLDER: &str = "raftlog";
@@ -85,7 +85,7 @@ impl LogStore {
             let database = FOLDER;
             damaged(Damage::Database { database, message })
         };
-        unsynced_end::mend(&path, Syncs::Marked).map_err(|error| unreadable(error.to_string()))?;
+        torn_tail::mend(&path, Syncs::Marked).map_err(|error| unreadable(error.to_string()))?;
         let db = DB::open_cf_descriptors(&options::database(), &path, options::families())
             .map_err(|error| unreadable(error.to_string()))?;
         let db = Arc::new(db);

@@ -34,7 +34,7 @@ pub(crate) fn database() -> Options {
     // `purged` and the range that it deletes must reach the disk together.
     options.set_atomic_flush(true);
     // What a crash has left of unsynced writes is cut off before RocksDB sees it
-    // (`crate::unsynced_end`). Whatever else is damaged must not be dropped silently with all that
+    // (`crate::torn_tail`). Whatever else is damaged must not be dropped silently with all that
     // follows, as the default does.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     options.set_track_and_verify_wals_in_manifest(true);

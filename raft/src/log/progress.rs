@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::unsynced_end::SyncMark;
+use crate::torn_tail::SyncMark;
 
 /// The WAL that is being written.
 #[derive(Debug)]

@@ -40,7 +40,7 @@ pub(crate) struct Gate {
 
 /// What a caller must be to this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum CallerTrust {
     /// Perhaps a member: nothing that is known here speaks against it.
     Possible,
     /// A member, as far as this node knows.
@@ -150,7 +150,7 @@ impl Gate {
         &self,
         name: &NodeName,
         header: Option<&Header>,
-        demanded: Standing,
+        demanded: CallerTrust,
     ) -> Result<RaftId, Refused> {
         let header = header.ok_or(Refused::NoHeader)?;
         let ours = &self.membership;
@@ -179,11 +179,11 @@ impl Gate {
         let (number, view) = (header.from, self.state.view());
         let standing = match self.standing(&view, name, number) {
             // The first node may have changed its name while it was alone, which the rest of its log will tell.
-            Err(Refused::OtherName { .. }) if self.is_before_own_joining(&view)? => Standing::Possible,
+            Err(Refused::OtherName { .. }) if self.is_before_own_joining(&view)? => CallerTrust::Possible,
             standing => standing?,
         };
         match (standing, demanded) {
-            (Standing::Possible, Standing::Member) => Err(Refused::Unknown {
+            (CallerTrust::Possible, CallerTrust::Member) => Err(Refused::Unknown {
                 name: name.clone(),
                 number,
             }),
@@ -203,10 +203,10 @@ impl Gate {
 
     /// What a caller is to this node. Name and number must not contradict what is applied here. A name
     /// gets a new number when its node is removed and joins again.
-    fn standing(&self, view: &View, name: &NodeName, number: RaftId) -> Result<Standing, Refused> {
+    fn standing(&self, view: &View, name: &NodeName, number: RaftId) -> Result<CallerTrust, Refused> {
         if let Some(record) = queries::node(view, NodeId(number))? {
             return if record.name == *name {
-                Ok(Standing::Member)
+                Ok(CallerTrust::Member)
             } else {
                 Err(Refused::OtherName {
                     name: name.clone(),
@@ -222,10 +222,10 @@ impl Gate {
     }
 
     /// Before anything is applied, the founders are known all the same.
-    fn standing_of_founder(&self, name: &NodeName, number: RaftId) -> Result<Standing, Refused> {
+    fn standing_of_founder(&self, name: &NodeName, number: RaftId) -> Result<CallerTrust, Refused> {
         for founder in &self.membership.founders {
             if founder.id == number && founder.name == *name {
-                return Ok(Standing::Member);
+                return Ok(CallerTrust::Member);
             }
             if founder.id == number {
                 return Err(Refused::OtherName {
@@ -235,7 +235,7 @@ impl Gate {
                 });
             }
         }
-        Ok(Standing::Possible)
+        Ok(CallerTrust::Possible)
     }
 }
 
@@ -295,10 +295,10 @@ mod tests {
         let admit = |change: fn(&mut Header)| {
             let mut header = header(&gate);
             change(&mut header);
-            gate.admit(&caller, Some(&header), Standing::Member)
+            gate.admit(&caller, Some(&header), CallerTrust::Member)
         };
         assert_eq!(admit(|_| {}), Ok(1));
-        let without = gate.admit(&caller, None, Standing::Possible);
+        let without = gate.admit(&caller, None, CallerTrust::Possible);
         assert_eq!(without, Err(Refused::NoHeader));
         assert!(matches!(
             admit(|header| header.cluster = vec![8; 16].into()),
@@ -332,7 +332,7 @@ mod tests {
                 from: number,
                 ..header(&gate)
             };
-            gate.admit(&name(caller), Some(&header), Standing::Possible)
+            gate.admit(&name(caller), Some(&header), CallerTrust::Possible)
         };
         assert_eq!(as_number("node-3", 3), Ok(3));
         assert!(matches!(as_number("node-3", 1), Err(Refused::OtherName { .. })));
@@ -357,20 +357,20 @@ mod tests {
             };
             gate.admit(&name(caller), Some(&header), demanded)
         };
-        assert_eq!(ask("node-1", 1, Standing::Member), Ok(1));
+        assert_eq!(ask("node-1", 1, CallerTrust::Member), Ok(1));
         // It has a certificate and has never joined, or was removed and calls itself another number. It may as well
         // have joined since.
-        assert_eq!(ask("node-9", 9, Standing::Possible), Ok(9));
-        let refused = ask("node-9", 9, Standing::Member).unwrap_err();
+        assert_eq!(ask("node-9", 9, CallerTrust::Possible), Ok(9));
+        let refused = ask("node-9", 9, CallerTrust::Member).unwrap_err();
         assert!(matches!(refused, Refused::Unknown { number: 9, .. }), "{refused}");
         assert_eq!(Status::from(refused).code(), Code::Unavailable);
         // Renamed before this node has joined.
-        assert_eq!(ask("renamed", 1, Standing::Possible), Ok(1));
-        assert!(ask("renamed", 1, Standing::Member).is_err());
+        assert_eq!(ask("renamed", 1, CallerTrust::Possible), Ok(1));
+        assert!(ask("renamed", 1, CallerTrust::Member).is_err());
         // Removed and joined again while this node was away: it may lead, and is no member here until the log says so.
-        assert_eq!(ask("node-1", 9, Standing::Possible), Ok(9));
+        assert_eq!(ask("node-1", 9, CallerTrust::Possible), Ok(9));
         assert!(matches!(
-            ask("node-1", 9, Standing::Member),
+            ask("node-1", 9, CallerTrust::Member),
             Err(Refused::Unknown { .. })
         ));
     }
@@ -384,7 +384,7 @@ mod tests {
                 from: number,
                 ..header(&gate)
             };
-            gate.admit(&name(caller), Some(&header), Standing::Member)
+            gate.admit(&name(caller), Some(&header), CallerTrust::Member)
         };
         assert_eq!(ask("node-3", 3), Ok(3));
         assert!(matches!(ask("node-4", 4), Err(Refused::Unknown { .. })));

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! openraft ──► client ──► append, snapshot_sender ──┐          ┌──► server ──► gate ──► member ──► Raft core
-//! handle   ──► reach ───────────────────────────────┴─► links ─┤                          │
+//! handle   ──► peer_resolver ───────────────────────┴─► links ─┤                          │
 //!                                             address_book     └─► hello     snapshot_receiver
 //! ```
 //!
@@ -22,8 +22,8 @@ mod incoming;
 mod joining;
 mod links;
 mod member;
+mod peer_resolver;
 mod peering;
-mod reach;
 mod server;
 mod snapshot_receiver;
 mod snapshot_sender;
@@ -38,5 +38,5 @@ pub(crate) use client::Network;
 pub(crate) use failure::within;
 pub(crate) use hello::Introduction;
 pub(crate) use links::Link;
+pub(crate) use peer_resolver::PeerResolver;
 pub(crate) use peering::{Invitation, PeerNetwork};
-pub(crate) use reach::Reach;

@@ -21,7 +21,7 @@ use super::incoming::Incoming;
 use super::joining::Admission;
 use super::links::{CONNECTION_WINDOW, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, Lane, Links, STREAM_WINDOW};
 use super::member::Member;
-use super::reach::Reach;
+use super::peer_resolver::PeerResolver;
 use super::server::PeerService;
 use super::snapshot_receiver::SnapshotReceiver;
 use super::stream::{Dial, PeerStream};
@@ -240,7 +240,7 @@ impl PeerNetwork {
     /// this node was removed while it was away.
     pub(crate) fn announce(
         self: Arc<Self>,
-        reach: Arc<Reach>,
+        reach: Arc<PeerResolver>,
         members: Vec<(NodeId, NodeName)>,
         mut stopping: watch::Receiver<bool>,
     ) {
@@ -275,7 +275,7 @@ impl PeerNetwork {
     }
 
     /// Whether a peer has heard where this node is.
-    async fn introduce_to(&self, name: &NodeName, number: Option<NodeId>, reach: &Reach) -> bool {
+    async fn introduce_to(&self, name: &NodeName, number: Option<NodeId>, reach: &PeerResolver) -> bool {
         // Until then every member looks as if it had left.
         if number.is_some() && !reach.knows_members() {
             return false;
@@ -344,8 +344,8 @@ impl PeerNetwork {
     }
 
     /// The way of this node's own calls to its peers.
-    pub(crate) fn reach(&self, gate: &Arc<Gate>, raft: &RaftCore) -> Arc<Reach> {
-        Arc::new(Reach::new(
+    pub(crate) fn reach(&self, gate: &Arc<Gate>, raft: &RaftCore) -> Arc<PeerResolver> {
+        Arc::new(PeerResolver::new(
             Arc::clone(gate),
             Arc::clone(&self.links),
             raft.clone(),

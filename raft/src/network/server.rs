@@ -12,7 +12,7 @@ use futures_util::{Stream, StreamExt, stream};
 use raft_types::NodeName;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::gate::Standing;
+use super::gate::CallerTrust;
 use super::hello::Hello;
 use super::incoming::Caller;
 use super::member::Member;
@@ -43,7 +43,7 @@ impl PeerService {
     /// The running member, for a caller that is what the call demands.
     fn admit<T>(
         &self,
-        demanded: Standing,
+        demanded: CallerTrust,
         request: &Request<T>,
         header: Option<&wire::Header>,
     ) -> Result<&Arc<Member>, Status> {
@@ -59,7 +59,7 @@ impl PeerService {
     /// Admits a call by its first message, and says the rest.
     async fn admit_stream<T>(
         &self,
-        demanded: Standing,
+        demanded: CallerTrust,
         request: Request<Streaming<T>>,
         header: impl Fn(&T) -> Option<&wire::Header>,
     ) -> Result<(&Arc<Member>, T, Streaming<T>), Status> {
@@ -108,7 +108,7 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::AppendRequest>,
     ) -> Result<Response<wire::AppendReply>, Status> {
-        let member = self.admit(Standing::Possible, &request, request.get_ref().header.as_ref())?;
+        let member = self.admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())?;
         let reply = member.append_once(request.into_inner()).await?;
         Ok(Response::new(reply))
     }
@@ -118,7 +118,7 @@ impl Peer for PeerService {
         request: Request<Streaming<wire::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let (member, _, messages) = self
-            .admit_stream(Standing::Possible, request, |first: &wire::AppendRequest| {
+            .admit_stream(CallerTrust::Possible, request, |first: &wire::AppendRequest| {
                 first.header.as_ref()
             })
             .await?;
@@ -126,7 +126,7 @@ impl Peer for PeerService {
     }
 
     async fn vote(&self, request: Request<wire::VoteRequest>) -> Result<Response<wire::VoteReply>, Status> {
-        let member = self.admit(Standing::Possible, &request, request.get_ref().header.as_ref())?;
+        let member = self.admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())?;
         Ok(Response::new(member.vote(request.into_inner()).await?))
     }
 
@@ -134,7 +134,7 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::VoteRequest>,
     ) -> Result<Response<wire::VoteReply>, Status> {
-        let member = self.admit(Standing::Possible, &request, request.get_ref().header.as_ref())?;
+        let member = self.admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())?;
         Ok(Response::new(member.pre_vote(request.into_inner()).await?))
     }
 
@@ -142,7 +142,7 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::TransferLeaderRequest>,
     ) -> Result<Response<wire::TransferLeaderReply>, Status> {
-        let member = self.admit(Standing::Possible, &request, request.get_ref().header.as_ref())?;
+        let member = self.admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())?;
         Ok(Response::new(member.transfer_leader(request.into_inner()).await?))
     }
 
@@ -150,7 +150,7 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::OfferSnapshotRequest>,
     ) -> Result<Response<wire::OfferSnapshotReply>, Status> {
-        let member = self.admit(Standing::Possible, &request, request.get_ref().header.as_ref())?;
+        let member = self.admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())?;
         Ok(Response::new(member.offer_snapshot(request.into_inner()).await?))
     }
 
@@ -159,7 +159,7 @@ impl Peer for PeerService {
         request: Request<Streaming<wire::SnapshotPiece>>,
     ) -> Result<Response<wire::SendSnapshotReply>, Status> {
         let (member, first, messages) = self
-            .admit_stream(Standing::Possible, request, |first: &wire::SnapshotPiece| {
+            .admit_stream(CallerTrust::Possible, request, |first: &wire::SnapshotPiece| {
                 first.header.as_ref()
             })
             .await?;
@@ -171,7 +171,7 @@ impl Peer for PeerService {
         request: Request<Streaming<wire::ProposeRequest>>,
     ) -> Result<Response<Self::ProposeStream>, Status> {
         let (member, first, messages) = self
-            .admit_stream(Standing::Member, request, |first: &wire::ProposeRequest| {
+            .admit_stream(CallerTrust::Member, request, |first: &wire::ProposeRequest| {
                 first.header.as_ref()
             })
             .await?;
@@ -183,7 +183,7 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::ReadIndexRequest>,
     ) -> Result<Response<wire::ReadIndexReply>, Status> {
-        let member = self.admit(Standing::Member, &request, request.get_ref().header.as_ref())?;
+        let member = self.admit(CallerTrust::Member, &request, request.get_ref().header.as_ref())?;
         Ok(Response::new(member.read_index().await?))
     }
 
@@ -191,7 +191,7 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::ReportRequest>,
     ) -> Result<Response<wire::ReportReply>, Status> {
-        let member = self.admit(Standing::Member, &request, request.get_ref().header.as_ref())?;
+        let member = self.admit(CallerTrust::Member, &request, request.get_ref().header.as_ref())?;
         Ok(Response::new(member.report(request.into_inner())?))
     }
 
@@ -199,7 +199,7 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::OverviewRequest>,
     ) -> Result<Response<wire::OverviewReply>, Status> {
-        let member = self.admit(Standing::Member, &request, request.get_ref().header.as_ref())?;
+        let member = self.admit(CallerTrust::Member, &request, request.get_ref().header.as_ref())?;
         Ok(Response::new(member.overview()))
     }
 
@@ -207,7 +207,7 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::HandOverRequest>,
     ) -> Result<Response<wire::HandOverReply>, Status> {
-        let member = self.admit(Standing::Member, &request, request.get_ref().header.as_ref())?;
+        let member = self.admit(CallerTrust::Member, &request, request.get_ref().header.as_ref())?;
         Ok(Response::new(member.hand_over(request.into_inner()).await))
     }
 

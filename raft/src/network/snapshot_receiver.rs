@@ -1,7 +1,7 @@
 //! Receives a snapshot into a separate directory, and verifies and syncs it before use.
 //!
 //! Partial data survives a broken stream or a process restart. The response to the next offer tells the sender how
-//! much of each file is present; see [`Arrival`] for reuse by a different snapshot.
+//! much of each file is present; see [`IncomingSnapshot`] for reuse by a different snapshot.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 
 use super::wire::SnapshotPiece;
 use crate::directory::files as durable;
-use crate::snapshot::{Arrival, Manifest, SnapshotHandle};
+use crate::snapshot::{IncomingSnapshot, Manifest, SnapshotHandle};
 
 /// How long an offer waits for the call before it to end: its connection has usually died.
 const TURN_LIMIT: Duration = Duration::from_secs(10);
@@ -27,7 +27,7 @@ const PIECE_LIMIT: Duration = Duration::from_secs(30);
 pub(crate) struct SnapshotReceiver {
     folder: PathBuf,
     /// The one that was offered last.
-    current: Arc<Mutex<Option<Arrival>>>,
+    current: Arc<Mutex<Option<IncomingSnapshot>>>,
 }
 
 impl SnapshotReceiver {
@@ -47,7 +47,7 @@ impl SnapshotReceiver {
         let folder = self.folder.clone();
         blocking(move || {
             *current = None;
-            let arrival = Arrival::prepare(folder, manifest)?;
+            let arrival = IncomingSnapshot::prepare(folder, manifest)?;
             let arrived = arrival.arrived()?;
             *current = Some(arrival);
             Ok(arrived)
@@ -81,7 +81,7 @@ impl SnapshotReceiver {
         .await
     }
 
-    async fn turn(&self) -> Result<OwnedMutexGuard<Option<Arrival>>, Status> {
+    async fn turn(&self) -> Result<OwnedMutexGuard<Option<IncomingSnapshot>>, Status> {
         tokio::time::timeout(TURN_LIMIT, Arc::clone(&self.current).lock_owned())
             .await
             .map_err(|_| Status::aborted("another snapshot is being received"))
@@ -91,7 +91,7 @@ impl SnapshotReceiver {
 /// A snapshot that has arrived. While it is held no other is taken.
 pub(crate) struct Received {
     snapshot: SnapshotHandle,
-    current: OwnedMutexGuard<Option<Arrival>>,
+    current: OwnedMutexGuard<Option<IncomingSnapshot>>,
 }
 
 impl Received {
@@ -111,7 +111,7 @@ impl Received {
 }
 
 async fn take_pieces(
-    arrival: &Arrival,
+    arrival: &IncomingSnapshot,
     mut pieces: impl Stream<Item = Result<SnapshotPiece, Status>> + Send + Unpin,
 ) -> Result<(), Status> {
     let mut open: Option<(u32, OpenFile)> = None;

@@ -24,7 +24,7 @@ pub use error::{ExecuteError, OpenSessionError};
 use crate::failpoint::{self, Verdict};
 use crate::handle::{Applied, Boot, MetadataHandle, ProposeError};
 use numbers::{Number, Numbers};
-use settler::{GivenUp, Settled, Settler};
+use settler::{AbandonedCommand, Settled, Settler};
 
 /// Time after which a command is given up, unless configured.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -209,7 +209,7 @@ pub(crate) struct SessionCore<P> {
     id: SessionId,
     options: SessionOptions,
     numbers: Numbers,
-    given_up: mpsc::UnboundedSender<GivenUp>,
+    given_up: mpsc::UnboundedSender<AbandonedCommand>,
     settled: Settled,
     sealed: watch::Sender<bool>,
 }
@@ -345,7 +345,10 @@ impl<P: Propose> Flight<'_, P> {
         self.core.settled.expect(name);
         let attempts = std::mem::take(&mut self.attempts);
         // The settler ends with the session only.
-        self.core.given_up.send(GivenUp { number, attempts }).ok()?;
+        self.core
+            .given_up
+            .send(AbandonedCommand { number, attempts })
+            .ok()?;
         Some(name)
     }
 }

@@ -16,7 +16,7 @@ use crate::handle::{Applied, ProposeError};
 const RESULTS_KEPT: usize = 4096;
 
 /// A sequence number whose caller stopped waiting.
-pub(super) struct GivenUp {
+pub(super) struct AbandonedCommand {
     pub(super) number: Number,
     pub(super) attempts: Vec<BlobAttempt>,
 }
@@ -62,7 +62,7 @@ impl Settled {
 /// Settles one number after the other, however long it takes, until the session is sealed or gone.
 pub(super) struct Settler<P> {
     core: Weak<SessionCore<P>>,
-    given_up: mpsc::UnboundedReceiver<GivenUp>,
+    given_up: mpsc::UnboundedReceiver<AbandonedCommand>,
 }
 
 /// What came of one try.
@@ -75,7 +75,10 @@ enum Try {
 }
 
 impl<P: Propose> Settler<P> {
-    pub(super) fn new(core: &Arc<SessionCore<P>>, given_up: mpsc::UnboundedReceiver<GivenUp>) -> Self {
+    pub(super) fn new(
+        core: &Arc<SessionCore<P>>,
+        given_up: mpsc::UnboundedReceiver<AbandonedCommand>,
+    ) -> Self {
         Self {
             core: Arc::downgrade(core),
             given_up,
@@ -95,7 +98,7 @@ impl<P: Propose> Settler<P> {
 
 impl<P: Propose> SessionCore<P> {
     /// Settles a number; false if nothing of this session will be settled any more.
-    async fn settle(&self, given_up: GivenUp) -> bool {
+    async fn settle(&self, given_up: AbandonedCommand) -> bool {
         let settled = given_up.number.get();
         let mut retry = Retry::without_end();
         let own = loop {

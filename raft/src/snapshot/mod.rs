@@ -23,19 +23,19 @@
 //!
 //! *Receiving*: sync `SNAPSHOT` in `incoming/` (file, rename, directory) → each file when it is complete → all files
 //! and the directory once they are verified against the manifest. Received data is kept across restarts until the
-//! node has reached that log position anyway; see [`arrival`].
+//! node has reached that log position anyway; see [`incoming`].
 
-mod arrival;
 mod build;
 mod files;
 mod handle;
+mod incoming;
 mod install;
 mod manifest;
 mod store;
 
-pub(crate) use arrival::{Arrival, INCOMING, remove_outdated};
 pub(crate) use build::SnapshotBuilder;
 pub(crate) use handle::SnapshotHandle;
+pub(crate) use incoming::{INCOMING, IncomingSnapshot, remove_outdated};
 pub(crate) use manifest::{MAXIMUM_LENGTH as MANIFEST_BYTES, Manifest};
 pub(crate) use store::{FOLDER, SnapshotStore};
 

@@ -15,7 +15,7 @@ use super::tables::Tables;
 use crate::consensus::LogId;
 use crate::directory::files;
 use crate::error::{Damage, Error};
-use crate::unsynced_end::{self, Syncs};
+use crate::torn_tail::{self, Syncs};
 
 /// Folder of the generations and the pointer, in the data directory.
 pub(crate) const FOLDER: &str = "state";
@@ -36,7 +36,7 @@ pub(crate) struct Generation {
 }
 
 /// What a database that is not in use holds.
-pub(crate) struct Inside {
+pub(crate) struct GenerationContents {
     pub(crate) state: AppliedState,
     /// Whose state it is; `None` before the first entry is applied.
     pub(crate) identity: Option<Identity>,
@@ -80,7 +80,7 @@ impl Generation {
             let database = FOLDER;
             Error::damaged(data, Damage::Database { database, message })
         };
-        unsynced_end::mend(&path, Syncs::Needless).map_err(|error| damaged(error.to_string()))?;
+        torn_tail::mend(&path, Syncs::Needless).map_err(|error| damaged(error.to_string()))?;
         let db = DB::open(&options::database(), &path).map_err(|error| damaged(error.into_string()))?;
         let found = meta::format(&db).map_err(|damage| Error::damaged(data, damage))?;
         if found > meta::FORMAT {
@@ -105,7 +105,7 @@ impl Generation {
     }
 
     /// Reads how far a database has come that nobody else has open, such as a checkpoint.
-    pub(crate) fn inspect(path: &Path) -> Result<Inside, Damage> {
+    pub(crate) fn inspect(path: &Path) -> Result<GenerationContents, Damage> {
         let failed = |message: String| Damage::Database {
             database: FOLDER,
             message,
@@ -119,7 +119,7 @@ impl Generation {
                 meta::FORMAT
             )));
         }
-        Ok(Inside {
+        Ok(GenerationContents {
             state: AppliedState::read(&db)?,
             identity: identity(&db)?,
         })

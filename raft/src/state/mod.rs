@@ -13,7 +13,7 @@
 //! 1. Each batch of entries is one RocksDB write containing the rows, `applied` and `membership`. It goes to the WAL
 //!    but is **not synced**. A killed process loses nothing. A power loss drops a suffix of whole batches, which
 //!    openraft reapplies from the log. To rule out gaps, each WAL is synced before the next one starts, and startup
-//!    replays the last one only up to the first incomplete write ([`crate::unsynced_end`]).
+//!    replays the last one only up to the first incomplete write ([`crate::torn_tail`]).
 //! 2. The log is purged only up to a snapshot, which is a checkpoint with synced files ([`crate::snapshot`]). If the
 //!    state has lost entries that were purged from the log, it is restored from that snapshot.
 //! 3. A new generation is complete and synced (each file, then its directory) before `CURRENT` is replaced (file,

@@ -42,7 +42,7 @@ pub(crate) fn database() -> Options {
     options.set_paranoid_checks(true);
     // The WAL is not synced, so after a power cut its end may be torn in any way. What is found up
     // to the first flaw is a state that once was; the log has what came after. The end is cut off before
-    // RocksDB sees it (`crate::unsynced_end`): it would skip what reads as zeros, and go on behind it.
+    // RocksDB sees it (`crate::torn_tail`): it would skip what reads as zeros, and go on behind it.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_use_fsync(false);
     options.set_bytes_per_sync(BYTES_PER_SYNC);

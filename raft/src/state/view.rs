@@ -44,12 +44,12 @@ struct Shared {
 pub struct View {
     shared: Arc<Shared>,
     applied: u64,
-    reach: Reach,
+    reach: ReadScope,
 }
 
 /// Where the reads of a view may look.
 #[derive(Clone)]
-enum Reach {
+enum ReadScope {
     /// Anywhere.
     Disk,
     /// In memory; what is not there fails, and is noted here.
@@ -65,7 +65,7 @@ impl View {
                 settings_revision: OnceLock::new(),
             }),
             applied,
-            reach: Reach::Disk,
+            reach: ReadScope::Disk,
         }
     }
 
@@ -80,7 +80,7 @@ impl View {
     pub fn try_in_memory<R>(&self, query: impl FnOnce(&View) -> R) -> Option<R> {
         let missed = Arc::new(AtomicBool::new(false));
         let view = Self {
-            reach: Reach::Memory(Arc::clone(&missed)),
+            reach: ReadScope::Memory(Arc::clone(&missed)),
             ..self.clone()
         };
         let answer = query(&view);
@@ -139,8 +139,8 @@ impl View {
             db: &pinned.borrow_owner().db,
             snapshot: Some(pinned.borrow_dependent()),
             tier: match &self.reach {
-                Reach::Disk => Tier::Disk,
-                Reach::Memory(missed) => Tier::Memory(missed),
+                ReadScope::Disk => Tier::Disk,
+                ReadScope::Memory(missed) => Tier::Memory(missed),
             },
         }
     }

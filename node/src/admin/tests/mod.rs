@@ -13,24 +13,24 @@ use std::sync::Arc;
 
 use node_crypto::ClusterSecret;
 
-use super::Office;
-use crate::assembly::{Agreement, HouseRules};
+use super::AdminService;
+use crate::assembly::{Agreement, SettingsValidator};
 use crate::backup::Backup;
 use crate::config::{ClusterSettings, Loader};
 use crate::testing::{World, bytes};
 
 /// What admins ask of a world.
-fn office(world: &World) -> Office {
+fn office(world: &World) -> AdminService {
     let secret = bytes(1, 32);
     let secret = Arc::new(ClusterSecret::new(secret.as_ref().try_into().unwrap()).unwrap());
-    Office {
+    AdminService {
         metadata: world.metadata.clone(),
         identity: world.identity.clone(),
         agreement: Arc::new(Agreement {
             metadata: world.metadata.clone(),
             node: world.handle().identity().node,
             secret: Arc::clone(&secret),
-            rules: HouseRules {
+            rules: SettingsValidator {
                 reserved_buckets: vec!["metrics".to_owned()],
                 has_master_key: false,
             },

@@ -2,7 +2,7 @@
 
 use api::port::admin::{Admin, ApplyMode, ApplySettings, Error};
 
-use super::super::Office;
+use super::super::AdminService;
 use super::{file, office};
 use crate::config::ClusterSettings;
 use crate::testing::{Options, World, bytes};
@@ -22,7 +22,7 @@ fn bob() -> ClusterSettings {
 }
 
 async fn apply(
-    office: &Office,
+    office: &AdminService,
     new: &ClusterSettings,
     seen: u64,
     mode: ApplyMode,

@@ -10,7 +10,7 @@ use raft_types::{
     IncarnationCounter, MillisUtc, NodeId, NodeName,
 };
 
-use super::super::office::Heard;
+use super::super::service::ReceivedReport;
 use super::super::status::Facts;
 use crate::node_report::{About, Drift, NodeReport};
 
@@ -39,8 +39,8 @@ fn about() -> About {
     }
 }
 
-pub(super) fn heard(about: About) -> Heard {
-    Heard {
+pub(super) fn heard(about: About) -> ReceivedReport {
+    ReceivedReport {
         age: Duration::ZERO,
         report: NodeReport {
             identified: vec![BackendId(1)],
@@ -120,7 +120,7 @@ fn status(change: impl FnOnce(&mut Facts<'_>)) -> ClusterStatus {
     facts.status()
 }
 
-fn of<'a>(facts: &'a mut Facts<'_>, id: u64) -> &'a mut Heard {
+fn of<'a>(facts: &'a mut Facts<'_>, id: u64) -> &'a mut ReceivedReport {
     facts.heard.get_mut(&NodeId(id)).unwrap()
 }
 

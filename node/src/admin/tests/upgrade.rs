@@ -6,7 +6,7 @@ use api::port::admin::{Admin, Error};
 use raft_types::records::NodeRecord;
 use raft_types::{FeatureLevel, NodeId, SessionId};
 
-use super::super::office::Heard;
+use super::super::service::ReceivedReport;
 use super::super::upgrade::Levels;
 use super::office;
 use super::status::{heard, node};
@@ -14,7 +14,7 @@ use crate::node_report::About;
 use crate::testing::World;
 
 /// A node that knows levels up to this one, and one that says nothing of it.
-fn knows(id: u64, newest_level: u32) -> ((NodeId, NodeRecord), (NodeId, Heard)) {
+fn knows(id: u64, newest_level: u32) -> ((NodeId, NodeRecord), (NodeId, ReceivedReport)) {
     let (id, mut record) = node(id);
     record.session = Some(SessionId(id.0));
     let about = About {

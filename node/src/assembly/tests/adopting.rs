@@ -9,10 +9,10 @@ use raft_types::commands::{ProposeSettings, SettingsProposal};
 use raft_types::{BucketName, Command, Outcome, SettingsVerdict};
 use tokio::sync::watch;
 
-use crate::admin::Standing;
+use crate::admin::SharedSettingsStatus;
 use crate::assembly::adopted::Adopted;
-use crate::assembly::house_rules::HouseRules;
 use crate::assembly::settings::Agreement;
+use crate::assembly::settings_validator::SettingsValidator;
 use crate::config::{ClusterSettings, Loader};
 use crate::identity_access::Grants;
 use crate::objects::{Access, Granted};
@@ -32,7 +32,7 @@ fn agreement(world: &World) -> Arc<Agreement> {
         metadata: world.metadata.clone(),
         node: world.handle().identity().node,
         secret: Arc::new(ClusterSecret::new(bytes(1, 32).as_ref().try_into().unwrap()).unwrap()),
-        rules: HouseRules::default(),
+        rules: SettingsValidator::default(),
     })
 }
 
@@ -74,7 +74,7 @@ async fn what_was_revoked_is_revoked_although_a_bucket_cannot_be_made() {
         Arc::clone(&agreement),
         Arc::clone(&access),
         Arc::default(),
-        Standing::default(),
+        SharedSettingsStatus::default(),
         watch::Sender::new(Admission::Undecided),
         &old,
         &old,

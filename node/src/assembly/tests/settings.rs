@@ -9,8 +9,8 @@ use raft_types::records::SettingsRecord;
 use raft_types::{Command, DiskId, FeatureLevel, NodeId, NodeName, Outcome};
 
 use crate::assembly::gauges::drifted;
-use crate::assembly::house_rules::{HouseRules, Unfit, judge_level};
 use crate::assembly::settings::{Agreed, Agreement, SettingsError};
+use crate::assembly::settings_validator::{InvalidSettings, SettingsValidator, judge_level};
 use crate::config::{ClusterSettings, Loader};
 use crate::testing::{Fate, World, bytes};
 
@@ -41,7 +41,7 @@ fn agreement(world: &World, node: NodeId) -> Agreement {
         metadata: world.metadata.clone(),
         node,
         secret: Arc::new(secret(1)),
-        rules: HouseRules::default(),
+        rules: SettingsValidator::default(),
     }
 }
 
@@ -249,7 +249,7 @@ async fn a_file_that_several_nodes_cannot_go_by_is_refused_and_changes_nothing()
     assert!(
         matches!(
             refused,
-            Err(SettingsError::Unfit(Unfit::Unshared { nodes: 2, .. }))
+            Err(SettingsError::Unfit(InvalidSettings::Unshared { nodes: 2, .. }))
         ),
         "{refused:?}"
     );

@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 
 use super::show::{self, UNKNOWN};
 use super::table::{bytes, span, table, text};
-use super::{AdminError, Form, consent, follow, probe};
+use super::{AdminError, OutputFormat, consent, follow, probe};
 
 #[derive(Subcommand)]
 pub(super) enum BackendsCommand {
@@ -77,7 +77,7 @@ impl BackendsCommand {
         self,
         node: &mut AdminClient,
         timeout: Duration,
-        form: Form,
+        form: OutputFormat,
     ) -> Result<(), AdminError> {
         match self {
             Self::List => {}
@@ -119,7 +119,7 @@ impl BackendsCommand {
 }
 
 impl Leaving {
-    async fn tell_losses(&self, node: &mut AdminClient, form: Form) -> Result<Vec<Loss>, AdminError> {
+    async fn tell_losses(&self, node: &mut AdminClient, form: OutputFormat) -> Result<Vec<Loss>, AdminError> {
         let losses = all_losses(node, Some(self.name.clone())).await?;
         form.write(&losses, |losses| show_losses(losses))?;
         eprintln!(
@@ -131,7 +131,7 @@ impl Leaving {
     }
 
     /// Declining must change nothing, so losses are listed before fencing and checked again afterwards.
-    async fn fence_with_consent(&self, node: &mut AdminClient, form: Form) -> Result<(), AdminError> {
+    async fn fence_with_consent(&self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let name = &self.name;
         let listed = self.tell_losses(node, form).await?;
         consent::obtain("abandon the backend").await?;

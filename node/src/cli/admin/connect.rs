@@ -68,7 +68,7 @@ pub(super) struct Node {
 }
 
 /// Transport to a node: its Unix socket, or mutual TLS.
-pub(super) enum Way {
+pub(super) enum Transport {
     Local(PathBuf),
     Remote {
         addresses: Vec<String>,
@@ -109,12 +109,12 @@ impl ConnectError {
 
 impl Node {
     /// Chooses the transport and reads the files that it needs.
-    pub(super) fn way(&self) -> Result<Way, AdminError> {
+    pub(super) fn way(&self) -> Result<Transport, AdminError> {
         if let Some(path) = &self.data_dir {
-            return Ok(Way::Local(path.clone()));
+            return Ok(Transport::Local(path.clone()));
         }
         if let Some(file) = &self.config {
-            return Ok(Way::Local(data_dir(file).map_err(ConnectError::Config)?));
+            return Ok(Transport::Local(data_dir(file).map_err(ConnectError::Config)?));
         }
         if self.addr.is_empty() {
             return Err(AdminError::Usage(WHICH));
@@ -127,14 +127,14 @@ impl Node {
             cert_file: cert.clone(),
             key_file: key.clone(),
         };
-        Ok(Way::Remote {
+        Ok(Transport::Remote {
             addresses: self.addr.clone(),
             credentials: AdminCredentials::read(&files).map_err(ConnectError::Files)?,
         })
     }
 }
 
-impl Way {
+impl Transport {
     /// Connects.
     pub(super) async fn open(&self) -> Result<AdminClient, AdminError> {
         match self {

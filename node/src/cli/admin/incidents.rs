@@ -5,7 +5,7 @@ use api::port::admin::Incident;
 use clap::{Args, Subcommand};
 
 use super::table::{moment, table, text};
-use super::{AdminError, Form};
+use super::{AdminError, OutputFormat};
 
 #[derive(Args)]
 pub(super) struct IncidentsArgs {
@@ -31,7 +31,7 @@ struct DismissArgs {
 }
 
 impl IncidentsArgs {
-    pub(super) async fn at(self, node: &mut AdminClient, form: Form) -> Result<(), AdminError> {
+    pub(super) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let Some(IncidentsCommand::Dismiss(DismissArgs { ids, all })) = self.command else {
             return form.write(&node.incidents().await?, |known| show(known));
         };

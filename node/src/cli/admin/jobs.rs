@@ -7,7 +7,7 @@ use raft::{Clock, SystemClock};
 
 use super::show::UNKNOWN;
 use super::table::{bytes, span, table, text};
-use super::{AdminError, Form};
+use super::{AdminError, OutputFormat};
 
 #[derive(Args)]
 pub(super) struct JobsArgs {
@@ -32,7 +32,7 @@ struct Named {
 }
 
 impl JobsArgs {
-    pub(super) async fn at(self, node: &mut AdminClient, form: Form) -> Result<(), AdminError> {
+    pub(super) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         if let Some(command) = self.command {
             let (action, Named { job }) = match command {
                 JobsCommand::Pause(named) => (JobAction::Pause, named),

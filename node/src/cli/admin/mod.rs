@@ -33,7 +33,7 @@ use serde::Serialize;
 use crate::config::{Problems, parse_duration};
 use backends::BackendsCommand;
 use backup::{BackupArgs, KeepError};
-use connect::{ConnectError, Node, Way};
+use connect::{ConnectError, Node, Transport};
 use incidents::IncidentsArgs;
 use jobs::JobsArgs;
 use nodes::NodesCommand;
@@ -168,7 +168,7 @@ impl AdminError {
 
 /// Output format.
 #[derive(Clone, Copy)]
-enum Form {
+enum OutputFormat {
     Json,
     Tables,
 }
@@ -183,8 +183,12 @@ pub(super) fn admin(arguments: AdminArgs) -> Result<ExitCode, AdminError> {
     runtime.block_on(execute(&way, arguments))
 }
 
-async fn execute(way: &Way, arguments: AdminArgs) -> Result<ExitCode, AdminError> {
-    let form = if arguments.json { Form::Json } else { Form::Tables };
+async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, AdminError> {
+    let form = if arguments.json {
+        OutputFormat::Json
+    } else {
+        OutputFormat::Tables
+    };
     match arguments.command {
         AdminCommand::Status => {
             let status = way.open().await?.status().await?;
@@ -253,7 +257,7 @@ async fn stat(node: &mut AdminClient, request: StatObject) -> Result<ObjectStat,
     Ok(whole)
 }
 
-impl Form {
+impl OutputFormat {
     fn write<T: Serialize>(self, answer: &T, table: impl FnOnce(&T) -> String) -> Result<(), AdminError> {
         let text = match self {
             Self::Json => serde_json::to_string_pretty(answer)?,

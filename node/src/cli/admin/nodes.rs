@@ -6,7 +6,7 @@ use api::admin::AdminClient;
 use api::port::admin::{IssueToken, IssuedToken, RemoveNode, ReplaceNode, SetVote, TransferLeadership, Vote};
 use clap::{Args, Subcommand};
 
-use super::{AdminError, Form, show};
+use super::{AdminError, OutputFormat, show};
 use crate::config::parse_duration;
 
 #[derive(Subcommand)]
@@ -73,7 +73,7 @@ impl NodesCommand {
         self,
         node: &mut AdminClient,
         wait: Duration,
-        form: Form,
+        form: OutputFormat,
     ) -> Result<(), AdminError> {
         let wait_ms = millis(wait);
         let told = match self {

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use raft::{Clock, SystemClock};
 
 use super::table::{moment, span, table, text};
-use super::{AdminError, Form, consent};
+use super::{AdminError, OutputFormat, consent};
 
 #[derive(Args)]
 pub(super) struct QuarantineArgs {
@@ -32,7 +32,7 @@ struct EndArgs {
 }
 
 impl QuarantineArgs {
-    pub(super) async fn at(self, node: &mut AdminClient, form: Form) -> Result<(), AdminError> {
+    pub(super) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let known = node.quarantines().await?;
         let Some(QuarantineCommand::End(EndArgs { life, yes })) = self.command else {
             return form.write(&known, |known| show(known));

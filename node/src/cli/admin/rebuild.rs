@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use super::consent;
 use super::show::UNKNOWN;
 use super::table::{bytes, moment, table, text};
-use super::{AdminError, Form};
+use super::{AdminError, OutputFormat};
 use crate::cli::write_line;
 
 #[derive(Args)]
@@ -35,7 +35,7 @@ enum RebuildCommand {
 }
 
 impl RebuildArgs {
-    pub(super) async fn at(self, node: &mut AdminClient, form: Form) -> Result<(), AdminError> {
+    pub(super) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let known = node.rebuild().await?;
         match self.command {
             None => form.write(&known, show),
@@ -69,7 +69,7 @@ impl RebuildArgs {
 }
 
 /// Writes each page as it comes.
-async fn list(node: &mut AdminClient, kind: String, form: Form) -> Result<(), AdminError> {
+async fn list(node: &mut AdminClient, kind: String, form: OutputFormat) -> Result<(), AdminError> {
     let mut request = ListFindings { kind, after: None };
     loop {
         let page = node.findings(request.clone()).await?;
@@ -78,12 +78,12 @@ async fn list(node: &mut AdminClient, kind: String, form: Form) -> Result<(), Ad
         };
         request.after = Some(last.number);
         let lines = match form {
-            Form::Json => page
+            OutputFormat::Json => page
                 .iter()
                 .map(serde_json::to_string)
                 .collect::<Result<Vec<_>, _>>()?
                 .join("\n"),
-            Form::Tables => show_findings(&page),
+            OutputFormat::Tables => show_findings(&page),
         };
         write_line(lines.trim_end()).map_err(AdminError::Output)?;
     }

@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use super::show::changes;
-use super::{AdminError, Form};
+use super::{AdminError, OutputFormat};
 use crate::config::{ClusterSettings, Problems};
 
 #[derive(Subcommand)]
@@ -61,7 +61,7 @@ impl ApplyArgs {
 }
 
 impl Apply {
-    pub(super) async fn at(self, node: &mut AdminClient, form: Form) -> Result<(), AdminError> {
+    pub(super) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let Self { mut request, seen } = self;
         request.seen = match seen {
             Some(seen) => seen,
@@ -105,7 +105,7 @@ struct Shown<'a> {
 }
 
 /// `settings show`.
-pub(super) async fn show(node: &mut AdminClient, form: Form) -> Result<(), AdminError> {
+pub(super) async fn show(node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
     let shown = node.settings().await?;
     let settings = yaml_serde::from_str(&shown.yaml).map_err(|error| {
         CallError::Broken(format!(

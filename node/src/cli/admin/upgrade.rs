@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 use super::show::UNKNOWN;
 use super::table::{table, text};
-use super::{AdminError, Form};
+use super::{AdminError, OutputFormat};
 
 #[derive(Args)]
 pub(super) struct UpgradeArgs {
@@ -22,7 +22,7 @@ enum UpgradeCommand {
 }
 
 impl UpgradeArgs {
-    pub(super) async fn at(self, node: &mut AdminClient, form: Form) -> Result<(), AdminError> {
+    pub(super) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let Some(UpgradeCommand::Finalize) = self.command else {
             return form.write(&node.upgrade().await?, show);
         };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raft_types::{BucketName, PrincipalName};
 
-use super::{Findings, invalid_name};
+use super::{Diagnostics, invalid_name};
 use crate::config::cluster::{
     AllowedBuckets, BucketCreation, BucketSettings, CredentialSettings, OPERATOR, UserSettings,
 };
@@ -35,7 +35,7 @@ struct Seen {
 pub(super) fn build(
     root: &Section,
     reserved: &[String],
-    findings: &mut Findings,
+    findings: &mut Diagnostics,
 ) -> (Vec<BucketSettings>, Vec<UserSettings>) {
     let mut seen = Seen::default();
     let buckets = buckets(root.sections("buckets"), reserved, &mut seen, findings);
@@ -58,7 +58,7 @@ fn buckets(
     sections: &[Section],
     reserved: &[String],
     seen: &mut Seen,
-    findings: &mut Findings,
+    findings: &mut Diagnostics,
 ) -> Vec<BucketSettings> {
     let mut built: Vec<BucketSettings> = Vec::new();
     for section in sections {
@@ -86,7 +86,7 @@ fn buckets(
     built
 }
 
-fn user(section: &Section, seen: &mut Seen, findings: &mut Findings) -> Option<UserSettings> {
+fn user(section: &Section, seen: &mut Seen, findings: &mut Diagnostics) -> Option<UserSettings> {
     let allowed = allowed(section, findings);
     let creation = match (section.flag("create_buckets"), &allowed) {
         (Some(true), _) | (None, AllowedBuckets::All) => BucketCreation::Allowed,
@@ -132,7 +132,7 @@ fn user(section: &Section, seen: &mut Seen, findings: &mut Findings) -> Option<U
 }
 
 /// A name owns buckets. A key without a user bears its own text as name, so no user may bear that.
-fn own_names(seen: &Seen, findings: &mut Findings) {
+fn own_names(seen: &Seen, findings: &mut Diagnostics) {
     let given = |path: &&String| path.ends_with(".name");
     for (name, path) in seen.users.iter().filter(|(_, path)| given(path)) {
         let section = |path: &str| path.rsplit_once('.').map(|(section, _)| section.to_owned());
@@ -145,7 +145,7 @@ fn own_names(seen: &Seen, findings: &mut Findings) {
     }
 }
 
-fn has_problem_below(findings: &Findings, section: &Section) -> bool {
+fn has_problem_below(findings: &Diagnostics, section: &Section) -> bool {
     section.is_wrong("allowed_buckets")
         || findings
             .problems
@@ -153,7 +153,7 @@ fn has_problem_below(findings: &Findings, section: &Section) -> bool {
             .any(|problem| problem.path.starts_with(&section.path_of("allowed_buckets")))
 }
 
-fn allowed(section: &Section, findings: &mut Findings) -> AllowedBuckets {
+fn allowed(section: &Section, findings: &mut Diagnostics) -> AllowedBuckets {
     let texts = section.texts("allowed_buckets").unwrap_or_default();
     if texts.iter().any(|text| text == EVERY_BUCKET) {
         return AllowedBuckets::All;
@@ -176,7 +176,7 @@ fn allowed(section: &Section, findings: &mut Findings) -> AllowedBuckets {
     AllowedBuckets::Named(names)
 }
 
-fn credential(section: &Section, seen: &mut Seen, findings: &mut Findings) -> Option<CredentialSettings> {
+fn credential(section: &Section, seen: &mut Seen, findings: &mut Diagnostics) -> Option<CredentialSettings> {
     let access_key = section.text("access_key_id");
     let secret = section.secret("secret_access_key");
     if let Some(access_key) = access_key {

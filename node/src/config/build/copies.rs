@@ -1,6 +1,6 @@
 //! Replication, routing and circuit breaker settings.
 
-use super::Findings;
+use super::Diagnostics;
 use crate::config::tree::Section;
 use crate::config::{BreakerSettings, ReplicationSettings, RoutingStrategy, Shortage};
 
@@ -11,7 +11,7 @@ pub(super) fn routing(root: &Section) -> RoutingStrategy {
     }
 }
 
-pub(super) fn replication(root: &Section, findings: &mut Findings) -> ReplicationSettings {
+pub(super) fn replication(root: &Section, findings: &mut Diagnostics) -> ReplicationSettings {
     let section = root.section("replication");
     let factor: u32 = count(&section, "factor").unwrap_or(1);
     let write_copies = count(&section, "write_copies").unwrap_or(factor.min(2));

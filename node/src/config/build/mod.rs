@@ -27,12 +27,12 @@ use super::tree::Section;
 
 /// What the rules found.
 #[derive(Default)]
-struct Findings {
+struct Diagnostics {
     problems: Vec<Problem>,
     warnings: Vec<Warning>,
 }
 
-impl Findings {
+impl Diagnostics {
     fn problem(&mut self, path: impl Into<String>, message: impl Into<String>) {
         self.problems.push(Problem::new(path, message));
     }
@@ -48,9 +48,9 @@ impl Findings {
 /// Builds both parts. The configuration is `None` when a name could not be built at all, which a
 /// problem then says.
 pub(super) fn build(root: &Section) -> (Option<Config>, Vec<Problem>, Vec<Warning>) {
-    let mut findings = Findings::default();
+    let mut findings = Diagnostics::default();
     let node = node::build(root, &mut findings);
-    let here = Here {
+    let here = LocalContext {
         reserved: node::reserved_bucket_names(root),
         has_master_key: node.as_ref().is_some_and(|node| node.master_key.is_some()),
         data_dir: root.text("data_dir").map(PathBuf::from),
@@ -66,8 +66,8 @@ pub(super) fn build(root: &Section) -> (Option<Config>, Vec<Problem>, Vec<Warnin
 /// Builds what every node must agree on, from what the cluster keeps of it. Whether it fits this node
 /// shows where it is used.
 pub(super) fn settings(root: &Section) -> (ClusterSettings, Vec<Problem>) {
-    let mut findings = Findings::default();
-    let anywhere = Here {
+    let mut findings = Diagnostics::default();
+    let anywhere = LocalContext {
         reserved: Vec::new(),
         has_master_key: true,
         data_dir: None,
@@ -77,7 +77,7 @@ pub(super) fn settings(root: &Section) -> (ClusterSettings, Vec<Problem>) {
 }
 
 /// What of a node bears on the settings in its file.
-struct Here {
+struct LocalContext {
     /// Names that no bucket may bear here.
     reserved: Vec<String>,
     /// Whether it has a master key.
@@ -86,7 +86,7 @@ struct Here {
     data_dir: Option<PathBuf>,
 }
 
-fn cluster(root: &Section, here: &Here, findings: &mut Findings) -> ClusterSettings {
+fn cluster(root: &Section, here: &LocalContext, findings: &mut Diagnostics) -> ClusterSettings {
     let server = root.section("server");
     let (buckets, users) = access::build(root, &here.reserved, findings);
     let garbage = root.section("garbage");
@@ -135,7 +135,7 @@ fn completed_retention(root: &Section) -> Duration {
 }
 
 /// A region stands in signatures between slashes.
-fn region(server: &Section, findings: &mut Findings) -> Option<String> {
+fn region(server: &Section, findings: &mut Diagnostics) -> Option<String> {
     let region = server.text("region")?;
     if !region
         .bytes()
@@ -149,7 +149,7 @@ fn region(server: &Section, findings: &mut Findings) -> Option<String> {
     Some(region.to_owned())
 }
 
-fn domain(server: &Section, findings: &mut Findings) -> Option<String> {
+fn domain(server: &Section, findings: &mut Diagnostics) -> Option<String> {
     let domain = server.text("domain")?.to_ascii_lowercase();
     if !is_host_name(&domain) {
         findings.problem(

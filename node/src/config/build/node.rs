@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use raft_types::NodeName;
 
-use super::peers::{self, Itself};
-use super::{Findings, climbs, invalid_name};
+use super::peers::{self, LocalNode};
+use super::{Diagnostics, climbs, invalid_name};
 use crate::config::forms::ListenAddr;
 use crate::config::master_key;
 use crate::config::node::{
@@ -19,7 +19,7 @@ use crate::tls::TlsFile;
 /// First segments of paths that the S3 listener answers itself while it is shared.
 const RESERVED: [&str; 3] = ["health", "admin", "ui"];
 
-pub(super) fn build(root: &Section, findings: &mut Findings) -> Option<NodeConfig> {
+pub(super) fn build(root: &Section, findings: &mut Diagnostics) -> Option<NodeConfig> {
     let server = server(&root.section("server"), findings);
     let metrics = metrics(root, findings);
     if let Some(address) = metrics.as_ref().and_then(|metrics| metrics.address.as_ref())
@@ -43,7 +43,7 @@ pub(super) fn build(root: &Section, findings: &mut Findings) -> Option<NodeConfi
             .map_err(|invalid| findings.problem("node_name", invalid_name(&invalid)))
             .ok()
     });
-    let itself = Itself {
+    let itself = LocalNode {
         name: name.as_ref(),
         listeners: listeners(root, &server, metrics.as_ref()),
     };
@@ -89,7 +89,7 @@ fn metadata(section: &Section) -> MetadataConfig {
     }
 }
 
-fn server(section: &Section, findings: &mut Findings) -> ServerConfig {
+fn server(section: &Section, findings: &mut Diagnostics) -> ServerConfig {
     let time = |key: &str| section.time(key).unwrap_or_default();
     let small = |value: Option<u64>| {
         value
@@ -119,7 +119,7 @@ fn any_port() -> ListenAddr {
     (std::net::Ipv4Addr::LOCALHOST, 0).into()
 }
 
-fn tls(section: &Section, findings: &mut Findings) -> Option<TlsConfig> {
+fn tls(section: &Section, findings: &mut Diagnostics) -> Option<TlsConfig> {
     let (cert_file, key_file) = match (section.text("cert_file"), section.text("key_file")) {
         (Some(cert), Some(key)) => (PathBuf::from(cert), PathBuf::from(key)),
         (Some(_), None) if !section.gives("key_file") => {
@@ -164,7 +164,7 @@ fn tls(section: &Section, findings: &mut Findings) -> Option<TlsConfig> {
     Some(config)
 }
 
-fn metrics(root: &Section, findings: &mut Findings) -> Option<MetricsConfig> {
+fn metrics(root: &Section, findings: &mut Diagnostics) -> Option<MetricsConfig> {
     let here = root.section("metrics");
     let there = root.section("telemetry").section("metrics");
     for (key, same) in [("enabled", "enabled"), ("address", "listen"), ("path", "path")] {
@@ -218,7 +218,7 @@ fn first_segment(path: &str) -> &str {
 
 /// Names that no bucket may bear, because the listener answers paths that begin with them itself.
 pub(super) fn reserved_bucket_names(root: &Section) -> Vec<String> {
-    let mut ignored = Findings::default();
+    let mut ignored = Diagnostics::default();
     let metrics = metrics(root, &mut ignored);
     reserved_names(metrics.as_ref())
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use node_crypto::ClusterSecret;
 use raft_types::NodeName;
 
-use super::{Findings, invalid_name};
+use super::{Diagnostics, invalid_name};
 use crate::config::cluster::{BackendKind, BackendSettings, Sharing};
 use crate::config::forms::{ListenAddr, ListenHost};
 use crate::config::peers::{ClusterConfig, JoinConfig, PeerConfig, TokenSource};
@@ -15,7 +15,7 @@ use crate::peers::{Credentials, PeerFiles};
 use crate::tls::{FromFiles, TlsFile};
 
 /// What this node says of itself outside the section.
-pub(super) struct Itself<'a> {
+pub(super) struct LocalNode<'a> {
     /// Its name, if it is one.
     pub(super) name: Option<&'a NodeName>,
     /// Its other listeners, by their keys.
@@ -23,7 +23,11 @@ pub(super) struct Itself<'a> {
 }
 
 /// Builds the section, where there is one.
-pub(super) fn build(root: &Section, itself: &Itself<'_>, findings: &mut Findings) -> Option<ClusterConfig> {
+pub(super) fn build(
+    root: &Section,
+    itself: &LocalNode<'_>,
+    findings: &mut Diagnostics,
+) -> Option<ClusterConfig> {
     if !root.gives("cluster") || root.is_wrong("cluster") {
         return None;
     }
@@ -78,7 +82,7 @@ pub(super) fn has_others(root: &Section) -> bool {
 }
 
 /// How the node joins a cluster, where the section says so.
-fn join(section: &Section, findings: &mut Findings) -> Option<JoinConfig> {
+fn join(section: &Section, findings: &mut Diagnostics) -> Option<JoinConfig> {
     if !section.gives("join") || section.is_wrong("join") {
         return None;
     }
@@ -130,7 +134,7 @@ fn join(section: &Section, findings: &mut Findings) -> Option<JoinConfig> {
 }
 
 /// What other nodes would not see of the backends.
-pub(super) fn sharing(root: &Section, backends: &[BackendSettings], findings: &mut Findings) {
+pub(super) fn sharing(root: &Section, backends: &[BackendSettings], findings: &mut Diagnostics) {
     for BackendSettings { name, kind, .. } in backends {
         let why = match kind {
             BackendKind::Fs {
@@ -156,7 +160,7 @@ pub(super) fn sharing(root: &Section, backends: &[BackendSettings], findings: &m
 }
 
 /// The same rules hold for names of nodes, so that both can stand wherever one can.
-fn cluster_name(section: &Section, findings: &mut Findings) -> String {
+fn cluster_name(section: &Section, findings: &mut Diagnostics) -> String {
     let name = section.text("name").unwrap_or_default();
     if let Err(invalid) = NodeName::new(name)
         && !section.is_wrong("name")
@@ -169,7 +173,7 @@ fn cluster_name(section: &Section, findings: &mut Findings) -> String {
     name.to_owned()
 }
 
-fn peers(section: &Section, findings: &mut Findings) -> Vec<PeerConfig> {
+fn peers(section: &Section, findings: &mut Diagnostics) -> Vec<PeerConfig> {
     let mut built: Vec<(&Section, PeerConfig)> = Vec::new();
     for peer in section.sections("peers") {
         let name = peer.text("name").and_then(|name| match NodeName::new(name) {
@@ -212,7 +216,7 @@ fn names(section: &Section, name: &NodeName) -> bool {
 }
 
 /// Two listeners of one process on one port.
-fn listeners(section: &Section, itself: &Itself<'_>, findings: &mut Findings) {
+fn listeners(section: &Section, itself: &LocalNode<'_>, findings: &mut Diagnostics) {
     let mut taken: Vec<_> = itself
         .listeners
         .iter()
@@ -236,7 +240,7 @@ fn advertise_addr(
     section: &Section,
     name: Option<&NodeName>,
     peers: &[PeerConfig],
-    findings: &mut Findings,
+    findings: &mut Diagnostics,
 ) -> Option<String> {
     if section.gives("advertise_addr") {
         return section.address("advertise_addr").map(ListenAddr::to_string);
@@ -269,7 +273,7 @@ fn is_reachable(address: &ListenAddr) -> bool {
     somewhere && address.port != 0
 }
 
-fn secret_file(section: &Section, findings: &mut Findings) -> Option<PathBuf> {
+fn secret_file(section: &Section, findings: &mut Diagnostics) -> Option<PathBuf> {
     let path = section.path_of("secret_file");
     let Some(file) = section.text("secret_file") else {
         let has_others = section.sections("peers").len() > 1 || section.gives("join");
@@ -287,7 +291,7 @@ fn secret_file(section: &Section, findings: &mut Findings) -> Option<PathBuf> {
     Some(PathBuf::from(file))
 }
 
-fn tls(section: &Section, name: Option<&NodeName>, findings: &mut Findings) -> Option<PeerFiles> {
+fn tls(section: &Section, name: Option<&NodeName>, findings: &mut Diagnostics) -> Option<PeerFiles> {
     let path = |key: &str| section.text(key).map(PathBuf::from);
     let files = PeerFiles {
         ca_file: path("ca_file")?,

@@ -7,7 +7,7 @@ use node_backend::s3::{AccessKey, Addressing, Checksums, Endpoint, Payload, S3Op
 use raft_types::BackendName;
 use raft_types::address::FOLDER;
 
-use super::Findings;
+use super::Diagnostics;
 use crate::config::BackendSecrets;
 use crate::config::tree::Section;
 
@@ -18,7 +18,7 @@ const DEFAULT_REGION: &str = "us-east-1";
 const LONGEST_PREFIX: usize = 255;
 
 /// What all nodes know of the backend.
-pub(super) fn options(section: &Section, findings: &mut Findings) -> Option<S3Options> {
+pub(super) fn options(section: &Section, findings: &mut Diagnostics) -> Option<S3Options> {
     for key in ["endpoint", "bucket"].iter().filter(|key| !section.gives(key)) {
         findings.problem(section.path_of(key), REQUIRED);
     }
@@ -66,7 +66,7 @@ pub(super) fn options(section: &Section, findings: &mut Findings) -> Option<S3Op
     })
 }
 
-fn endpoint(section: &Section, findings: &mut Findings) -> Option<Endpoint> {
+fn endpoint(section: &Section, findings: &mut Diagnostics) -> Option<Endpoint> {
     let key = section.path_of("endpoint");
     let endpoint = section.text("endpoint")?.parse::<Endpoint>();
     let endpoint = endpoint
@@ -81,7 +81,7 @@ fn endpoint(section: &Section, findings: &mut Findings) -> Option<Endpoint> {
     Some(endpoint)
 }
 
-fn prefix(section: &Section, findings: &mut Findings) -> Option<KeyPrefix> {
+fn prefix(section: &Section, findings: &mut Diagnostics) -> Option<KeyPrefix> {
     let text = section.text("prefix").unwrap_or_default();
     let is_allowed = text.len() <= LONGEST_PREFIX && text.split('/').all(|segment| segment != FOLDER);
     let prefix = KeyPrefix::parse(text).ok().filter(|_| is_allowed);
@@ -98,7 +98,7 @@ fn prefix(section: &Section, findings: &mut Findings) -> Option<KeyPrefix> {
 }
 
 /// What only this node knows of its backends.
-pub(super) fn secrets(root: &Section, findings: &mut Findings) -> BackendSecrets {
+pub(super) fn secrets(root: &Section, findings: &mut Diagnostics) -> BackendSecrets {
     let is_s3 = |section: &&Section| {
         section
             .choice("type")

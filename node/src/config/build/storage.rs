@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use raft_types::BackendName;
 
 use super::node::overlap;
-use super::{Findings, climbs, invalid_name};
+use super::{Diagnostics, climbs, invalid_name};
 use crate::config::cluster::{BackendKind, BackendSettings, EncryptionMode, EncryptionSettings, Sharing};
 use crate::config::tree::{Section, Value};
 
@@ -27,7 +27,7 @@ const S3_KEYS: [&str; 10] = [
 pub(super) fn backends(
     root: &Section,
     data_dir: Option<&Path>,
-    findings: &mut Findings,
+    findings: &mut Diagnostics,
 ) -> Vec<BackendSettings> {
     let sections = root.sections("backends");
     if matches!(root.values.get("backends"), Some((Value::Sections(items), _)) if items.is_empty()) {
@@ -62,7 +62,7 @@ pub(super) fn backends(
 fn kind(
     section: &Section,
     folders: &mut Vec<(String, PathBuf)>,
-    findings: &mut Findings,
+    findings: &mut Diagnostics,
 ) -> Option<BackendKind> {
     let named = section.choice("type");
     let kind = match named {
@@ -99,7 +99,7 @@ fn kind(
 fn fs(
     section: &Section,
     folders: &mut Vec<(String, PathBuf)>,
-    findings: &mut Findings,
+    findings: &mut Diagnostics,
 ) -> Option<BackendKind> {
     let Some(path) = section.text("path").map(PathBuf::from) else {
         if !section.gives("path") {
@@ -123,7 +123,7 @@ fn fs(
     Some(BackendKind::Fs { path, sharing })
 }
 
-pub(super) fn encryption(root: &Section, has_key: bool, findings: &mut Findings) -> EncryptionSettings {
+pub(super) fn encryption(root: &Section, has_key: bool, findings: &mut Diagnostics) -> EncryptionSettings {
     let section = root.section("encryption");
     let names_key = ["master_key", "master_key_file", "vault"]
         .iter()

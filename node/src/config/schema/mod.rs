@@ -2,8 +2,8 @@
 //!
 //! Validation, `config print` and the reference page all use this table. A key whose feature is not
 //! implemented is an error if ignoring it could lose data, expose it, overspend or leave something
-//! unprotected ([`Standing::NotBuilt`]), and a warning if that costs only speed, convenience or visibility
-//! ([`Standing::NoEffect`]).
+//! unprotected ([`KeySupport::NotBuilt`]), and a warning if that costs only speed, convenience or visibility
+//! ([`KeySupport::NoEffect`]).
 
 mod access;
 mod cluster;
@@ -34,7 +34,7 @@ pub(crate) struct Key {
     /// When a change takes effect.
     pub(crate) change: Change,
     /// Implementation status.
-    pub(crate) standing: Standing,
+    pub(crate) standing: KeySupport,
     /// Description for the reference page.
     pub(crate) doc: &'static str,
 }
@@ -106,7 +106,7 @@ pub(crate) enum Change {
 
 /// Implementation status of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum KeySupport {
     /// It does what its documentation says.
     Works,
     /// Accepted with a warning that it has no effect; holds the reason.
@@ -134,7 +134,7 @@ impl Key {
             presence: Presence::Optional,
             scope: Scope::Cluster,
             change: Change::Restart,
-            standing: Standing::Works,
+            standing: KeySupport::Works,
             doc,
         }
     }
@@ -170,22 +170,22 @@ impl Key {
     }
 
     const fn no_effect(mut self, why: &'static str) -> Self {
-        self.standing = Standing::NoEffect(why);
+        self.standing = KeySupport::NoEffect(why);
         self
     }
 
     const fn goes_with(mut self, what: &'static str) -> Self {
-        self.standing = Standing::GoesWith(what);
+        self.standing = KeySupport::GoesWith(what);
         self
     }
 
     const fn not_built(mut self, harmless: &'static [&'static str], why: &'static str) -> Self {
-        self.standing = Standing::NotBuilt { harmless, why };
+        self.standing = KeySupport::NotBuilt { harmless, why };
         self
     }
 
     const fn gone(mut self, instead: &'static str) -> Self {
-        self.standing = Standing::Gone(instead);
+        self.standing = KeySupport::Gone(instead);
         self
     }
 
@@ -304,7 +304,10 @@ mod tests {
     fn a_required_key_and_a_switch_have_no_default_and_work() {
         each(ROOT, "", &mut |path, key, _| {
             if key.presence != Presence::Optional {
-                assert!(key.default.is_none() && key.standing == Standing::Works, "{path}");
+                assert!(
+                    key.default.is_none() && key.standing == KeySupport::Works,
+                    "{path}"
+                );
             }
         });
     }

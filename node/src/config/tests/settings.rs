@@ -165,7 +165,7 @@ fn every_default_of_the_schema_can_be_read_in_its_own_form() {
             if let Some(text) = key.default {
                 assert!(tree::read(key.form, text).is_ok(), "{path}: {text}");
             }
-            if let schema::Standing::NotBuilt { harmless, .. } = key.standing {
+            if let schema::KeySupport::NotBuilt { harmless, .. } = key.standing {
                 for text in harmless {
                     assert!(tree::read(key.form, text).is_ok(), "{path}: {text}");
                 }

@@ -9,7 +9,7 @@ const SHORT: Duration = Duration::from_millis(500);
 
 fn impatient() -> ServerOptions {
     ServerOptions {
-        patience: Patience {
+        patience: IdleTimeouts {
             head: SHORT,
             idle: SHORT,
         },
@@ -49,7 +49,7 @@ async fn two_requests_in_one_packet_are_answered_in_order() {
 #[tokio::test]
 async fn a_head_that_drips_in_is_cut_off_however_steadily_it_drips() {
     let running = start(ServerOptions {
-        patience: Patience {
+        patience: IdleTimeouts {
             head: SHORT,
             idle: Duration::from_secs(60),
         },
@@ -80,7 +80,7 @@ async fn a_head_that_drips_in_is_cut_off_however_steadily_it_drips() {
 #[tokio::test]
 async fn a_connection_that_says_nothing_is_closed() {
     let running = start(ServerOptions {
-        patience: Patience {
+        patience: IdleTimeouts {
             head: SHORT,
             idle: Duration::from_secs(60),
         },

@@ -113,7 +113,7 @@ async fn a_leaving_server_serves_and_ends_each_connection_with_its_answer() {
 #[tokio::test]
 async fn a_half_sent_head_does_not_hold_the_end_up_longer_than_it_may() {
     let running = start(ServerOptions {
-        patience: Patience {
+        patience: IdleTimeouts {
             head: Duration::from_millis(200),
             idle: Duration::from_secs(60),
         },

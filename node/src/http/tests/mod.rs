@@ -25,7 +25,7 @@ use tokio::net::TcpStream;
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
-use super::activity::Patience;
+use super::activity::IdleTimeouts;
 use super::tls::ReloadableTls;
 use super::{Health, Routes, Server, ServerOptions, bind};
 use crate::config::{ClusterSettings, Config, Loader};
@@ -38,7 +38,7 @@ const SOON: Duration = Duration::from_secs(20);
 
 /// Bounds that no test reaches by accident.
 const PATIENT: ServerOptions = ServerOptions {
-    patience: Patience {
+    patience: IdleTimeouts {
         head: Duration::from_secs(60),
         idle: Duration::from_secs(60),
     },

@@ -170,7 +170,7 @@ async fn where_client_certificates_are_demanded_nobody_is_heard_without_one() {
 #[tokio::test]
 async fn a_handshake_that_does_not_come_ends_the_connection() {
     let (certificate, _) = Certificate::new(HttpProtocols::Http1, TlsVersion::V1_2);
-    let patience = Patience {
+    let patience = IdleTimeouts {
         head: Duration::from_millis(200),
         idle: Duration::from_secs(60),
     };
@@ -235,7 +235,7 @@ async fn http2_is_spoken_only_where_it_is_offered() {
 #[tokio::test]
 async fn an_idle_http2_connection_is_closed() {
     let (certificate, der) = Certificate::new(HttpProtocols::Http1AndHttp2, TlsVersion::V1_2);
-    let patience = Patience {
+    let patience = IdleTimeouts {
         head: Duration::from_secs(60),
         idle: Duration::from_millis(200),
     };

@@ -5,18 +5,18 @@
 //! planned by `node_planner::repair`. Commands are validated against rows, not Raft terms, so a task that outlives
 //! its node's leadership at worst creates a surplus replica.
 
-mod alarm;
 mod backoff;
 mod checked;
 mod claims;
-mod crew;
 mod forecast;
 mod pace;
+mod safety_stop;
 mod scan;
+mod task;
 mod transfer;
-mod visit;
 mod walk;
 mod work;
+mod worker_pool;
 
 pub(super) use claims::Claims;
 pub(super) use walk::Walk;

@@ -52,13 +52,13 @@ pub(super) enum Cost {
 /// Whether any of a job's tasks is for an at-risk blob. That task may be waiting for a transfer slot, so no transfer
 /// is throttled meanwhile.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Haste(watch::Sender<()>);
+pub(super) struct UrgentWork(watch::Sender<()>);
 
 /// Disables throttling until it is dropped.
-pub(super) type HasteGuard = watch::Receiver<()>;
+pub(super) type UrgentWorkGuard = watch::Receiver<()>;
 
-impl Haste {
-    pub(super) fn call_for(&self) -> HasteGuard {
+impl UrgentWork {
+    pub(super) fn call_for(&self) -> UrgentWorkGuard {
         self.0.subscribe()
     }
 
@@ -71,7 +71,7 @@ impl Haste {
 #[derive(Debug)]
 pub(super) struct Pace {
     reads: Reads,
-    haste: Haste,
+    haste: UrgentWork,
     sample: Sample,
     is_busy: bool,
     /// The reads of a time in which the work stood still, and when that ended.
@@ -100,7 +100,7 @@ impl Sample {
 }
 
 impl Pace {
-    pub(super) fn new(reads: &Reads, haste: &Haste) -> Self {
+    pub(super) fn new(reads: &Reads, haste: &UrgentWork) -> Self {
         Self {
             reads: reads.clone(),
             haste: haste.clone(),
@@ -193,7 +193,11 @@ mod tests {
     async fn rate(reads_per_second: u32, millis: impl Fn(Duration, bool) -> u64) -> u64 {
         const MINUTE: Duration = Duration::from_secs(60);
         let (reads, start) = (Reads::default(), Instant::now());
-        let (mut pace, mut blobs, latest) = (Pace::new(&reads, &Haste::default()), 0, Cell::new([start; 2]));
+        let (mut pace, mut blobs, latest) = (
+            Pace::new(&reads, &UrgentWork::default()),
+            0,
+            Cell::new([start; 2]),
+        );
         let clients = async {
             while start.elapsed() < 2 * MINUTE {
                 sleep(Duration::from_secs(1) / reads_per_second).await;
@@ -222,7 +226,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn nothing_waits_beside_a_blob_at_risk() {
-        let (reads, haste) = (Reads::default(), Haste::default());
+        let (reads, haste) = (Reads::default(), UrgentWork::default());
         let mut pace = Pace::new(&reads, &haste);
         (0..100).for_each(|_| drop(reads.register(0)));
         sleep(SAMPLE).await;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use node_planner::repair::{Lane, Page, plan_page};
 use raft_types::BlobId;
 
-use super::crew::Context;
+use super::worker_pool::Context;
 use crate::jobs::{JobError, Pass};
 
 /// A scan pauses after so much reading, for as long as that took.

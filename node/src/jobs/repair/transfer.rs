@@ -9,8 +9,8 @@ use raft_types::records::BlobContent;
 use raft_types::{AttemptAddress, BackendId, BlobId, Incarnation, PhysicalKey};
 
 use super::checked::CheckedBody;
-use super::crew::Context;
 use super::pace::Cost;
+use super::worker_pool::Context;
 use crate::jobs::JobError;
 use crate::replicas::{AttachedBackend, BeginError, Destination, VerifiedCopy};
 

@@ -14,11 +14,11 @@ use node_planner::repair::{Lane, Policy};
 use raft_types::BlobId;
 use tokio::sync::watch;
 
-use super::alarm;
 use super::claims::Claims;
-use super::crew::Crew;
 use super::forecast::Forecast;
+use super::safety_stop;
 use super::scan::{Scan, show_held};
+use super::worker_pool::WorkerPool;
 use crate::jobs::{Job, JobError, Pass, Shared, next_turn};
 use crate::telemetry::names;
 
@@ -36,7 +36,7 @@ const IDLE_REST: u32 = 11;
 #[derive(Debug)]
 pub(in crate::jobs) struct Walk {
     shared: Shared,
-    crew: Crew,
+    crew: WorkerPool,
     pause: Duration,
     due: Instant,
     /// The policy under which all blobs at risk were last taken in hand, and when those that failed get another turn.
@@ -47,7 +47,7 @@ impl Walk {
     pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
         Self {
             shared: shared.clone(),
-            crew: Crew::new(Job::Replicate, shared, claims, stopped),
+            crew: WorkerPool::new(Job::Replicate, shared, claims, stopped),
             pause: Duration::ZERO,
             due: Instant::now(),
             rescued: None,
@@ -68,10 +68,10 @@ impl Walk {
         if !self.crew.context.may_run() {
             self.crew.stand_by();
             metrics::gauge!(names::BLOBS_HELD, "job" => Job::Replicate.name()).set(0.0);
-            if self.shared.may_run(Job::Replicate) && alarm::has_paused(&self.shared)? {
+            if self.shared.may_run(Job::Replicate) && safety_stop::has_paused(&self.shared)? {
                 self.shared
                     .begin_pass(Job::Replicate, None)
-                    .hold(alarm::ADVICE, 0);
+                    .hold(safety_stop::ADVICE, 0);
             }
             return Ok(());
         }

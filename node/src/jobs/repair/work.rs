@@ -8,10 +8,10 @@ use raft_machine::Effect;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 
-use super::alarm::Alarm;
 use super::claims::Claims;
-use super::crew::Crew;
+use super::safety_stop::SafetyStop;
 use super::scan::{Scan, show_held};
+use super::worker_pool::WorkerPool;
 use crate::jobs::{Job, JobError, Pass, Shared, next_turn};
 use crate::telemetry::names;
 
@@ -28,8 +28,8 @@ const GAUGES: [(Lane, &str); 2] = [
 #[derive(Debug)]
 pub(in crate::jobs) struct Repair {
     shared: Shared,
-    crew: Crew,
-    alarm: Alarm,
+    crew: WorkerPool,
+    alarm: SafetyStop,
     /// When the rest after the last pass ends.
     due: Instant,
     /// When the suspects may be read again within a pass.
@@ -40,8 +40,8 @@ impl Repair {
     pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
         Self {
             shared: shared.clone(),
-            crew: Crew::new(Job::Repair, shared, claims, stopped),
-            alarm: Alarm::default(),
+            crew: WorkerPool::new(Job::Repair, shared, claims, stopped),
+            alarm: SafetyStop::default(),
             due: Instant::now(),
             suspects_due: Instant::now(),
         }

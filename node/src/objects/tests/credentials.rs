@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use node_crypto::ClusterSecret;
 use raft::View;
 
-use crate::assembly::{Agreement, HouseRules};
+use crate::assembly::{Agreement, SettingsValidator as HouseRules};
 use crate::config::{ClusterSettings, Loader};
 use crate::identity_access::Grants;
 use crate::objects::{Access, Granted, ReadGranted};

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use raft::{Clock, SystemClock};
 use raft_types::FeatureLevel;
 
-use crate::jobs::Board;
+use crate::jobs::JobStatusRegistry;
 use crate::node_report::{About, Drift};
 
 /// Maximum number of differences and keys per report: enough to act on, small enough to send twice a second.
@@ -18,7 +18,7 @@ const KEYS_TOLD: usize = 32;
 
 /// This node's state relative to the cluster settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SettingsStanding {
+pub(crate) struct SettingsStatus {
     /// Revision of the settings in effect on this node.
     pub(crate) revision: u64,
     /// Keys whose value in the configuration file differs from the cluster settings.
@@ -28,18 +28,18 @@ pub(crate) struct SettingsStanding {
 }
 
 /// Shared settings state, updated whenever settings are applied.
-pub(crate) type Standing = Arc<ArcSwap<SettingsStanding>>;
+pub(crate) type SharedSettingsStatus = Arc<ArcSwap<SettingsStatus>>;
 
 /// Describes this node.
 #[derive(Debug)]
-pub(crate) struct Itself {
+pub(crate) struct LocalNodeStatus {
     data_dir: PathBuf,
     s3_address: String,
     began: Instant,
-    settings: Standing,
+    settings: SharedSettingsStatus,
     disk: Arc<Disk>,
     /// What its jobs do.
-    pub(crate) board: Arc<Board>,
+    pub(crate) board: Arc<JobStatusRegistry>,
 }
 
 /// Most recently measured capacity of a file system.
@@ -51,8 +51,13 @@ struct Disk {
     looking: AtomicBool,
 }
 
-impl Itself {
-    pub(crate) fn new(data_dir: PathBuf, s3_address: String, began: Instant, settings: Standing) -> Self {
+impl LocalNodeStatus {
+    pub(crate) fn new(
+        data_dir: PathBuf,
+        s3_address: String,
+        began: Instant,
+        settings: SharedSettingsStatus,
+    ) -> Self {
         Self {
             data_dir,
             s3_address,

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use raft::{OtherNode, Store, Whereabouts};
 use raft_types::{ClusterId, Incarnation, NodeName};
 
-use super::new_life::NewLifeError;
+use super::incarnation::NewLifeError;
 use super::peering;
 use crate::config::NodeConfig;
 use crate::peers::is_listening;

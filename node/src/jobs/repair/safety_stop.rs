@@ -18,12 +18,12 @@ const RAISED: &[u8] = b"alarm";
 
 /// Counts the suspects that this leader sees.
 #[derive(Debug, Default)]
-pub(super) struct Alarm {
+pub(super) struct SafetyStop {
     suspicions: Suspicions,
     is_raised: bool,
 }
 
-impl Alarm {
+impl SafetyStop {
     /// Whether the last count exceeded the threshold. Stops repair even if the pause could not be recorded.
     pub(super) fn is_raised(&self) -> bool {
         self.is_raised

@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The backends of a node that may found a cluster.
 #[derive(Debug)]
-pub(super) struct Traces {
+pub(super) struct ExistingClusterCheck {
     backends: Vec<BackendSettings>,
     secrets: BackendSecrets,
     /// How long each may take.
@@ -33,7 +33,7 @@ pub(super) struct Traces {
 }
 
 /// What a backend says of whose it is.
-enum Word {
+enum BackendOwner {
     /// Nobody's.
     Free,
     /// Somebody's, or nobody may know: why no cluster begins here.
@@ -42,7 +42,7 @@ enum Word {
     Silence(String),
 }
 
-impl Traces {
+impl ExistingClusterCheck {
     pub(super) fn on_backends_of(config: &Config) -> Self {
         Self {
             backends: config.cluster.backends.clone(),
@@ -67,9 +67,9 @@ impl Traces {
                 () = &mut patience, if is_one_free => return None,
             };
             match word {
-                Some(Word::Free) => is_one_free = true,
-                Some(Word::Objection(why)) => return Some(why),
-                Some(Word::Silence(why)) => silence = Some(why),
+                Some(BackendOwner::Free) => is_one_free = true,
+                Some(BackendOwner::Objection(why)) => return Some(why),
+                Some(BackendOwner::Silence(why)) => silence = Some(why),
                 None if is_one_free => return None,
                 // Without any backend the node would not serve, and would have a cluster that nobody wants.
                 None => {
@@ -80,38 +80,38 @@ impl Traces {
     }
 }
 
-impl Witness for Traces {
+impl Witness for ExistingClusterCheck {
     fn objection(&self) -> BoxFuture<'_, Option<String>> {
         self.look().boxed()
     }
 }
 
-async fn ask(backend: &BackendSettings, secrets: &BackendSecrets, limit: Duration) -> Word {
+async fn ask(backend: &BackendSettings, secrets: &BackendSecrets, limit: Duration) -> BackendOwner {
     let name = &backend.name;
     let Ok(found) = timeout(limit, found_on(backend, secrets)).await else {
-        return Word::Silence(format!("backend {name} is not responding"));
+        return BackendOwner::Silence(format!("backend {name} is not responding"));
     };
     match found {
-        Ok(Found::Missing) => Word::Free,
-        Ok(Found::Identity(found)) => Word::Objection(format!(
+        Ok(Found::Missing) => BackendOwner::Free,
+        Ok(Found::Identity(found)) => BackendOwner::Objection(format!(
             "backend {name} belongs to cluster {}: this node has lost its disk; join that cluster, \
              restore a backup, or run `holdfast rebuild`. A new cluster requires empty \
              backends",
             found.cluster
         )),
-        Ok(Found::Unreadable) => Word::Objection(format!(
+        Ok(Found::Unreadable) => BackendOwner::Objection(format!(
             "backend {name} has an unreadable identity, so it belongs to an existing cluster and cannot \
              be used for a new one"
         )),
         Err(error) => {
             let why = chain(&error);
             if is_of_what_lies_there(&error) {
-                return Word::Objection(format!(
+                return BackendOwner::Objection(format!(
                     "{why}; the backend may belong to an existing cluster, so no new cluster is created \
                      until that is known"
                 ));
             }
-            Word::Silence(why)
+            BackendOwner::Silence(why)
         }
     }
 }

@@ -25,7 +25,7 @@ type Lane = (Job, Option<BackendId>);
 
 /// The status of every job, by backend where it works on each for itself.
 #[derive(Debug, Default)]
-pub(crate) struct Board {
+pub(crate) struct JobStatusRegistry {
     lanes: Mutex<BTreeMap<Lane, Status>>,
     /// How many of each job's requests to run this process has followed.
     runs: Mutex<BTreeMap<Job, u64>>,
@@ -71,12 +71,12 @@ impl Status {
 /// has ended.
 #[derive(Debug)]
 pub(super) struct Pass {
-    board: Arc<Board>,
+    board: Arc<JobStatusRegistry>,
     lane: Lane,
     number: u64,
 }
 
-impl Board {
+impl JobStatusRegistry {
     pub(super) fn begin(self: &Arc<Self>, job: Job, backend: Option<BackendId>) -> Pass {
         let lane = (job, backend);
         let mut lanes = self.lanes.lock();
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn failures_double_the_rest_until_a_success_or_a_request_to_run() {
-        let (board, backend) = (Arc::new(Board::default()), BackendId(1));
+        let (board, backend) = (Arc::new(JobStatusRegistry::default()), BackendId(1));
         let error = JobError::LevelTooLow(raft_types::Feature::Drains);
         let fail = || board.begin(Job::Sweep, Some(backend)).fail(&error);
         let rest = || {
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn work_that_outlasts_its_pass_neither_doubles_nor_wipes_the_reasons() {
-        let board = Arc::new(Board::default());
+        let board = Arc::new(JobStatusRegistry::default());
         let shown = || {
             let report = board.reports().remove(0);
             (report.running, report.held["full"])
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn reasons_are_bounded_and_stay_until_a_whole_pass_has_not_met_them() {
-        let board = Arc::new(Board::default());
+        let board = Arc::new(JobStatusRegistry::default());
         let held = || board.reports().remove(0).held;
         let pass = board.begin(Job::Repair, None);
         for reason in (0..100).chain([0]) {

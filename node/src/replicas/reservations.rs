@@ -7,22 +7,22 @@ use parking_lot::Mutex;
 use raft_machine::{Fault, queries};
 use raft_types::{BackendId, EpochId};
 
-use super::portion::{Portion, ReserveError, Terms, Trim};
 use super::quotas::{Limits, Quotas};
+use super::reservation::{QuotaReservation, QuotaTerms, ReserveError, Trim};
 use crate::metadata::Metadata;
 
 /// An epoch goes by the quotas that held when it was opened, and ends when one of them changes. So on a backend
 /// either all of its attempts are reserved or none is, and a lower limit recalls every portion.
 #[derive(Debug)]
-pub(super) struct Portions {
+pub(super) struct QuotaReservations {
     epoch: EpochId,
     quotas: Quotas,
     limits: Arc<Limits>,
     /// `None` for a backend without a quota.
-    by_backend: Mutex<BTreeMap<BackendId, Option<Arc<Portion>>>>,
+    by_backend: Mutex<BTreeMap<BackendId, Option<Arc<QuotaReservation>>>>,
 }
 
-impl Portions {
+impl QuotaReservations {
     pub(super) fn new(epoch: EpochId, quotas: &Quotas) -> Self {
         Self {
             epoch,
@@ -78,7 +78,7 @@ impl Portions {
         Ok(())
     }
 
-    fn on(&self, metadata: &Metadata, backend: BackendId) -> Result<Option<Arc<Portion>>, Fault> {
+    fn on(&self, metadata: &Metadata, backend: BackendId) -> Result<Option<Arc<QuotaReservation>>, Fault> {
         if self.limits.is_empty() {
             return Ok(None);
         }
@@ -88,12 +88,12 @@ impl Portions {
         let row = queries::backend(&metadata.local(), backend)?;
         let limit = row.and_then(|row| self.limits.get(&row.name).copied());
         let portion = limit.map(|limit| {
-            let terms = Terms {
+            let terms = QuotaTerms {
                 limit,
                 among: Arc::clone(&self.limits),
                 quotas: self.quotas.clone(),
             };
-            Arc::new(Portion::new(backend, self.epoch, terms))
+            Arc::new(QuotaReservation::new(backend, self.epoch, terms))
         });
         Ok(self.by_backend.lock().entry(backend).or_insert(portion).clone())
     }

@@ -12,9 +12,9 @@ use raft_types::records::{BackendState, Replica};
 use raft_types::{AttemptAddress, BackendId, BlobId, Command, Feature, Outcome, limits};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::crew::Context;
-use super::pace::HasteGuard;
+use super::pace::UrgentWorkGuard;
 use super::transfer::{CopyError, Transfer, Urgency};
+use super::worker_pool::Context;
 use crate::jobs::{JobError, Pass};
 use crate::replicas::Suspicion;
 use crate::telemetry::names;
@@ -28,7 +28,7 @@ type Flow = ControlFlow<Option<Obstacle>>;
 
 /// The work on one blob.
 #[derive(Debug)]
-pub(super) struct Visit {
+pub(super) struct RepairTask {
     pub(super) context: Arc<Context>,
     pub(super) pass: Arc<Pass>,
     pub(super) transfers: Arc<Semaphore>,
@@ -38,10 +38,10 @@ pub(super) struct Visit {
     /// The right to move bytes. Given back before each command, so that the next transfer does not wait for the log.
     pub(super) permit: Option<OwnedSemaphorePermit>,
     /// Held while the blob is at risk.
-    pub(super) haste: Option<HasteGuard>,
+    pub(super) haste: Option<UrgentWorkGuard>,
 }
 
-impl Visit {
+impl RepairTask {
     /// Returns what stands in the way of the blob, if anything.
     pub(super) async fn run(mut self) -> Option<Obstacle> {
         for _ in 0..STEPS {

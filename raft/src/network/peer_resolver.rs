@@ -14,13 +14,13 @@ use crate::consensus::Peer;
 use crate::handle::RaftCore;
 
 /// What is needed to call a member of the cluster.
-pub(crate) struct Reach {
+pub(crate) struct PeerResolver {
     gate: Arc<Gate>,
     links: Arc<Links>,
     raft: RaftCore,
 }
 
-impl Reach {
+impl PeerResolver {
     pub(crate) fn new(gate: Arc<Gate>, links: Arc<Links>, raft: RaftCore) -> Self {
         Self { gate, links, raft }
     }

@@ -15,7 +15,7 @@ use raft::{Beginning, CopyAbout, CopyError, Fatal, NewLife, OpenOptions, Store, 
 use raft_types::{BackendName, ClusterId, Incarnation, NodeName};
 
 use super::backends::life_on;
-use super::others::Others;
+use super::other_members::Others;
 use super::secret;
 use crate::backup::SealedReader;
 use crate::config::{BackendSecrets, BackendSettings, ClusterConfig, Config, NodeConfig};

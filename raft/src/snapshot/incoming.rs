@@ -22,12 +22,12 @@ pub(crate) const INCOMING: &str = "incoming";
 
 /// A snapshot that arrives.
 #[derive(Debug, Clone)]
-pub(crate) struct Arrival {
+pub(crate) struct IncomingSnapshot {
     path: PathBuf,
     manifest: Manifest,
 }
 
-impl Arrival {
+impl IncomingSnapshot {
     /// Makes `path` ready for the snapshot of `manifest`. Keeps what lies there and belongs to that one, too.
     pub(crate) fn prepare(path: PathBuf, manifest: Manifest) -> io::Result<Self> {
         durable::create_directory(&path)?;

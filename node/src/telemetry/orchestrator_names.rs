@@ -13,7 +13,7 @@ use std::fmt::Write as _;
 use super::names::CATALOGUE;
 
 /// How an s3-orchestrator metric maps to Holdfast.
-enum Fate {
+enum MetricMapping {
     /// It is served with the same name, kind and labels.
     Same,
     /// It is served with the same name and kind; what differs in its labels, and why.
@@ -26,7 +26,7 @@ enum Fate {
     Without(&'static str),
 }
 
-use Fate::{Differs, Instead, Later, Same, Without};
+use MetricMapping::{Differs, Instead, Later, Same, Without};
 
 const BUDGETS: &str = "monthly budgets";
 const NO_RUNS: &str = "replicas are repaired continuously, not in runs";
@@ -34,7 +34,7 @@ const LIMITS: &str = "request limits";
 const REBALANCING: &str = "rebalancing";
 
 /// Each: its name without `s3o_`, its labels, and what becomes of it.
-const ORCHESTRATOR: &[(&str, &[&str], Fate)] = &[
+const ORCHESTRATOR: &[(&str, &[&str], MetricMapping)] = &[
     (
         "build_info",
         &["version", "go_version"],

@@ -11,7 +11,7 @@ use raft_types::records::{BackendRecord, Identity, NodeRecord};
 use raft_types::{BackendId, BackendName, Feature, NodeId};
 use tokio::time::timeout;
 
-use super::itself::Itself;
+use super::local_status::LocalNodeStatus;
 use crate::assembly::Agreement;
 use crate::backup::Backup;
 use crate::keys::BucketKeys;
@@ -25,26 +25,26 @@ const LONGEST_QUERY: Duration = Duration::from_secs(30);
 
 /// The parts of a started node that admin requests use.
 #[derive(Debug)]
-pub(crate) struct Office {
+pub(crate) struct AdminService {
     pub(crate) metadata: Metadata,
     pub(crate) identity: Identity,
     pub(crate) agreement: Arc<Agreement>,
     pub(crate) keys: Arc<BucketKeys>,
     pub(crate) backends: Arc<Backends>,
-    pub(crate) itself: Arc<Itself>,
+    pub(crate) itself: Arc<LocalNodeStatus>,
     pub(crate) backup: Backup,
 }
 
 /// A node's latest report to the leader, and its age.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Heard {
+pub(super) struct ReceivedReport {
     pub(super) age: Duration,
     pub(super) report: NodeReport,
     /// The leader's applied index when it received the report.
     pub(super) leader_applied: u64,
 }
 
-impl Office {
+impl AdminService {
     /// Runs a query after a read barrier, so that it sees every acknowledged write.
     pub(super) async fn ask<R: Send + 'static>(
         &self,
@@ -68,7 +68,7 @@ impl Office {
     }
 
     /// The latest report of each node; empty if no leader responds.
-    pub(super) async fn heard(&self) -> Result<BTreeMap<NodeId, Heard>, Error> {
+    pub(super) async fn heard(&self) -> Result<BTreeMap<NodeId, ReceivedReport>, Error> {
         let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
         let overview = self.overview().await;
         Ok(overview.map_or_else(|_| BTreeMap::new(), |overview| by_node(&nodes, &overview.reports)))
@@ -76,12 +76,15 @@ impl Office {
 }
 
 /// The reports of the sessions that the nodes have now.
-pub(super) fn by_node(nodes: &[(NodeId, NodeRecord)], reports: &[Report]) -> BTreeMap<NodeId, Heard> {
+pub(super) fn by_node(
+    nodes: &[(NodeId, NodeRecord)],
+    reports: &[Report],
+) -> BTreeMap<NodeId, ReceivedReport> {
     let node_of = |session| nodes.iter().find(|(_, record)| record.session == Some(session));
     reports
         .iter()
         .filter_map(|report| {
-            let heard = Heard {
+            let heard = ReceivedReport {
                 age: report.age,
                 report: NodeReport::decode(report.content.clone()),
                 leader_applied: report.leader_applied,

@@ -16,12 +16,12 @@ use super::{JobError, Shared, next_turn};
 
 /// Since when this node leads, and in which term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Reign {
+pub(super) struct LeaderTenure {
     term: u64,
     since: Instant,
 }
 
-impl Reign {
+impl LeaderTenure {
     /// What holds now, after what held before. A new term begins anew, whoever led before.
     pub(super) fn next(before: Option<Self>, term: Option<u64>, now: Instant) -> Option<Self> {
         let term = term?;
@@ -35,7 +35,7 @@ impl Reign {
 pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
     let mut reign = None;
     while next_turn(&mut stopped, shared.times.tick).await {
-        reign = Reign::next(reign, shared.metadata.leading_term(), Instant::now());
+        reign = LeaderTenure::next(reign, shared.metadata.leading_term(), Instant::now());
         let Some(reign) = reign else { continue };
         if let Err(error) = shared.seal_silent(reign, Instant::now()).await {
             error.report("seal_silent");
@@ -44,7 +44,7 @@ pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
 }
 
 impl Shared {
-    pub(super) async fn seal_silent(&self, reign: Reign, now: Instant) -> Result<(), JobError> {
+    pub(super) async fn seal_silent(&self, reign: LeaderTenure, now: Instant) -> Result<(), JobError> {
         let sessions = queries::sessions(&self.metadata.local())?;
         let own = self.metadata.session().id();
         let others = sessions
@@ -108,22 +108,22 @@ mod tests {
     #[test]
     fn a_reign_begins_with_its_term() {
         let start = Instant::now();
-        let first = Reign::next(None, Some(4), start);
+        let first = LeaderTenure::next(None, Some(4), start);
         assert_eq!(
             first,
-            Some(Reign {
+            Some(LeaderTenure {
                 term: 4,
                 since: start
             })
         );
-        assert_eq!(Reign::next(first, Some(4), start + HOUR), first);
+        assert_eq!(LeaderTenure::next(first, Some(4), start + HOUR), first);
         let later = start + HOUR;
         // Deposed and elected again between two looks.
-        let second = Some(Reign {
+        let second = Some(LeaderTenure {
             term: 6,
             since: later,
         });
-        assert_eq!(Reign::next(first, Some(6), later), second);
-        assert_eq!(Reign::next(first, None, later), None);
+        assert_eq!(LeaderTenure::next(first, Some(6), later), second);
+        assert_eq!(LeaderTenure::next(first, None, later), None);
     }
 }

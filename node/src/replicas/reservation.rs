@@ -61,7 +61,7 @@ pub(super) enum Trim {
 
 /// The quota under which a portion is held.
 #[derive(Debug)]
-pub(super) struct Terms {
+pub(super) struct QuotaTerms {
     pub(super) limit: u64,
     /// The quotas of that time.
     pub(super) among: Arc<Limits>,
@@ -71,10 +71,10 @@ pub(super) struct Terms {
 
 /// See the [module](self).
 #[derive(Debug)]
-pub(super) struct Portion {
+pub(super) struct QuotaReservation {
     backend: BackendId,
     epoch: EpochId,
-    terms: Terms,
+    terms: QuotaTerms,
     balance: Mutex<Balance>,
     /// Locked while a command is under way, never while others are waited for: they may wait for this one.
     exchange: tokio::sync::Mutex<Exchange>,
@@ -107,12 +107,12 @@ enum Round {
 
 /// A claim that waits for its grant. Later ones queue behind it, so that small bodies cannot starve a large one.
 struct Overdraft<'a> {
-    portion: &'a Portion,
+    portion: &'a QuotaReservation,
     bytes: u64,
 }
 
-impl Portion {
-    pub(super) fn new(backend: BackendId, epoch: EpochId, terms: Terms) -> Self {
+impl QuotaReservation {
+    pub(super) fn new(backend: BackendId, epoch: EpochId, terms: QuotaTerms) -> Self {
         Self {
             backend,
             epoch,
@@ -162,7 +162,7 @@ impl Portion {
         if self.claim_held(bytes) {
             return Ok(Round::Granted);
         }
-        let Terms { limit, among, quotas } = &self.terms;
+        let QuotaTerms { limit, among, quotas } = &self.terms;
         let settings = quotas.revision_stating(among).ok_or(ReserveError::Outdated)?;
         let (overdraft, claimed) = Overdraft::of(self, bytes);
         // A full backend costs no entry of the log. The state here is as new as the barrier of the request.
@@ -256,7 +256,7 @@ impl Portion {
 
 impl<'a> Overdraft<'a> {
     /// Also says what all claims add up to.
-    fn of(portion: &'a Portion, bytes: u64) -> (Self, u64) {
+    fn of(portion: &'a QuotaReservation, bytes: u64) -> (Self, u64) {
         let mut balance = portion.balance.lock();
         balance.claimed += bytes;
         (Self { portion, bytes }, balance.claimed)

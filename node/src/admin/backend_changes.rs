@@ -10,8 +10,8 @@ use raft_types::records::{BackendCounters, BackendRecord, BackendState, DrainGoa
 use raft_types::{BackendId, Command, Feature, Outcome, Rejection};
 use tokio::time::timeout;
 
-use super::office::{Office, backend_named, fault, name_of, no_outcome, require};
 use super::sample::Sample;
+use super::service::{AdminService, backend_named, fault, name_of, no_outcome, require};
 use super::status::is_recent;
 use crate::assembly::enter_backend;
 use crate::lifecycle::chain;
@@ -26,7 +26,7 @@ struct Named {
     holds: BackendCounters,
 }
 
-impl Office {
+impl AdminService {
     pub(super) async fn change_backend(&self, admin: &Admin, request: ChangeBackend) -> Result<(), Error> {
         let ChangeBackend {
             backend: name,

@@ -130,7 +130,7 @@ impl MetadataHandle {
                 }
                 tokio::time::sleep(GLANCE).await;
             }
-            for Heir { node: heir, .. } in heirs {
+            for TransferCandidate { node: heir, .. } in heirs {
                 if self.leadership().borrow().role == Role::Leader {
                     let asked = self.shared().raft.trigger().transfer_leader(heir.0).await;
                     if asked.is_err() {
@@ -153,7 +153,7 @@ impl MetadataHandle {
     }
 
     /// Other voters, the one first that has the most of this leader's log.
-    fn heirs(&self) -> Vec<Heir> {
+    fn heirs(&self) -> Vec<TransferCandidate> {
         let metrics = self.shared().raft.metrics();
         let metrics = metrics.borrow_watched();
         let own = self.identity().node.0;
@@ -170,7 +170,7 @@ impl MetadataHandle {
             .voter_ids()
             .filter(|voter| *voter != own);
         let mut heirs: Vec<_> = voters
-            .map(|voter| Heir {
+            .map(|voter| TransferCandidate {
                 matched: matched(voter),
                 node: NodeId(voter),
                 is_there: is_there(voter).unwrap_or(false),
@@ -182,7 +182,7 @@ impl MetadataHandle {
 }
 
 /// A voter that could lead.
-struct Heir {
+struct TransferCandidate {
     /// How much of this leader's log it has.
     matched: Option<u64>,
     node: NodeId,

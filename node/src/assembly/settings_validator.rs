@@ -6,7 +6,7 @@ use crate::config::{BackendSettings, ClusterSettings, EncryptionMode};
 
 /// What is known of this node that settings have to agree with.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct HouseRules {
+pub(crate) struct SettingsValidator {
     /// Names that no bucket may bear.
     pub(crate) reserved_buckets: Vec<String>,
     /// Whether there is a master key.
@@ -15,7 +15,7 @@ pub(crate) struct HouseRules {
 
 /// Why a cluster cannot go by some settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unfit {
+pub(crate) enum InvalidSettings {
     /// The node needs the name for itself.
     #[error("the bucket name {0} is reserved")]
     Reserved(String),
@@ -42,25 +42,25 @@ pub(crate) enum Unfit {
     },
 }
 
-impl HouseRules {
+impl SettingsValidator {
     /// Whether a cluster of so many nodes can go by these settings.
     ///
     /// # Errors
     /// It cannot.
-    pub(super) fn judge(&self, new: &ClusterSettings, nodes: usize) -> Result<(), Unfit> {
+    pub(super) fn judge(&self, new: &ClusterSettings, nodes: usize) -> Result<(), InvalidSettings> {
         let is_reserved = |name: &str| self.reserved_buckets.iter().any(|reserved| reserved == name);
         if let Some(bucket) = new
             .buckets
             .iter()
             .find(|bucket| is_reserved(bucket.name.as_str()))
         {
-            return Err(Unfit::Reserved(bucket.name.to_string()));
+            return Err(InvalidSettings::Reserved(bucket.name.to_string()));
         }
         if new.encryption.mode == EncryptionMode::On && !self.has_master_key {
-            return Err(Unfit::NoMasterKey);
+            return Err(InvalidSettings::NoMasterKey);
         }
         match unshared(new) {
-            Some(backend) if nodes > 1 => Err(Unfit::Unshared {
+            Some(backend) if nodes > 1 => Err(InvalidSettings::Unshared {
                 nodes,
                 backend: backend.name.clone(),
             }),
@@ -70,9 +70,9 @@ impl HouseRules {
 }
 
 /// Whether every release that may run at `level` can read these settings.
-pub(super) fn judge_level(new: &ClusterSettings, level: FeatureLevel) -> Result<(), Unfit> {
+pub(super) fn judge_level(new: &ClusterSettings, level: FeatureLevel) -> Result<(), InvalidSettings> {
     let missing = new.features().into_iter().find(|feature| !level.has(*feature));
-    missing.map_or(Ok(()), |feature| Err(Unfit::Level(feature)))
+    missing.map_or(Ok(()), |feature| Err(InvalidSettings::Level(feature)))
 }
 
 /// A backend of which every node would see another one.

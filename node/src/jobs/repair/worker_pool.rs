@@ -12,11 +12,11 @@ use raft_types::{BackendId, BlobId};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore, watch};
 use tokio::task::{JoinError, JoinSet};
 
-use super::alarm;
 use super::backoff::Backoff;
 use super::claims::Claims;
-use super::pace::{Haste, Pace};
-use super::visit::Visit;
+use super::pace::{Pace, UrgentWork};
+use super::safety_stop;
+use super::task::RepairTask;
 use crate::config::ReplicationSettings;
 use crate::jobs::{Job, Pass, Shared};
 
@@ -38,7 +38,7 @@ const TARGET_FAILURES: u32 = 2;
 pub(super) struct Context {
     pub(super) shared: Shared,
     pub(super) pace: AsyncMutex<Pace>,
-    pub(super) haste: Haste,
+    pub(super) haste: UrgentWork,
     /// Backends that refuse copies. Their breakers stay closed where they answer that they are full or forbid it.
     pub(super) targets: Mutex<Backoff<BackendId>>,
     blobs: Mutex<Backoff<(Lane, BlobId)>>,
@@ -52,7 +52,7 @@ impl Context {
         // be read is reported by the turn of `repair`.
         !self.is_stopping()
             && self.shared.may_run(self.job)
-            && matches!(alarm::has_paused(&self.shared), Ok(false))
+            && matches!(safety_stop::has_paused(&self.shared), Ok(false))
     }
 
     pub(super) fn is_stopping(&self) -> bool {
@@ -98,7 +98,7 @@ impl Context {
 
 /// Owns a job's repair tasks. They outlive the pass that started them, so a slow one does not block the others.
 #[derive(Debug)]
-pub(super) struct Crew {
+pub(super) struct WorkerPool {
     pub(super) context: Arc<Context>,
     claims: Claims,
     visits: JoinSet<()>,
@@ -108,10 +108,10 @@ pub(super) struct Crew {
     policy: Option<Policy>,
 }
 
-impl Crew {
+impl WorkerPool {
     pub(super) fn new(job: Job, shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
         let tick = shared.times.repair_tick;
-        let haste = Haste::default();
+        let haste = UrgentWork::default();
         let context = Context {
             shared: shared.clone(),
             pace: AsyncMutex::new(Pace::new(shared.metadata.reads(), &haste)),
@@ -228,7 +228,7 @@ impl Crew {
             return;
         };
         let context = Arc::clone(&self.context);
-        let visit = Visit {
+        let visit = RepairTask {
             context: Arc::clone(&context),
             pass: Arc::clone(pass),
             transfers: Arc::clone(&self.transfers),
