@@ -1,6 +1,6 @@
-//! What it costs to verify a request and to take its body in.
+//! Benchmarks request authentication and body decoding.
 //!
-//! `cargo run --release -p api --example wire_bench`. Prints one table; runs about 20 seconds.
+//! Run with `cargo run --release -p api --example wire_bench`. Prints one table and takes about 20 seconds.
 #![expect(clippy::print_stdout, reason = "the table is the program's answer")]
 #![expect(clippy::unwrap_used, reason = "a benchmark ends where its input is wrong")]
 

@@ -1,5 +1,5 @@
-//! A signer written straight from the specification, with implementations of SHA-256 and HMAC other
-//! than those in use: slow, obvious, and the judge of the fast one.
+//! A reference signer written directly from the specification, used to check the optimized one. It is slow but
+//! simple, and uses different SHA-256 and HMAC implementations than the product.
 #![allow(dead_code, reason = "each test file uses a part")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 

@@ -1,4 +1,4 @@
-//! Bytes of every kind: no panic, and nothing verified that was not signed.
+//! Arbitrary input never causes a panic, and an unsigned request never verifies.
 
 use api::s3::auth::{AuthConfig, SigningKeys, parse};
 use http::{HeaderName, HeaderValue, Method, Request, Uri};

@@ -1,4 +1,4 @@
-//! Requests as botocore signs them, keys and queries of every odd kind among them.
+//! Requests signed by botocore, including unusual keys and query strings.
 
 use api::s3::auth::{AuthConfig, SigningKeys, parse};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! Canonical requests, compared with those of a signer written straight from the specification.
+//! Compares canonical requests with those of the reference signer.
 
 use api::s3::auth::{AuthConfig, AuthError, SigningKeys, parse};
 use proptest::prelude::*;

@@ -1,5 +1,5 @@
-//! Signatures: what is accepted, against published examples, another signer and a real client; what is
-//! refused, and how.
+//! Signature verification tests. Accepted requests are checked against published examples, a reference signer and a
+//! real client; rejected requests are checked for the right error.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,4 +1,4 @@
-//! What is refused without asking whose key it is, and with which code.
+//! Requests rejected before the access key is looked up, and their error codes.
 
 use api::s3::ErrorCode;
 use api::s3::auth::{AuthConfig, AuthError, AuthScheme, SigningKeys, parse};

@@ -1,4 +1,4 @@
-//! What a refusal shows, and what it must not.
+//! Authentication errors show what was signed but never reveal a key.
 
 use api::port::SecretKey;
 use api::s3::auth::{AuthConfig, AuthError, SigningKeys, parse};

@@ -1,4 +1,4 @@
-//! Dates, validity and clocks.
+//! Request dates, expiry and clock skew.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,4 @@
-//! Bytes of every kind as a body: no panic, and nothing accepted that was not framed so.
+//! Arbitrary body bytes never cause a panic, and a badly framed body is never accepted.
 
 use api::s3::auth::PayloadMode;
 use api::s3::body::{BodyKind, BodySpec};

@@ -1,4 +1,4 @@
-//! Bodies as boto3 sends them.
+//! Request bodies sent by boto3.
 
 use api::port::VerifiedBody as _;
 use api::s3::auth::{AuthConfig, SigningKeys, parse};

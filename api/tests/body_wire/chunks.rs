@@ -1,4 +1,4 @@
-//! The aws-chunked framing, in every division.
+//! The aws-chunked framing, with the input split in every possible way.
 
 use api::port::BodyError;
 use api::s3::body::MAX_SIGNED_CHUNK;

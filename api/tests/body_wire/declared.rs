@@ -1,4 +1,4 @@
-//! What the head of a request says about its body.
+//! Parsing of the request headers that describe the body.
 
 use api::s3::ErrorCode;
 use api::s3::auth::PayloadMode;

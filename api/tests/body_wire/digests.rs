@@ -1,4 +1,4 @@
-//! What is declared of a payload, and what it turns out to be.
+//! Verification of declared digests against the actual payload.
 
 use api::port::{BodyError, ChecksumAlgorithm, VerifiedBody as _};
 use base64::Engine as _;

@@ -1,4 +1,4 @@
-//! Connections that are slow, silent, broken or greedy.
+//! Flow control: slow, idle and broken connections, and memory limits.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Bodies: what is accepted, in whatever pieces it arrives; what is refused, and that nothing of it gets
-//! through before that is known.
+//! Request body tests. Valid bodies are accepted however they are split; invalid bodies are rejected before any of
+//! their data gets through.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,4 +1,4 @@
-//! What a completed upload is known by.
+//! The ETag and checksum of a completed multipart upload.
 
 use api::port::{Checksum, ChecksumAlgorithm, ChecksumType};
 use api::s3::body::{MultipartChecksum, MultipartMd5};

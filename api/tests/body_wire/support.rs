@@ -1,4 +1,4 @@
-//! Bodies to read, and a way to read them.
+//! Helpers that build and read test bodies.
 
 use std::collections::VecDeque;
 use std::num::NonZeroUsize;

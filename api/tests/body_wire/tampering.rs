@@ -1,4 +1,4 @@
-//! Bodies in signed chunks, changed on their way.
+//! Signed chunked bodies that were modified in transit.
 
 use api::port::BodyError;
 

@@ -1,4 +1,4 @@
-//! Trailers without signatures.
+//! Unsigned trailers.
 
 use api::port::{BodyError, ChecksumAlgorithm};
 
