@@ -1,4 +1,4 @@
-//! CPU time and memory of a process, as the kernel counts them under `/proc`.
+//! Reads the CPU time and memory usage of a process from `/proc`.
 
 use std::fs;
 

@@ -1,5 +1,5 @@
-//! The load: so many clients, each with one connection and one request at a time, until the time is
-//! over. One thread, since the machine's other core belongs to the server under test.
+//! The load generator: a fixed number of clients, each with one connection and one request in flight, for a fixed
+//! duration. It uses one thread, leaving the machine's other core to the server under test.
 
 use std::cell::Cell;
 use std::net::SocketAddr;

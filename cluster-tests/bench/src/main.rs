@@ -1,8 +1,7 @@
-//! `holdfast-bench`: a lean load generator and the comparisons behind `make bench`.
+//! `holdfast-bench`: a lightweight load generator and the comparisons behind `make bench`.
 //!
-//! Lives here: requests prepared and signed beforehand, clients that send them, the servers that are
-//! compared, the report. May not: measure inside a test, or import any crate of Holdfast: it sees what
-//! a client sees.
+//! Contains pre-signed requests, the clients that send them, the servers being compared and the report. It must not
+//! measure inside a test or import any Holdfast crate: it sees only what a client sees.
 
 mod cluster;
 mod cpu;
@@ -20,7 +19,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 
 use crate::suite::{Part, Plan};
 
-/// Measures Holdfast beside what it is compared with.
+/// Benchmark Holdfast against its baselines.
 #[derive(Parser)]
 #[command(name = "holdfast-bench", version)]
 struct Arguments {
@@ -30,36 +29,36 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// All figures of one node and of three, with nginx in the same run.
+    /// Run the single-node and three-node benchmarks, measuring nginx in the same run.
     Suite {
-        /// The binary under test; that of the slow disk lies beside it.
+        /// The holdfast binary to test. The slow-disk benchmark needs holdfast-powercut in the same directory.
         #[arg(long)]
         holdfast: PathBuf,
-        /// The binary that measures the state; of the same build.
+        /// The binary that measures metadata size, from the same build.
         #[arg(long)]
         state_size: PathBuf,
-        /// Folder of the report.
+        /// Output directory for the report.
         #[arg(long)]
         out: PathBuf,
-        /// Folder on a real disk for logs and metadata; made anew, removed afterwards.
+        /// Directory on a real disk for logs and metadata. A subdirectory is created and removed afterwards.
         #[arg(long, default_value = "/var/tmp")]
         disk: PathBuf,
-        /// Folder on a tmpfs for the bytes; a folder is made in it and removed afterwards.
+        /// Directory on a tmpfs for object data. A subdirectory is created and removed afterwards.
         #[arg(long, default_value = "/dev/shm")]
         memory: PathBuf,
-        /// Seconds of one round.
+        /// Duration of each round, in seconds.
         #[arg(long, default_value_t = 5)]
         seconds: u64,
-        /// Rounds of each side.
+        /// Number of rounds for each side of a comparison.
         #[arg(long, default_value_t = 3)]
         rounds: usize,
-        /// Objects of the large bucket.
+        /// Number of objects in the large bucket.
         #[arg(long, default_value_t = 1_000_000)]
         objects: usize,
-        /// MiB of a long body that goes to a provider, and of all that repair and drain move.
+        /// Size in MiB of a large body sent to a provider, and of the total data moved by repair and drain.
         #[arg(long, default_value_t = 1_024)]
         mebibytes: usize,
-        /// Measure only these, separated by commas.
+        /// Run only these benchmarks (comma-separated).
         #[arg(long, value_enum, value_delimiter = ',', default_values_t = Part::value_variants().to_vec())]
         only: Vec<Part>,
     },

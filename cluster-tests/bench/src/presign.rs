@@ -1,5 +1,5 @@
-//! Presigned URLs (AWS Signature Version 4, query form), made before a measurement begins so that
-//! no signature is computed while it runs.
+//! Presigned URLs (AWS Signature Version 4, query form), generated up front so that no signature is computed during
+//! a measurement.
 
 use hmac::{Hmac, KeyInit, Mac};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};

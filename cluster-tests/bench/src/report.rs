@@ -1,4 +1,4 @@
-//! The report: every figure with its goal, as JSON for machines and as a table for people.
+//! The benchmark report: every result with its target, as JSON and as a table.
 
 use std::fmt::Write as _;
 use std::fs;

@@ -1,5 +1,5 @@
-//! The servers under measurement: Holdfast itself, and Debian's nginx as a reverse proxy before a
-//! second nginx. Each is a process of its own with its own folder and ports, ended by its id.
+//! The servers being measured: Holdfast, and Debian's nginx as a reverse proxy in front of a second nginx. Each is
+//! a separate process with its own directory and ports, and is stopped by process id.
 
 use std::fs;
 use std::io::{BufRead, BufReader};

@@ -1,5 +1,5 @@
-//! The figures, measured in one run beside what they are compared with. Rounds of the two
-//! sides alternate, so that a slow minute of the machine hits both.
+//! The benchmark suite. Holdfast and its baseline are measured in the same run, in alternating rounds, so that a
+//! temporary slowdown of the machine affects both.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ pub(crate) const SMALL_OBJECTS: usize = 10_000;
 const LARGE_OBJECTS: usize = 64;
 pub(crate) const KIB_4: usize = 4 << 10;
 pub(crate) const MIB: usize = 1 << 20;
-/// Clients of the small requests, as the goals say.
+/// Concurrent clients for small requests; the performance targets assume this number.
 pub(crate) const CLIENTS: usize = 64;
 /// Clients of the 1 MiB requests: enough to keep both cores busy.
 const LARGE_CLIENTS: usize = 8;
@@ -38,41 +38,41 @@ const MEMORY_GROWTH: f64 = 64.0;
 /// A group of figures that are measured together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Part {
-    /// 4 KiB GETs beside nginx.
+    /// 4 KiB GETs, compared with nginx.
     SmallGets,
-    /// 1 MiB GETs beside nginx.
+    /// 1 MiB GETs, compared with nginx.
     LargeGets,
     /// 4 KiB PUTs.
     SmallPuts,
-    /// Bodies of 1 GiB beside MD5 alone.
+    /// 1 GiB bodies, compared with plain MD5 hashing.
     HugeBody,
-    /// Bytes of compacted state per object.
+    /// Bytes of compacted metadata per object.
     StateSize,
-    /// A bucket of many objects: start, size, memory, listings.
+    /// A large bucket: startup time, size, memory and listings.
     Million,
-    /// Three nodes: commits that share a sync of a slow disk.
+    /// Three nodes: commits per sync on a slow disk.
     SlowDisk,
-    /// Three nodes: 4 KiB GETs beside nginx.
+    /// Three nodes: 4 KiB GETs, compared with nginx.
     ClusterGets,
     /// Three nodes: 4 KiB PUTs.
     ClusterPuts,
-    /// Three nodes: what one client waits for.
+    /// Three nodes: latency for a single client.
     ClusterLatency,
-    /// Three nodes: memory under many connections.
+    /// Three nodes: memory usage with many connections.
     Connections,
-    /// Three nodes: how soon a new leader writes.
+    /// Three nodes: time until a new leader accepts writes.
     Failover,
-    /// Three nodes: how soon a node is back that was away for long, beside a bucket of many objects.
+    /// Three nodes: catch-up time of a node after a long outage, with a large bucket.
     CatchUp,
-    /// Three nodes over s3s-fs: 4 KiB requests beside going direct.
+    /// Three nodes over s3s-fs: 4 KiB requests, compared with direct access.
     ProviderSmall,
-    /// Three nodes over s3s-fs: long bodies beside going direct.
+    /// Three nodes over s3s-fs: large bodies, compared with direct access.
     ProviderHuge,
-    /// The same behind a delay proxy, with one copy and with two.
+    /// Three nodes over s3s-fs behind a delay proxy, with one replica and with two.
     ProviderDistant,
-    /// Repair and drain beside rclone, and what clients feel of a drain.
+    /// Repair and drain, compared with rclone, and the impact of a drain on clients.
     Moves,
-    /// The same behind a delay proxy.
+    /// Repair and drain behind a delay proxy.
     DistantMoves,
 }
 

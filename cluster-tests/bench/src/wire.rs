@@ -1,5 +1,5 @@
-//! A minimal HTTP/1.1 client for one keep-alive connection. It parses no more than a load generator
-//! must (status and length), so that its own cost disturbs the measurement as little as possible.
+//! A minimal HTTP/1.1 client for one keep-alive connection. It parses only the status and the length, to keep its
+//! own overhead out of the measurement.
 
 use std::net::SocketAddr;
 

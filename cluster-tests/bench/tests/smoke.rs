@@ -1,4 +1,4 @@
-//! The parts over providers run to their end on a debug build. Their figures mean nothing there.
+//! Smoke test: the provider benchmarks run to completion on a debug build. The numbers are meaningless there.
 
 use std::process::Command;
 

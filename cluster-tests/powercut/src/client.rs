@@ -1,4 +1,4 @@
-//! The client of a mounted power-cut file system: starts its process, steers it, ends it.
+//! The client of a power-cut file system: starts, controls and stops its daemon.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;

@@ -1,4 +1,4 @@
-//! The commands of the control socket, carried out on a volume.
+//! Executes control socket commands on a volume.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The process that serves one mount, from its arguments to its end.
+//! The daemon that serves one mount, from startup to exit.
 
 use std::fs::OpenOptions;
 use std::io::{self, Read, Write};

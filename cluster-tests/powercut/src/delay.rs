@@ -1,4 +1,4 @@
-//! Answers that are given later: slow syncs, without holding up a thread for each.
+//! Delayed replies, which simulate slow syncs without blocking a thread for each.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;

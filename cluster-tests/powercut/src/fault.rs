@@ -1,4 +1,4 @@
-//! The faults that are set, and whether they fire.
+//! The configured faults, and the logic that decides when they fire.
 
 use std::time::Duration;
 

@@ -1,10 +1,9 @@
-//! Speaks FUSE: translates requests of the kernel into operations of a [`Volume`].
+//! The FUSE adapter: translates kernel requests into operations on a [`Volume`].
 //!
-//! Nothing is cached in the kernel. Names and attributes have no time to live, and files are opened
-//! for direct IO, so that every read meets the faults and the dark, and a cut needs no invalidation.
-//! Where the kernel cannot map such files (before Linux 6.6) the page cache is used, emptied at
-//! each open. `FUSE_POSIX_LOCKS` and `FUSE_FLOCK_LOCKS` are not asked for, so the kernel keeps
-//! locks itself. Extended attributes do not exist.
+//! Kernel caching is disabled. Names and attributes have a zero TTL and files are opened for direct IO, so every
+//! read is subject to faults and power loss, and a cut needs no invalidation. If the kernel cannot map such files
+//! (before Linux 6.6), the page cache is used and is dropped on each open. `FUSE_POSIX_LOCKS` and
+//! `FUSE_FLOCK_LOCKS` are not requested, so the kernel handles locks itself. Extended attributes are not supported.
 
 use std::ffi::OsStr;
 use std::io;

@@ -1,10 +1,9 @@
-//! A file system that loses what was not synced: the power cut, without a power switch.
+//! A FUSE file system that simulates power loss by discarding unsynced data.
 //!
-//! A test puts the data of a program on a [`PowerCutFs`], lets it work, and takes the power away at
-//! any sync boundary it likes. What the program then finds is what it had made durable, plus a
-//! random part of what it had not: a program that forgets an `fsync` loses data here, every time,
-//! and not once a year on a customer's disk. The same mount injects full disks, failing and slow
-//! syncs, and hides single syncs to show that a test would notice their absence.
+//! A test runs a program on a [`PowerCutFs`] and cuts the power at any sync boundary. The program then finds its
+//! durable data plus a random part of its unsynced data, so a missing `fsync` loses data reliably instead of
+//! rarely. The mount can also simulate a full disk and failing or slow syncs, and can ignore individual syncs to
+//! prove that a test would detect their absence.
 //!
 //! ```no_run
 //! # use std::{path::Path, time::Duration};
@@ -19,7 +18,7 @@
 //! fs.wait_off(Duration::from_secs(30))?;
 //! let report = fs.cut(CutPolicy::random(42))?;
 //! fs.power_on(Duration::from_secs(10))?;
-//! // Start it again: what it had acknowledged must be there. Print `report` if it is not.
+//! // Restart it: every acknowledged write must be present. Print `report` if one is missing.
 //! # println!("{report}");
 //! # Ok(())
 //! # }
@@ -27,57 +26,52 @@
 //!
 //! # The model
 //!
-//! Running processes see the *live* state, as they see the page cache. What a cut leaves is the
-//! *durable* state:
+//! Running processes see the *live* state, like the page cache. The *durable* state survives a cut:
 //!
-//! - `fsync` of a **file** makes its content, size and attributes durable, `fdatasync` its content
-//!   and size; both as they were when the call began, under whatever name. It does **not** make
-//!   the file's name durable. (Journaling file systems often do that by the way for a new file;
-//!   POSIX does not promise it, and the stricter model is the one that finds bugs.)
-//! - A **name** (create, link, rename, unlink, mkdir, rmdir, symlink) becomes durable by `fsync` of
-//!   the directory it stands in, together with all earlier changes of that directory. A directory
-//!   whose own name is not durable is lost with all it holds.
-//! - A **rename within one directory** is atomic: after a cut either all of it happened or nothing,
-//!   the replaced name included.
-//! - A **rename of a file between two directories** is two changes, first the new name, then the
-//!   removal of the old one. Each becomes durable with its own directory: after `fsync` of the new
-//!   parent alone the file may be found under both names, after that of the old parent alone under
-//!   none.
-//! - A **move of a directory between two directories** stays one change, since a directory has one
-//!   parent: the `fsync` of either parent makes it durable, with all changes of both directories
-//!   before it and with all earlier moves of directories.
-//! - The durable **removal of a directory** makes durable what was removed from it before.
-//! - A write through an `O_SYNC` or `O_DSYNC` handle (or `pwritev2` with `RWF_DSYNC`) is a write
-//!   followed by a sync of the file. Real file systems promise only the range that was written.
-//! - `sync_file_range`, `syncfs` and `sync` never reach a FUSE file system: they make **nothing**
-//!   durable here, and neither does `close`. (`msync` with `MS_SYNC` is an `fsync` of the file.)
-//! - Pages of a shared writable mapping are unsynced and, until the kernel writes them back, not
-//!   even part of what a torn cut may keep.
+//! - `fsync` of a **file** makes its content, size and attributes durable; `fdatasync` its content and size. Both
+//!   cover the file as it was when the call began, under any of its names. Neither makes the file's **name**
+//!   durable. (Journaling file systems often do so for a new file as a side effect, but POSIX does not guarantee
+//!   it, and the stricter model finds more bugs.)
+//! - A **name** (create, link, rename, unlink, mkdir, rmdir, symlink) becomes durable on `fsync` of its directory,
+//!   together with all earlier changes to that directory. A directory whose own name is not durable is lost with
+//!   all its contents.
+//! - A **rename within one directory** is atomic, including the replacement of an existing name.
+//! - A **rename of a file between two directories** is two changes: adding the new name, then removing the old one.
+//!   Each becomes durable with its own directory. After `fsync` of only the new parent the file may have both
+//!   names; after `fsync` of only the old parent it may have neither.
+//! - A **move of a directory between two directories** is a single change, since a directory has one parent. An
+//!   `fsync` of either parent makes it durable, along with all earlier changes to both parents and all earlier
+//!   directory moves.
+//! - The durable **removal of a directory** also makes earlier removals from it durable.
+//! - A write through an `O_SYNC` or `O_DSYNC` handle (or `pwritev2` with `RWF_DSYNC`) is a write followed by a sync
+//!   of the whole file. Real file systems guarantee only the written range.
+//! - `sync_file_range`, `syncfs` and `sync` never reach a FUSE file system, so they make **nothing** durable here.
+//!   Neither does `close`. (`msync` with `MS_SYNC` is an `fsync` of the file.)
+//! - Pages of a shared writable mapping are unsynced. Until the kernel writes them back, even a torn cut cannot
+//!   keep them.
 //!
-//! A cut drops everything else, except that by its policy ([`CutPolicy`]) a random prefix of the
-//! unsynced changes of each file survives, torn within a write, or the whole length with holes in it,
-//! and, if asked for, a random subset of the unsynced names. Every choice follows from the seed.
+//! A cut discards everything else, except what its [`CutPolicy`] keeps: for each file, either a random prefix of
+//! the unsynced changes, torn within a write, or the full length with holes; and optionally a random subset of the
+//! unsynced names. All choices are determined by the policy's seed.
 //!
-//! From the cut on every operation fails with `EIO`: processes are expected to be killed. Then
-//! either the mount goes on with the surviving state ([`Control::power_on`]), or that state is
-//! written into a plain folder ([`Control::materialize`]).
+//! After a cut every operation fails with `EIO`, and the test is expected to kill the processes. It can then resume
+//! the mount with the surviving state ([`Control::power_on`]) or write that state to an ordinary directory
+//! ([`Control::materialize`]).
 //!
-//! # What programs must know
+//! # Notes for programs under test
 //!
-//! A program syncs the folders that it creates, and so does whoever creates folders for it: RocksDB
-//! syncs its own folder at every step, but neither the parent in which that folder was created nor
-//! the parent in which a checkpoint appears. SQLite and RocksDB are otherwise correct under this
-//! model, at every boundary.
+//! Code that creates a directory must sync it, including code that creates one for another program. RocksDB syncs
+//! its own directory at every step, but not that directory's parent, nor the parent of a checkpoint. Apart from
+//! that, SQLite and RocksDB are correct under this model at every boundary.
 //!
-//! While a sync is under way the kernel lets nobody write to the same file: a FUSE file system is
-//! asked to sync under the inode's lock. So with slow syncs a group commit forms in the program
-//! later than it would on ext4.
+//! The kernel holds the inode lock during a FUSE sync, which blocks writes to the same file. With slow syncs, a
+//! program's group commits therefore form later than they would on ext4.
 //!
-//! # What lives here
+//! # Contents
 //!
-//! The client ([`PowerCutFs`], [`Control`]), its vocabulary ([`Command`], [`Answer`] and their
-//! parts), and the process behind it ([`daemon`], the binary `holdfast-powercut`). Nothing here
-//! knows Holdfast. All contents are held in memory.
+//! The client ([`PowerCutFs`], [`Control`]), the protocol types ([`Command`], [`Answer`] and their parts), and the
+//! [`daemon`] (the `holdfast-powercut` binary). The crate is independent of Holdfast. All file contents are held in
+//! memory.
 
 pub mod daemon;
 

@@ -1,4 +1,4 @@
-//! The process that serves one power-cut file system: see the library for what it does.
+//! The daemon binary that serves one power-cut file system. See the library documentation.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -6,25 +6,25 @@ use std::process::ExitCode;
 use clap::Parser;
 use cluster_tests_powercut::daemon::{DaemonOptions, Lifetime, run};
 
-/// Mounts a file system that loses what was not synced.
+/// Mount a file system that simulates power loss by discarding unsynced data.
 ///
-/// Writes one line of JSON to standard output: "ready", or why it cannot be.
+/// Writes one line of JSON to standard output: "ready", or the reason for the failure.
 #[derive(Debug, Parser)]
 #[command(name = "holdfast-powercut", version)]
 struct Arguments {
-    /// Folder whose contents are there, durable, from the start; it is only read.
+    /// Directory that provides the initial, durable contents. It is never modified.
     #[arg(long)]
     backing: PathBuf,
-    /// Folder to mount at.
+    /// Directory to mount on.
     #[arg(long)]
     mountpoint: PathBuf,
-    /// Where to make the control socket.
+    /// Path of the control socket to create.
     #[arg(long)]
     control: PathBuf,
-    /// Bytes that the mount may hold.
+    /// Capacity of the mount, in bytes.
     #[arg(long)]
     space_budget: Option<u64>,
-    /// Unmount and end when standard input is closed.
+    /// Unmount and exit when standard input is closed.
     #[arg(long)]
     until_stdin_closes: bool,
 }

@@ -1,4 +1,4 @@
-//! How a power-cut file system is mounted, and how that can fail.
+//! Mount options and mount errors.
 
 use std::path::{Path, PathBuf};
 

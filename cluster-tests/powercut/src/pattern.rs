@@ -1,4 +1,4 @@
-//! Patterns over paths: which files and directories a fault concerns.
+//! Path patterns that select the files and directories a fault applies to.
 
 /// A compiled pattern. `?` stands for one character and `*` for any number of them within one
 /// component; `**` for anything; `**/` also for nothing, so that `**/x` matches `x` at the root.

@@ -1,4 +1,4 @@
-//! The power: on or off, and the boundary at which it goes off.
+//! The simulated power state, and the sync boundary at which power is lost.
 
 use std::collections::VecDeque;
 

@@ -1,7 +1,7 @@
-//! The control protocol: what can be asked of a mounted power-cut file system, and what it answers.
+//! The control protocol of a mounted power-cut file system.
 //!
-//! One JSON object per line over a Unix socket, one answer per request, in order. These types are
-//! the vocabulary of the client too, so a test names faults and cuts in the terms used here.
+//! One JSON object per line over a Unix socket, with one response per request, in order. The client API uses the
+//! same types, so tests describe faults and cuts with them.
 
 use std::fmt;
 use std::path::PathBuf;

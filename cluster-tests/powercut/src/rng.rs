@@ -1,5 +1,5 @@
-//! A random sequence that follows from its seed on every machine and in every later version: a seed
-//! printed by a failing test must replay the same cut. `SplitMix64`, by Steele, Lea and Flood.
+//! A seeded random number generator (`SplitMix64`, by Steele, Lea and Flood). Its output must stay the same on
+//! every machine and in every version, so that the seed printed by a failing test replays the same cut.
 
 /// A seeded random sequence.
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! The control socket: reads commands, a line each, and answers them.
+//! The control socket server: reads one command per line and responds to it.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::fs::PermissionsExt;

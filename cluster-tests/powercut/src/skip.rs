@@ -1,4 +1,4 @@
-//! What a test does where `/dev/fuse` cannot be mounted: skip, but so that everybody sees it.
+//! Skips a test, with a visible notice, when `/dev/fuse` cannot be mounted.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};

@@ -1,4 +1,4 @@
-//! Syncs: the boundaries at which something becomes durable, or the power goes off.
+//! Sync handling. Each sync is a boundary at which data becomes durable or power is lost.
 
 use std::time::Duration;
 

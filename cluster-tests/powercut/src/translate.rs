@@ -1,4 +1,4 @@
-//! Translates between the kernel's words and the volume's: errors, modes, flags, attributes.
+//! Converts errors, modes, flags and attributes between the kernel's types and the volume's.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

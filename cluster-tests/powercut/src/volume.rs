@@ -1,7 +1,7 @@
-//! One mounted volume: the state under a lock, with power and faults in front of it.
+//! A mounted volume: the state behind a lock, with power and fault checks in front of it.
 //!
-//! Every operation of the mount comes through here, in three steps: is the power on, does a fault
-//! want it, what does the state say. Syncs are in [`crate::sync`], commands in [`crate::command`].
+//! Every operation goes through three steps: check that the power is on, check for a matching fault, and apply it
+//! to the state. Syncs are in [`crate::sync`], commands in [`crate::command`].
 
 use std::ffi::{OsStr, OsString};
 use std::time::SystemTime;

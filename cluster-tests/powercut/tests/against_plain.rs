@@ -1,4 +1,4 @@
-//! Random operations on a mount and on a plain folder have the same results.
+//! Random operations give the same results on a mount as on an ordinary directory.
 
 #![allow(
     clippy::unwrap_used,

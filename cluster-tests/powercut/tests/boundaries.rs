@@ -1,4 +1,4 @@
-//! The power goes off at exactly the boundary that was named.
+//! Power is lost at exactly the requested sync boundary.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! The process behind a mount: how it starts, what it answers, how it ends.
+//! The daemon of a mount: startup, control commands and shutdown.
 
 #![allow(
     clippy::unwrap_used,

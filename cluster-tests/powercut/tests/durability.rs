@@ -1,4 +1,4 @@
-//! The durability model on a real mount: what a program has synced is there after a cut.
+//! The durability model on a real mount: synced data survives a cut.
 
 #![allow(
     clippy::unwrap_used,

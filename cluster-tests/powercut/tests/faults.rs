@@ -1,4 +1,4 @@
-//! Faults fire where and as often as they were told, and count it.
+//! Faults fire where and as often as configured, and are counted.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! A real mount behaves as a file system should: contents, attributes, locks, mappings.
+//! POSIX behaviour of a real mount: contents, attributes, locks and memory mappings.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! A real mount behaves as a file system should: contents, attributes, locks, mappings.
+//! POSIX behaviour of names on a real mount: links, renames, directories and special files.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,5 +1,5 @@
-//! A program that is known to sync what it must: SQLite, cut at every boundary of a workload. With
-//! its syncs as they are it loses nothing; with the log's syncs ignored it does, and is caught.
+//! Runs SQLite, which is known to sync correctly, with a cut at every sync boundary of a workload. It loses nothing
+//! normally. When the syncs of its log are ignored it loses data, and the test detects that.
 
 #![allow(
     clippy::unwrap_used,

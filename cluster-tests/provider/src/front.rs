@@ -1,4 +1,4 @@
-//! What stands between the listener and the server.
+//! Hooks that intercept requests and responses between the listener and the server.
 
 use std::time::Duration;
 

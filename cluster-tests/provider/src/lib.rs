@@ -1,7 +1,7 @@
-//! An S3 provider for tests and benchmarks: `s3s-fs`, as its authors wrote it, on a port of this machine.
+//! An S3 provider for tests and benchmarks: unmodified `s3s-fs` on a local port.
 //!
-//! Lives here: the listener, and the seam at which a test watches, delays or falsifies requests. May not: anything
-//! that makes the server behave better than it does.
+//! Contains the listener and the hooks with which a test observes, delays or falsifies requests. It must not
+//! contain anything that makes the server behave better than it really does.
 
 mod front;
 mod provider;

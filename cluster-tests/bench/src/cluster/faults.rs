@@ -1,4 +1,4 @@
-//! How the cluster goes on: when its leader dies, and when a node comes back that was away for long.
+//! Measures leader failover, and the catch-up of a node after a long outage.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

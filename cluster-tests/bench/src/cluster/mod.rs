@@ -1,5 +1,5 @@
-//! The figures of three nodes on one machine: through the leader, through a follower, spread over all; and how
-//! they go on when one of them dies.
+//! Benchmarks of three nodes on one machine: requests to the leader, to a follower and spread over all nodes, and
+//! recovery from a node failure.
 
 mod faults;
 mod nodes;

@@ -1,4 +1,4 @@
-//! Three nodes of one cluster, each a process with a folder of its own.
+//! A three-node cluster. Each node is a process with its own directory.
 
 use std::fs;
 use std::net::SocketAddr;

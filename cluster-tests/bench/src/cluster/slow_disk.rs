@@ -1,7 +1,7 @@
-//! How many commits share one sync of the log where a sync takes its time.
+//! Measures group commit: how many commits share one log sync on a slow disk.
 //!
-//! The disk is a file system of the tests that answers syncs later: a machine whose disk is quick could not show
-//! it, and one whose disk is slow would not be compared with another.
+//! The disk is a test file system that delays syncs. A fast real disk would not show the effect, and results from
+//! slow real disks would not be comparable between machines.
 
 use std::fs;
 use std::time::Duration;

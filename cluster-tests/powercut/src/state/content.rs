@@ -1,4 +1,4 @@
-//! The bytes of one file: sparse, in pages that copies share until one of them is changed.
+//! Sparse file contents, stored in copy-on-write pages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

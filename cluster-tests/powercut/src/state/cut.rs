@@ -1,4 +1,4 @@
-//! What a cut leaves: the durable state, and by its policy some of the rest.
+//! Computes the state after a cut: the durable state plus the unsynced changes that the policy keeps.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

@@ -1,4 +1,4 @@
-//! One directory: its live names and, as an undo log, what of them is not durable.
+//! A directory: its live entries and an undo log of the changes that are not yet durable.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

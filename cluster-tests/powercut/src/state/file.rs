@@ -1,8 +1,8 @@
-//! One regular file: its live content and, as an undo log, what of it is not durable.
+//! A regular file: its live content and an undo log of the changes that are not yet durable.
 //!
-//! The durable content is the live one with every unsynced change undone, newest first. So a sync
-//! only forgets changes, appending costs no second copy of the bytes, and every prefix of the
-//! unsynced changes can be had by undoing the rest.
+//! The durable content is the live content with every unsynced change undone, newest first. A sync therefore only
+//! drops log entries, an append needs no second copy of the bytes, and any prefix of the unsynced changes can be
+//! produced by undoing the rest.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What a number stands for: a file, a directory, a symbolic link or something special.
+//! Inodes: regular files, directories, symbolic links and special files.
 
 use std::ffi::{OsStr, OsString};
 use std::sync::Arc;

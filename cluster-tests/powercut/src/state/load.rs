@@ -1,4 +1,4 @@
-//! Takes the contents of a plain folder over as the first, durable state.
+//! Loads the contents of an ordinary directory as the initial durable state.
 
 use std::collections::HashMap;
 use std::fs::{self, Metadata};

@@ -1,4 +1,4 @@
-//! Writes a state into a plain folder, so that a program can be started on what a cut left.
+//! Writes a state to an ordinary directory, so that a program can be started on the data that survived a cut.
 
 use std::collections::HashMap;
 use std::fs::{self, Permissions};

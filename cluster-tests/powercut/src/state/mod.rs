@@ -1,8 +1,8 @@
-//! The state of a file system in memory, live and durable at once.
+//! The in-memory file system state, both live and durable.
 //!
-//! [`State`] knows nothing of FUSE, of faults or of power: it is asked to change, to make changes
-//! durable ([`State::commit_file`], [`State::commit_names`]), and what a cut would leave
-//! ([`State::after_cut`], which answers another state). Errors are the system's own numbers.
+//! [`State`] is independent of FUSE, faults and power. It applies changes, makes them durable
+//! ([`State::commit_file`], [`State::commit_names`]) and computes the state that would survive a cut
+//! ([`State::after_cut`]). Errors are errno values.
 
 mod content;
 mod cut;

@@ -1,4 +1,4 @@
-//! A mount in a folder of its own, for one test.
+//! Test fixture: a mount in its own directory.
 
 #![allow(dead_code, reason = "each test binary uses its own part")]
 

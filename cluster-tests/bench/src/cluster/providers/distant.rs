@@ -1,4 +1,4 @@
-//! What the gateway costs where providers are far and sometimes fail, for clients that try twice.
+//! Gateway overhead with high-latency providers that sometimes fail, for clients that retry once.
 
 use std::net::SocketAddr;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! Three nodes over two buckets of `s3s-fs`, beside the same requests sent straight there.
+//! Benchmarks of three nodes over two `s3s-fs` buckets, compared with sending the same requests directly.
 
 mod distant;
 mod moves;

@@ -1,4 +1,4 @@
-//! Repair and drain of objects of 1 MiB beside `rclone copy`, and what clients feel of a drain.
+//! Repair and drain of 1 MiB objects compared with `rclone copy`, and the impact of a drain on clients.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

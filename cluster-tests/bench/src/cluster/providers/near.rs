@@ -1,4 +1,4 @@
-//! What the gateway costs where the provider answers at once.
+//! Gateway overhead with a provider that has no added latency.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A cluster with its two providers.
+//! Benchmark fixture: a cluster and its two providers.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;

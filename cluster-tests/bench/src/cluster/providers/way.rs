@@ -1,5 +1,5 @@
-//! The delay proxy: what lies between a provider and its clients. It runs inside the provider's listener, so that it
-//! takes no core for copying bytes.
+//! The delay proxy between a provider and its clients. It runs inside the provider's listener, so it spends no CPU
+//! on copying bytes.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! What survives of contents and attributes.
+//! Durability of file contents and attributes.
 
 use super::super::{AttrChange, FallocateMode, PAGE};
 use super::*;

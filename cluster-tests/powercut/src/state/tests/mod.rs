@@ -1,4 +1,4 @@
-//! The durability model itself, without a mount: by example, and against a naive model.
+//! Tests of the durability model without a mount: examples, and comparison with a naive model.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! What survives of names.
+//! Durability of directory entries.
 
 use super::*;
 use crate::protocol::{UnsyncedData, UnsyncedNames};
