@@ -1,4 +1,4 @@
-//! `holdfast admin`, as an operator types it.
+//! Runs `holdfast admin` the way an operator would.
 
 use std::io::Write;
 use std::path::Path;

@@ -1,6 +1,6 @@
-//! Compares what a state refers to with what lies on its backends, key by key.
+//! Compares the references in the metadata with the contents of the backends, key by key.
 //!
-//! Equal counts would not do: an orphan and a dangling reference of one size cancel each other.
+//! Comparing totals is not enough: an orphan and a dangling reference of the same size would cancel out.
 
 use std::collections::BTreeMap;
 use std::path::Path;

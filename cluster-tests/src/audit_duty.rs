@@ -1,4 +1,5 @@
-//! A test whose node has become ready ends with an [audit](crate::audit) of the backends, or says why not.
+//! Requires every test in which a node became ready to end with an [audit](crate::audit) of the backends, or to
+//! give a reason for skipping it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! What lies in the folder of an `fs` backend, seen as anybody would: by walking it.
+//! Inspects an `fs` backend from outside by walking its directory.
 
 use std::path::{Path, PathBuf};
 

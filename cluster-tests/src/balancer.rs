@@ -1,4 +1,4 @@
-//! A balancer that others wrote, on the configuration that is shipped for it.
+//! Runs a third-party load balancer with the configuration that Holdfast ships for it.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! How many faults a test makes: few in the ordinary run, as many as the environment says in a campaign.
+//! The number of faults a test injects: a few by default, or the value of an environment variable in a campaign.
 
 /// The number that a variable names, or the ordinary one.
 ///

@@ -1,4 +1,4 @@
-//! A cluster: real nodes over the same backends, each reaching each other through a link of its own.
+//! A test cluster: real nodes that share backends, with a separate link from each node to each other node.
 
 use std::fs;
 use std::net::SocketAddr;

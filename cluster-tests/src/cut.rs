@@ -1,4 +1,4 @@
-//! Which power cuts a test makes, and which of them it has made.
+//! Selects the power cuts that a test injects, and records those it has injected.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! A disk that can lose power, fill up and fail, with a node on it.
+//! A simulated disk for a node, which can lose power, fill up and fail.
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! What a failed test leaves for a second look. A campaign keeps all of it; other tests can be run again.
+//! Preserves the artifacts of a failed test. A campaign keeps all of them; other tests can be rerun.
 
 use std::fs;
 use std::path::{Path, PathBuf};

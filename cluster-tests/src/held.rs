@@ -1,4 +1,4 @@
-//! A PUT that holds its body back, and can be left alone in the middle.
+//! A PUT that withholds its body and can be abandoned midway.
 
 use bytes::Bytes;
 use http::Method;

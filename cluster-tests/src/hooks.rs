@@ -1,4 +1,4 @@
-//! The folder through which a test reaches into a debug build: failpoints, and the inventory of its state.
+//! The directory through which a test accesses the hooks of a debug build: failpoints and the state inventory.
 
 use std::path::{Path, PathBuf};
 use std::task::Poll;

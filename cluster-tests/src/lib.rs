@@ -1,30 +1,29 @@
-//! The harness of the black-box tests: real processes, real sockets, a small S3 client of its own.
+//! The black-box test harness: real processes, real sockets and a small S3 client.
 //!
-//! Lives here: starting, killing and configuring nodes; balancers in front of them; disks that lose power; links with faults;
-//! signing requests; looking at what lies on a backend; waiting for conditions; histories of what
-//! clients saw, and their judge. May not: an import of `node` or `raft`; anything that a user could
-//! not see or do, but for the [`hooks`] of debug builds.
+//! It configures, starts and kills nodes, runs load balancers, simulates disk and network faults, signs requests,
+//! inspects backends, waits for conditions, and records and checks client histories. It must not import `node` or
+//! `raft`, or do anything that a user could not, except through the [`hooks`] of debug builds.
 //!
 //! # Campaigns
 //!
-//! The ordinary run takes minutes. Longer ones are asked for by the environment:
+//! The default run takes minutes. These environment variables configure longer runs:
 //!
-//! | variable | what it means |
+//! | variable | meaning |
 //! |---|---|
-//! | `HOLDFAST_SEED` | the seed that a failed test has printed |
-//! | `HOLDFAST_BINARY` | the `holdfast` to test, instead of the one that was built beside the tests |
-//! | `HOLDFAST_REQUESTS` | requests that the campaign of all faults is to judge (`make campaign`) |
-//! | `HOLDFAST_BUDGET` | seconds that it may take to come to those, to its kills and to its power cuts |
-//! | `HOLDFAST_REPORTS` | the folder that it writes its report to, named after the seed, and where it keeps what has failed |
-//! | `HOLDFAST_POWER_POINTS` | points at which each enumeration cuts the power: a number, or `every` |
-//! | `HOLDFAST_POWER_CUTS` | random cuts under several clients |
-//! | `HOLDFAST_DISK_FAULTS` | failures of each kind of a disk under the metadata |
-//! | `HOLDFAST_KILLS` | kills of a node, of three nodes the leader, under clients whose history is judged |
-//! | `HOLDFAST_FAULTS` | faults of each other kind on three nodes: links, pauses, clocks, disks, kills of all |
-//! | `HOLDFAST_CHECKER_HISTORIES` | histories of chance for the checker of histories, right and wrong ones |
-//! | `HOLDFAST_CRASH_POINTS` | cells of the crash points: `all`, or a list such as `p5,r1:partition` |
-//! | `HOLDFAST_LANES` | clusters on which those run at once, or the kills of a campaign |
-//! | `HOLDFAST_TREE_FILES` | files of the tree that clients carry in and out |
+//! | `HOLDFAST_SEED` | random seed, as printed by a failed test |
+//! | `HOLDFAST_BINARY` | `holdfast` binary to test instead of the one built with the tests |
+//! | `HOLDFAST_REQUESTS` | number of requests that the all-faults campaign must check (`make campaign`) |
+//! | `HOLDFAST_BUDGET` | time limit in seconds for the campaign to reach its request, kill and power cut targets |
+//! | `HOLDFAST_REPORTS` | directory for the campaign report (named after its seed) and failure artifacts |
+//! | `HOLDFAST_POWER_POINTS` | power cut points tested by each enumeration: a number, or `every` |
+//! | `HOLDFAST_POWER_CUTS` | number of random power cuts under concurrent clients |
+//! | `HOLDFAST_DISK_FAULTS` | number of metadata disk failures of each kind |
+//! | `HOLDFAST_KILLS` | number of node kills (the leader, with three nodes) while client histories are recorded |
+//! | `HOLDFAST_FAULTS` | number of three-node faults of each other kind: links, pauses, clocks, disks, killing all |
+//! | `HOLDFAST_CHECKER_HISTORIES` | number of random histories, valid and invalid, used to test the checker |
+//! | `HOLDFAST_CRASH_POINTS` | crash point cases to run: `all`, or a list such as `p5,r1:partition` |
+//! | `HOLDFAST_LANES` | number of clusters that run crash points, or a campaign's kills, in parallel |
+//! | `HOLDFAST_TREE_FILES` | number of files in the tree that real clients upload and download |
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! One node: a folder, a configuration, a process.
+//! A test node: its directory, configuration and process.
 
 use std::fs;
 use std::net::SocketAddr;

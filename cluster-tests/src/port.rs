@@ -1,4 +1,4 @@
-//! Ports that stay a node's own while its process is down.
+//! Ports that stay reserved for a node while its process is down.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};

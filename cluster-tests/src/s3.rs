@@ -1,4 +1,4 @@
-//! A small S3 client: signs by header, sends, and gives back what came, whatever it was.
+//! A small S3 client that signs with the `Authorization` header and returns every response as is, including errors.
 
 use std::net::SocketAddr;
 use std::time::Duration;

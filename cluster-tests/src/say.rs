@@ -1,4 +1,4 @@
-//! Words that are for whoever runs the tests, whether they pass or not.
+//! Prints messages that bypass output capture, so they are visible for passing tests too.
 
 use std::io::Write;
 

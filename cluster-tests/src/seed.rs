@@ -1,4 +1,4 @@
-//! Randomness that can be repeated: every run prints its seed, and takes one from `HOLDFAST_SEED`.
+//! Reproducible randomness: every run prints its seed, and `HOLDFAST_SEED` sets it.
 
 /// A small deterministic generator (xorshift64*), enough to vary a test.
 #[derive(Debug, Clone)]

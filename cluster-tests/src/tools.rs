@@ -1,4 +1,4 @@
-//! Clients that others wrote, as programs: found in the tests' Python environment or on the path.
+//! Locates third-party client programs in the tests' Python environment or on `PATH`.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Waiting for a condition that another process brings about.
+//! Waits for a condition that depends on another process.
 
 use std::future::Future;
 use std::time::{Duration, Instant};

@@ -1,6 +1,5 @@
-//! The rules of the house: which crate may import which, who may use which library, and that the
-//! documents link to what exists. A rule broken here is a change of architecture, so it is changed
-//! in `docs/ARCHITECTURE.md` first.
+//! Architecture tests: which crates may depend on each other, which crates may use which libraries, and whether
+//! documentation links resolve. Changing a rule changes the architecture, so update `docs/ARCHITECTURE.md` first.
 
 #![allow(
     clippy::unwrap_used,

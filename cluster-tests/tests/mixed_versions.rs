@@ -1,5 +1,5 @@
-//! Nodes of an earlier version and of this one form one cluster: `make test-upgrade`, which builds the earlier
-//! binary and names it in `HOLDFAST_EARLIER_BINARY`.
+//! Nodes of an earlier version and of this version form one cluster. Run with `make test-upgrade`, which builds the
+//! earlier binary and passes it in `HOLDFAST_EARLIER_BINARY`.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Configurations, without those that another makes superfluous.
+//! A set of search configurations in which none dominates another.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};

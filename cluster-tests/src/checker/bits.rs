@@ -1,4 +1,4 @@
-//! A small set of small numbers.
+//! A small bit set.
 
 /// A set of numbers; those that were never put in cost nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]

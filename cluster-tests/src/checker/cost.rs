@@ -1,4 +1,4 @@
-//! What a search may cost, and what it has.
+//! Search cost limits and accounting.
 
 use std::fmt;
 

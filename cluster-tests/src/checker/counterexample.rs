@@ -1,4 +1,4 @@
-//! What a reader needs to see a violation.
+//! Counterexamples: the information needed to understand a violation.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! From a history to a verdict.
+//! Checks a history and produces the verdict.
 
 use crate::checker::counterexample::Counterexample;
 use crate::checker::search::Finding;

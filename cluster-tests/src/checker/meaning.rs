@@ -1,4 +1,4 @@
-//! What an operation and its answer say of the register.
+//! Translates an operation and its response into a precondition and an effect on the register.
 
 use crate::history::{Call, Condition, Operation, Outcome, Reply, Value};
 

@@ -1,18 +1,17 @@
-//! Judges a history: is there, for each key, one order of its operations that explains every answer and
-//! keeps to real time?
+//! The linearizability checker. For each key of a history, it looks for an order of the operations that explains
+//! every response and respects real time.
 //!
-//! The model of a key is a register that holds one value or none, with conditional writes and deletes.
-//! Keys are judged apart, since linearizability is a property of each object. [`check`] never takes
-//! silence for consent: a key whose orders are too many to try is reported as undecided, and a
-//! [`Report`] with one does not pass. What a check may cost is bounded by [`Limits`], what it has cost is
-//! counted in the report.
+//! A key is modelled as a register that holds one value or none, with conditional writes and deletes. Keys are
+//! checked independently, since linearizability is a per-object property. If a key has too many orders to try,
+//! [`check`] reports it as undecided and the [`Report`] does not pass. [`Limits`] bounds the cost of a check, and
+//! the report records the actual cost.
 //!
-//! Whether keys fit together is not judged: one LIST counts as a read of each of its keys.
+//! Consistency across keys is not checked: a LIST counts as one read of each of its keys.
 //!
-//! The search is that of Wing and Gong in the form of Lowe: it walks through the answers in the order in
-//! which they came, keeps all *configurations* (the register, and which of the open operations have taken
-//! effect) that explain the answers so far, and lets operations take effect only when an answer demands
-//! it. What makes it fast is in `search`.
+//! The algorithm is Lowe's variant of the Wing and Gong search. It processes responses in arrival order, keeps all
+//! *configurations* (the register value and the set of pending operations that have taken effect) that explain the
+//! responses so far, and applies an operation only when a response requires it. The optimizations are described in
+//! `search`.
 
 mod antichain;
 mod bits;

@@ -1,4 +1,4 @@
-//! The operations of one key, made ready for the search.
+//! The operations on one key, preprocessed for the search.
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -1,4 +1,4 @@
-//! What came out of a check.
+//! The result of a check.
 
 use std::fmt;
 use std::sync::Arc;

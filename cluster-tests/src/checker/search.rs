@@ -1,15 +1,15 @@
-//! The search for an order that explains every answer.
+//! The search for an order that explains every response.
 //!
-//! A naive search tries all orders. Five observations keep the configurations few; each of them keeps at
-//! least one that leads to an order, if there is any:
+//! A naive search tries all orders. Five pruning rules keep the number of configurations small. If a valid order
+//! exists, each rule keeps at least one configuration that leads to one:
 //!
-//! - *Late writes.* A write takes effect only when an answer demands it, its own or a later one.
-//! - *Early reads.* An answer that changes nothing is taken as soon as the register passes its test.
-//! - *One of equals.* Of open writes with the same condition and the same effect, as far as anything
-//!   tells effects apart, the one whose time is up first goes first.
-//! - *No way back.* Each value is written once, so one that a later answer still needs may not be
-//!   overwritten, and one that a conditional write has replaced is replaced by that write.
-//! - *No worse twin*, see [`Antichain`].
+//! - *Late writes.* A write takes effect only when a response requires it, either its own or a later one.
+//! - *Early reads.* A response that changes nothing is accepted as soon as the register satisfies its test.
+//! - *One of equals.* Among pending writes with the same condition and indistinguishable effects, the one with the
+//!   earliest deadline goes first.
+//! - *No way back.* Each value is written once. A value that a later response still needs must not be overwritten,
+//!   and a value that a conditional write replaced can be replaced only by that write.
+//! - *No worse twin.* Dominated configurations are dropped; see [`Antichain`].
 
 use crate::checker::antichain::{Antichain, Configuration};
 use crate::checker::bits::Bits;

@@ -1,4 +1,4 @@
-//! The smallest part of a violation that is still one.
+//! Shrinks a violation to a minimal counterexample.
 
 use crate::checker::Limits;
 use crate::checker::search::{Finding, search};

@@ -1,4 +1,4 @@
-//! The places of open operations in the sets of the search.
+//! Assigns pending operations to positions in the bit sets of the search.
 
 use crate::checker::bits::Bits;
 

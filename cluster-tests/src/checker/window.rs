@@ -1,8 +1,9 @@
-//! Parts of a key's history that can be judged alone.
+//! Windows: parts of a key's history that can be checked on their own.
 //!
-//! A part asks less than the whole, so that a violation in it is one of the whole: what took place before
-//! it may have left anything that somebody wrote, and an operation that reaches out of it may have taken
-//! effect outside. So a part asks more than any part within it, which lets bounds be searched by halves.
+//! A window imposes weaker constraints than the whole history, so a violation in the window is a violation of the
+//! history. The register may start with any value that was written, and an operation that extends beyond the window
+//! may have taken effect outside it. A window is also stricter than any window inside it, so its bounds can be
+//! found by binary search.
 
 use std::collections::BTreeSet;
 

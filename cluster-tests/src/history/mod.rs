@@ -1,8 +1,8 @@
-//! What clients asked for and what they were told, in the order in which it happened.
+//! Histories: client requests and their responses, in real-time order.
 //!
-//! A [`Recorder`] writes down each [`Operation`] when it is sent and again when its answer is there;
-//! what never gets a clear answer stays open for ever. A [`RecordingClient`] does so for an S3 client.
-//! The result is a [`History`], which [`checker`](crate::checker) judges.
+//! A [`Recorder`] records each [`Operation`] when it is sent and again when its response arrives. An operation
+//! without a definite response stays pending forever. A [`RecordingClient`] does this for an S3 client. The result
+//! is a [`History`], which the [`checker`](crate::checker) verifies.
 
 pub mod chance;
 mod client;

@@ -1,4 +1,4 @@
-//! One request of a client and what became of it.
+//! One client request and its outcome.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A whole history.
+//! A complete recorded history.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Writes down what clients do while they do it.
+//! Records client operations as they happen.
 
 use std::collections::BTreeSet;
 use std::ops::{AddAssign, Range};

@@ -1,4 +1,4 @@
-//! The name of what one write wrote.
+//! The identifier of the value written by one write.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! What a link has done.
+//! Traffic and fault counters of a link.
 
 use crate::proxy::Direction;
 

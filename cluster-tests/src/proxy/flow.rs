@@ -1,4 +1,4 @@
-//! How a link treats what flows one way.
+//! The fault mode of one direction of a link.
 
 use std::num::NonZeroU64;
 use std::time::Duration;

@@ -1,9 +1,9 @@
-//! TCP links between processes, with faults at will.
+//! TCP proxies between processes, with fault injection.
 //!
-//! A [`Link`] listens on a port of its own and passes on to a target what it is sent, both ways. While
-//! connections are open it can be cut, both ways or one, slowed, reset, turned into a black hole, and
-//! healed. Its [`Counters`] tell what passed and which fault has really acted on something; a test waits
-//! on them instead of sleeping. A [`Mesh`] holds the links between the nodes of a cluster.
+//! A [`Link`] listens on its own port and forwards traffic to and from a target. While connections are open it can
+//! be cut in one or both directions, slowed, reset, turned into a black hole and healed. Its [`Counters`] show what
+//! was forwarded and which faults took effect; tests wait on them instead of sleeping. A [`Mesh`] holds the links
+//! between the nodes of a cluster.
 
 mod connection;
 mod counters;

@@ -1,4 +1,4 @@
-//! One way of one connection.
+//! Forwards one direction of one connection.
 
 use std::collections::VecDeque;
 use std::io::ErrorKind;

@@ -1,5 +1,4 @@
-//! Pages that the clients have left: judged one after the other, so that a long run needs no more memory than
-//! a short one.
+//! Checks finished pages of the history one at a time, so that memory use does not grow with the length of a run.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Clients of each node, all at work on the same page.
+//! Concurrent clients on every node, all using the same page of keys.
 
 use std::panic::resume_unwind;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What has struck a cluster, and how long it took to recover.
+//! Records the injected faults and the recovery times.
 
 use std::collections::BTreeMap;
 use std::fmt;

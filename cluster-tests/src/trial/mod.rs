@@ -1,10 +1,9 @@
-//! A cluster under faults, and clients of each node whose answers are judged.
+//! Runs a cluster under faults and checks the responses seen by the clients of each node.
 //!
-//! A [`Trial`] is what the tests of faults share: it lets clients work, strikes, waits until what must be
-//! so again is so again, and in the end judges what was seen and compares the nodes' states with each other
-//! and with the backend. [`Crowd`] are the clients; they work on one [`Page`] at a time, so that a long run
-//! can be judged piece by piece, by an [`Archive`]. [`Faults`] counts what has struck: a fault that did not happen is a failure
-//! of its test.
+//! A [`Trial`] is the common driver of the fault tests. It runs clients, injects faults and waits for recovery. At
+//! the end it checks the history and compares the nodes' states with each other and with the backend. The clients
+//! ([`Crowd`]) work on one [`Page`] of keys at a time, so that an [`Archive`] can check a long run incrementally.
+//! [`Faults`] counts the injected faults; a test fails if its fault never happened.
 
 mod archive;
 mod crowd;

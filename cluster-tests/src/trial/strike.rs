@@ -1,5 +1,4 @@
-//! The faults that more than one test and the campaigns strike with. Each returns when the cluster is whole
-//! again.
+//! Fault injections shared by several tests and the campaigns. Each returns once the cluster has recovered.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What the acknowledged requests have made of a bucket.
+//! The expected contents of a bucket, given the acknowledged requests.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,8 +1,8 @@
-//! A workload of single steps, each acknowledged or open, and what a client may find afterwards.
+//! A sequential workload whose steps are either acknowledged or pending, and the states allowed afterwards.
 //!
-//! [`Step`] is one request, [`Contents`] what the acknowledged ones have made of a bucket, [`Shown`] what
-//! the bucket shows. After a crash a bucket shows the contents before the open step or those after it, and
-//! nothing else. [`Writer`] is one of several clients, each with keys of its own.
+//! A [`Step`] is one request, [`Contents`] is the expected result of the acknowledged steps, and [`Shown`] is what
+//! the bucket actually contains. After a crash, the bucket must match the contents either before or after the
+//! pending step. A [`Writer`] is one of several clients, each with its own keys.
 
 mod contents;
 mod run;

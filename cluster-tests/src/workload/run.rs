@@ -1,4 +1,4 @@
-//! Running a workload until it ends or the power does.
+//! Runs a workload until it finishes or power is lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a bucket shows to whoever looks.
+//! The contents of a bucket as observed by a client.
 
 use std::collections::BTreeMap;
 

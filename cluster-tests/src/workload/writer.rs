@@ -1,4 +1,4 @@
-//! A client that writes and deletes keys of its own until it gets no clear answer.
+//! A client that writes and deletes its own keys until a request has an indeterminate outcome.
 
 use std::collections::BTreeMap;
 

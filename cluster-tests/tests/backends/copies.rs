@@ -1,4 +1,5 @@
-//! Copies on real processes: an outage that no client notices and every node learns of, starts during one, reloads.
+//! Replication on real processes: a backend outage is invisible to clients and reported to every node, nodes start
+//! during an outage, and a reload changes the replication factor.
 
 use std::time::Duration;
 

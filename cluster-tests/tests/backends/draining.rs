@@ -1,4 +1,4 @@
-//! Backends come and go while the cluster serves.
+//! Adding and draining backends while the cluster serves requests.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Jobs are seen and steered through any node, and a change of leader loses neither a pause nor garbage.
+//! Jobs can be inspected and controlled through any node. A leader change loses neither a job's pause nor pending
+//! garbage.
 
 use std::time::Duration;
 

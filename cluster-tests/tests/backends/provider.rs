@@ -1,4 +1,4 @@
-//! A bucket at a provider holds objects, under its prefix and with the key of the node's own file.
+//! An S3 backend stores objects under its prefix, using the key from the node's own configuration file.
 
 use cluster_tests::{Cluster, Store, backend};
 use cluster_tests_provider::SECRET_KEY;

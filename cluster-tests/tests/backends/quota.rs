@@ -1,4 +1,4 @@
-//! A quota is never overshot, whoever writes and whoever dies, and can be filled through any node.
+//! A quota is never exceeded, even with concurrent writers and node failures, and can be filled through any node.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

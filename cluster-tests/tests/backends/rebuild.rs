@@ -1,4 +1,4 @@
-//! The backends and the master key are enough: three nodes are wiped, and the cluster comes back.
+//! Rebuilds a cluster from only the backends and the master key, after all three nodes are wiped.
 
 use std::collections::BTreeMap;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Copies follow the backends as these go and return, whoever leads.
+//! Replicas are repaired as backends fail and return, whichever node is the leader.
 
 use std::time::Duration;
 

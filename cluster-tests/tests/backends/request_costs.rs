@@ -1,4 +1,5 @@
-//! Requests are money: what reaches the providers is what `docs/reference/request-costs.md` says, and nothing else.
+//! Providers charge per request, so they must receive exactly the requests listed in
+//! `docs/reference/request-costs.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

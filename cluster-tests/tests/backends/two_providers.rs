@@ -1,6 +1,6 @@
-//! Two providers under three nodes, through all that may happen to them, while clients go on.
+//! Three nodes over two providers, with clients running through everything that can happen to the providers.
 //!
-//! The second one is `s3s-fs` too, unless `HOLDFAST_SECOND_PROVIDER` names another: `ADDRESS BUCKET ACCESS_KEY SECRET`.
+//! Both are `s3s-fs`, unless `HOLDFAST_SECOND_PROVIDER` names another as `ADDRESS BUCKET ACCESS_KEY SECRET`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! One cluster of a campaign, struck until the campaign has what it wants of its nemesis.
+//! One cluster of a campaign. Its nemesis injects faults until the campaign's target is reached.
 
 use std::sync::Arc;
 

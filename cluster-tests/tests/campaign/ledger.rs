@@ -1,4 +1,4 @@
-//! What the clusters of a campaign have come to together, and the report of it.
+//! The combined totals of a campaign's clusters, and the campaign report.
 
 use std::fs;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,4 @@
-//! Three judges, one verdict: the checker, the plain search through all orders, and stateright.
+//! The checker, a brute-force search and stateright must reach the same verdict.
 
 use cluster_tests::Rng;
 use cluster_tests::checker::Verdict;

@@ -1,4 +1,4 @@
-//! The plainest judge: tries all orders. For few operations only.
+//! A brute-force checker that tries all orders. Suitable only for short histories.
 
 use cluster_tests::history::{Operation, Outcome, Reply};
 

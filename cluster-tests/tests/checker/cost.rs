@@ -1,5 +1,5 @@
-//! What a check costs: long histories and wide ones stay cheap, and what does not is reported as
-//! undecided. Cost is counted in configurations, so that a slow machine changes nothing.
+//! The cost of a check: long and highly concurrent histories stay cheap, and a history that is too expensive is
+//! reported as undecided. Cost is counted in configurations, so it is independent of machine speed.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -1,4 +1,4 @@
-//! What follows from single answers of a history, without any search: the proofs of planted violations.
+//! Facts that follow from individual responses without a search. They prove that an injected violation is real.
 
 use cluster_tests::history::{Call, Condition, Moment, Operation, Outcome, Reply, Value};
 

@@ -1,4 +1,4 @@
-//! What is right is accepted, and what is wrong is found.
+//! The checker accepts valid histories and rejects mutated ones.
 
 use cluster_tests::Rng;
 use cluster_tests::checker::{Limits, Verdict, check};

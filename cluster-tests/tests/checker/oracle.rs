@@ -1,4 +1,4 @@
-//! A judge that others wrote: the linearizability tester of stateright. It knows no short cuts either.
+//! A third-party oracle: the linearizability tester of stateright, which also searches without pruning.
 
 use cluster_tests::history::{Call, Condition, Operation, Reply};
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};

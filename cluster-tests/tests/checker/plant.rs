@@ -1,5 +1,5 @@
-//! Violations planted into histories that have an order. Each kind comes with its proof: what it changes
-//! contradicts answers that [`evidence`](crate::evidence) finds in the history, whatever the rest says.
+//! Injects violations into linearizable histories. Each kind of mutation is provably a violation: it contradicts
+//! responses that [`evidence`](crate::evidence) finds in the history, regardless of the other operations.
 
 #![allow(
     clippy::ptr_arg,

@@ -1,4 +1,4 @@
-//! What a key does, as a program: the tests' own word on it, apart from the checker's.
+//! An executable model of one key, independent of the checker's model.
 
 use cluster_tests::history::{Call, Condition, Reply, Value};
 

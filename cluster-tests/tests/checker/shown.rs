@@ -1,4 +1,4 @@
-//! What is shown of a violation: the few operations that make it, in a long history.
+//! A violation in a long history is reported as the few operations that cause it.
 
 use cluster_tests::Rng;
 use cluster_tests::checker::{Counterexample, Limits, check};

@@ -1,5 +1,5 @@
-//! Histories that are right by making: clients in virtual time against registers that serve one request
-//! at a time, somewhere between the request and its answer, if there is one.
+//! Generates histories that are linearizable by construction. Clients run in virtual time against registers that
+//! apply one request at a time, at some point between the request and its response (if any).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};

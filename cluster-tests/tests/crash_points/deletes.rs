@@ -1,4 +1,4 @@
-//! Points of a DELETE, and of the collection of what died.
+//! Crash points in DELETE and in garbage collection.
 
 use crate::providers::{ALL, Calls, Fault};
 use crate::request::Request;

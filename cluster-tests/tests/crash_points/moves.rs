@@ -1,4 +1,4 @@
-//! Points of repair and drain.
+//! Crash points in repair and drain.
 
 use cluster_tests::hooks::Held;
 use cluster_tests::wait;

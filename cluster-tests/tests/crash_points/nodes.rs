@@ -1,4 +1,4 @@
-//! Points of a node's own life: its start, its log, its snapshots, its membership.
+//! Crash points in a node's startup, log, snapshots and membership changes.
 
 use std::convert::Infallible;
 

@@ -1,4 +1,4 @@
-//! Three S3 providers, each behind a proxy that misbehaves as told.
+//! Three S3 providers, each behind a fault-injecting proxy.
 
 use std::error::Error;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Points of a PUT.
+//! Crash points in PUT.
 
 use bytes::Bytes;
 use cluster_tests::held::HeldPut;

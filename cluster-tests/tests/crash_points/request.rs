@@ -1,4 +1,4 @@
-//! A request as a value, so that it can be sent again.
+//! A stored request that can be resent.
 
 use bytes::Bytes;
 use cluster_tests::{Answer, Client};

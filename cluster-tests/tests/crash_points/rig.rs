@@ -1,4 +1,5 @@
-//! A cluster over three providers, what its keys may hold, and the verdict after each cell.
+//! The crash point fixture: a cluster over three providers, the values allowed for each key, and the checks run
+//! after each cell (one crash point in one fault mode).
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

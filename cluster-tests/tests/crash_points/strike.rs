@@ -1,4 +1,4 @@
-//! The five modes: what strikes while a task is held, how it is seen to have struck, and how it ends.
+//! The five fault modes: how each is injected while a task is paused, confirmed and healed.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The points, each with its scenario and the cluster that this needs.
+//! The table of crash points, each with its scenario and the cluster it needs.
 
 use std::pin::Pin;
 

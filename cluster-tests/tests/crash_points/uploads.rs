@@ -1,4 +1,4 @@
-//! Points of a multipart upload. Objects are made of one part, since only the last one may be small.
+//! Crash points in multipart uploads. Objects have a single part, since only the last part may be small.
 
 use bytes::Bytes;
 use cluster_tests::s3::etag_of;

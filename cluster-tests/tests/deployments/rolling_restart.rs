@@ -1,5 +1,4 @@
-//! One node after the other is restarted behind a balancer, and no client notices: not one that never tries
-//! again.
+//! A rolling restart behind a load balancer is invisible to clients, even to those that never retry.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

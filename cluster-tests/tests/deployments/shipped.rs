@@ -1,4 +1,4 @@
-//! What `deploy/` ships works: three nodes run on its configurations, with only addresses and folders changed.
+//! Three nodes run on the configurations shipped in `deploy/`, with only addresses and directories changed.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

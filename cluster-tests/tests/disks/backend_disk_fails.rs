@@ -1,5 +1,5 @@
-//! A full or failing disk under the backend: writes are answered with 503 and leave no trace, everything
-//! else is served, and writes go on once the disk is well again.
+//! A full or failing backend disk: writes get 503 and leave nothing behind, other requests are served, and writes
+//! resume once the disk recovers.
 
 use cluster_tests::{Disk, Node, NodeConfig, Rng};
 use cluster_tests_powercut::{Effect, Fault, FaultError, OpClass};

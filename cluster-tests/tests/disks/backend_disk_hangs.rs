@@ -1,5 +1,5 @@
-//! A disk under the backend that hangs: what needs no byte of it is served as if it did not, and what
-//! does is refused at once instead of joining a queue that does not move.
+//! A hung backend disk: requests that do not need the disk are served normally, and the others are rejected
+//! immediately instead of queueing.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
-//! A disk under the backend that is slow: a long body is on it by the time its last byte has come, so
-//! that the end of an upload takes no longer for a long one than for a short one.
+//! A slow backend disk: a large body is already on disk when its last byte arrives, so finishing a large upload
+//! takes no longer than finishing a small one.
 
 use cluster_tests::{Disk, Node, NodeConfig, Rng};
 use cluster_tests_powercut::{Effect, Fault, FaultError, OpClass};

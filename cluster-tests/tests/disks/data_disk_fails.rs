@@ -1,5 +1,5 @@
-//! A full or failing disk under the metadata: the process says why and ends, it never goes on after a
-//! failed sync, and once the disk is well again the node has everything that it had acknowledged.
+//! A full or failing metadata disk: the process reports the cause and exits, and never continues after a failed
+//! sync. Once the disk recovers, the node has every write it acknowledged.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Power loss under several clients: what was acknowledged is there after the machine lost power at any
-//! moment, and each of the syncs that this rests on is shown to be needed by taking it away.
+//! Power loss at random moments under concurrent clients: acknowledged writes survive. Each sync that this depends
+//! on is shown to be necessary by disabling it.
 
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
-//! Power loss at every sync boundary of a short workload, before and after it: what was acknowledged is
-//! there byte for byte, what was not is there wholly or not at all, and once the jobs have settled the
-//! backend holds exactly what the state counts.
+//! Power loss before and after every sync boundary of a short workload. Acknowledged writes survive byte for byte,
+//! and unacknowledged writes are atomic. Once the background jobs settle, the backend matches the metadata exactly.
 
 use std::sync::Arc;
 

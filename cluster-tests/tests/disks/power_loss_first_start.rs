@@ -1,5 +1,5 @@
-//! Power loss during the very first start, at every sync boundary of it: the next start completes what
-//! was begun, and what is then acknowledged is as safe as anywhere. There is never half a cluster.
+//! Power loss at every sync boundary of the first start. The next start completes the initialization, and writes
+//! acknowledged afterwards are fully durable. A cluster is never left half initialized.
 
 use std::sync::Arc;
 use std::time::Duration;

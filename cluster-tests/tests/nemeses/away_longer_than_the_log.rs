@@ -1,4 +1,4 @@
-//! A node was away for longer than the log reaches back.
+//! A node returns after the log entries it needs have been purged.
 
 use cluster_tests::trial::{APPLIED, SNAPSHOTS_INSTALLED};
 use cluster_tests::{Cluster, Trial};

@@ -1,4 +1,4 @@
-//! Wall clocks jump: the time that the cluster keeps follows the majority of them, and writes go on (C6).
+//! Wall clocks jump: cluster time follows the majority of the clocks, and writes continue.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};

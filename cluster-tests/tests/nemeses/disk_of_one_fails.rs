@@ -1,5 +1,5 @@
-//! The disk under the metadata of one node fails or is full, while it leads and while it follows: that node ends, the
-//! others go on, and a supervisor that starts it again and again brings it back as soon as its disk is well.
+//! The metadata disk of one node fails or fills up, on the leader and on a follower. That node exits and the others
+//! continue. A supervisor keeps restarting it, so it rejoins as soon as its disk recovers.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Followers are killed: nobody but their own clients notices.
+//! Followers are killed: only their own clients are affected.
 
 use cluster_tests::Trial;
 use cluster_tests::history::Outcome;

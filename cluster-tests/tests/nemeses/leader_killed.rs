@@ -1,4 +1,4 @@
-//! The leader is killed again and again.
+//! The leader is killed repeatedly.
 
 use std::time::Duration;
 

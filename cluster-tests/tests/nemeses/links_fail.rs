@@ -1,4 +1,4 @@
-//! Links between nodes are cut, both ways or one way, and slow.
+//! Links between nodes are slowed, or cut in one or both directions.
 
 use std::num::NonZeroU64;
 use std::time::Duration;

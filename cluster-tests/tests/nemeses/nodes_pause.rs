@@ -1,4 +1,4 @@
-//! Nodes that stand still and go on without knowing it, and nodes that are back before anybody misses them.
+//! Nodes are paused and resume unaware of the pause, or return before their absence is detected.
 
 use cluster_tests::Trial;
 use cluster_tests::trial::strike::{LEADER_PAUSED, RESTARTED};

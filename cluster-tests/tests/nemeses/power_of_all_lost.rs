@@ -1,4 +1,4 @@
-//! The power of all nodes and of their backend goes off at once, and what was not synced is gone.
+//! All nodes and their backend lose power at once, and unsynced data is lost.
 
 use cluster_tests::trial::strike::POWER_CUT;
 use cluster_tests::{Cluster, Disk, Trial, budget, cut};

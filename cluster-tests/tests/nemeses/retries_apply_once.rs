@@ -1,9 +1,9 @@
-//! A command whose answer was lost is sent again, and happens once (C4). Each story loses the answer on its way
-//! from the leader to the node that the client has asked, and lets another leader take the repetition.
+//! A command that is retried after a lost response is applied exactly once. Each case drops the response between
+//! the leader and the node that received the client's request, then lets a new leader handle the retry.
 //!
-//! The answer must be lost and the read barrier before it not: so all that flows that way is late, and once the
-//! command is seen to have happened, what is on its way is lost. On a busy machine that comes too late at
-//! times; then the story is told again.
+//! The response must be lost, but the read barrier before it must succeed. The test therefore delays all traffic in
+//! that direction, and drops whatever is in flight once it sees that the command was applied. On a busy machine the
+//! drop sometimes comes too late, and the case is run again.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! The worst case for the consensus library: a short log, snapshots all the time, and a follower that is torn out
-//! of its work, stands still until the log no longer holds what it lacks, and takes a snapshot while it still has
-//! entries to apply, with fewer processors than nodes. It has a known panic there (openraft #2116). A process may
-//! end by that; a supervisor starts it again, and the cluster goes on.
+//! The worst case for the consensus library: a short log, constant snapshots, and fewer CPUs than nodes. A follower
+//! is paused mid-work until the entries it lacks are purged, then receives a snapshot while it still has entries to
+//! apply. openraft has a known panic when a snapshot, a purge and an apply coincide. The process may exit because
+//! of it; a supervisor restarts it and the cluster continues.
 
 use std::process::ExitStatus;
 use std::time::Duration;

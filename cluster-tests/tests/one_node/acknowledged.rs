@@ -1,5 +1,5 @@
-//! What one node promises: what was acknowledged is there, byte for byte, whatever happened to the
-//! process, and the backend holds nothing that no row refers to.
+//! Single-node durability: acknowledged writes survive byte for byte whatever happens to the process, and the
+//! backend holds no unreferenced data.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What a node promises of the backends that its file names and cannot use (M2, C2), and of those that
-//! hold objects and that it does not name (C7).
+//! How a node handles configured backends that are unusable, and backends that hold objects but are missing from
+//! its configuration file.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,5 @@
-//! What switching encryption on and off promises: nothing that was encrypted is lost by it, nothing that was
-//! promised to be encrypted is stored in clear, what is shown of an object is what it is, and a node that
-//! lacks a key in use is not ready (H9).
+//! Switching encryption on and off: encrypted objects stay readable, data that should be encrypted is never stored
+//! in plaintext, objects report their actual encryption, and a node that lacks a key in use is not ready.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What a node promises to those who may not, do not wait, or ask for order.
+//! S3 front end behaviour: permission to delete buckets, the order of listed uploads, and clients that send the
+//! whole body before reading the response.
 
 use std::time::Duration;
 

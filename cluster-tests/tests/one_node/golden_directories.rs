@@ -1,8 +1,9 @@
-//! Data directories that earlier releases wrote are opened by this one, and hold what they held.
+//! Data directories written by earlier releases open in this release with their contents intact.
 //!
-//! `cluster-tests/golden/*.tar.gz` are never changed, only added to: `UPDATE_GOLDEN=name cargo test --test
-//! one_node golden_directories` writes a new one with the present binary. Each holds a node's data directory as a
-//! kill left it, its backend, its master key, and `contents`: what a client saw there.
+//! Add to `cluster-tests/golden/*.tar.gz`, but never change an existing archive.
+//! `UPDATE_GOLDEN=name cargo test --test one_node golden_directories` writes a new one with the current binary.
+//! Each holds a node's data directory after a kill, its backend, its master key, and `contents`, the objects that a
+//! client saw.
 
 use std::fmt::Write as _;
 use std::fs;

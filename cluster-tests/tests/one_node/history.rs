@@ -1,6 +1,6 @@
-//! What clients of one node see fits one order, key by key, though the node dies under them: writes with
-//! and without conditions, deletes and reads of a few keys by many clients at once, the process killed
-//! with -9 among them or all connections reset, and every answer judged in the end.
+//! A single node is linearizable per key across crashes. Many clients run conditional and unconditional writes,
+//! deletes and reads on a few keys while the process is killed with SIGKILL or all connections are reset. The
+//! history is checked at the end.
 
 use std::sync::Arc;
 use std::time::Duration;

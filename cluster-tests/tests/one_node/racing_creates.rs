@@ -1,5 +1,5 @@
-//! Of many writes that race to create one key exactly one wins, and of the others nothing stays; and a
-//! write whose client goes away leaves nothing behind, wherever it was by then.
+//! When many writes race to create one key, exactly one wins and the others leave nothing behind. A write whose
+//! client disconnects also leaves nothing behind, however far it got.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What the shell of a node promises to whoever runs it: reloads, who may do what, metrics.
+//! Operator-facing behaviour of a node: configuration reloads, permissions and metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! A link to a target that sends back what it gets.
+//! Test fixture: a link to an echo server.
 
 use cluster_tests::proxy::Link;
 use tokio::io::AsyncWriteExt;

@@ -1,4 +1,4 @@
-//! Ends in order and resets, of the sides and of the link.
+//! Orderly closes and resets, by either endpoint or by the link.
 
 use cluster_tests::port::Port;
 use cluster_tests::proxy::{Direction, Flow, Link};

@@ -1,5 +1,5 @@
-//! `holdfast admin` against real nodes: what an operator sees, what a script relies on, and that neither ever
-//! sees a secret.
+//! `holdfast admin` against real nodes: the output for operators, the output that scripts rely on, and that neither
+//! contains a secret.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! All three nodes restarted at once, as a careless upgrade does it: the cluster writes again soon.
+//! All three nodes restart at once, as in a careless upgrade, and the cluster soon accepts writes again.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! The first writes into new buckets, through all nodes at once: each bucket gets one key, and nobody is refused
-//! because another node was quicker to write it down.
+//! Concurrent first writes to new buckets through all nodes: each bucket gets exactly one key, and no write fails
+//! because another node stored the key first.
 
 use cluster_tests::Cluster;
 use tokio::task::JoinSet;

@@ -1,9 +1,9 @@
-//! Clusters that earlier releases wrote are opened by this one, and hold what they held.
+//! Clusters written by earlier releases open in this release with their contents intact.
 //!
-//! `cluster-tests/golden/clusters/*.tar.gz` are never changed, only added to: `UPDATE_GOLDEN=name cargo test --package
-//! cluster-tests --test three_nodes golden_clusters` writes two new ones with the present binary. Each holds the data directories
-//! of three nodes as a kill of all has left them, their backend, and the two secrets that they share. Certificates end
-//! after a year, so those are made anew.
+//! Add to `cluster-tests/golden/clusters/*.tar.gz`, but never change an existing archive.
+//! `UPDATE_GOLDEN=name cargo test --package cluster-tests --test three_nodes golden_clusters` writes two new ones
+//! with the current binary. Each holds the data directories of three nodes after all were killed, their backend,
+//! and their two shared secrets. Certificates expire after a year, so the test generates new ones.
 
 use std::fs;
 use std::path::{Path, PathBuf};

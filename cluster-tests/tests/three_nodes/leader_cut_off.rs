@@ -1,4 +1,4 @@
-//! A leader that loses the others under load: whoever waits at it is told to come again, and soon.
+//! A leader is partitioned from its followers under load: pending writes promptly get 503 with `Retry-After`.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! A cluster changes its nodes and nobody notices: it grows, replaces the dead, lets the leader go, and what
-//! clients see meanwhile fits one order. Whoever does not belong to it is told why.
+//! Membership changes are invisible to clients: the history stays linearizable while the cluster grows, replaces
+//! dead nodes and removes its leader. A node that is not a member is told why it is rejected.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
-//! A cluster that was lost goes on from one node that is left, or from a backup: what that knows is there, byte for
-//! byte, nodes of the earlier life do no harm when they come back, and what only these knew is kept until an operator
-//! gives it up.
+//! A lost cluster starts a new incarnation from one surviving node or from a backup. Everything known to that
+//! source is intact, returning nodes of the old incarnation do no harm, and data known only to them is kept until
+//! an operator discards it.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! A node that is down holds up nobody: not even what all nodes have to agree to.
+//! A node that is down blocks nothing, not even steps that need the agreement of all nodes.
 
 use cluster_tests::Cluster;
 

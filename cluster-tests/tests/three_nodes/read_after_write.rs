@@ -1,5 +1,5 @@
-//! Three nodes are one: what was acknowledged through one is read through every other, and conditions hold
-//! across all of them. What holds while nodes die and links break is tested in `nemeses`.
+//! A write acknowledged by one node is visible through every other node, and conditional requests hold across
+//! nodes. Consistency under node and link failures is tested in `nemeses`.
 
 use cluster_tests::Cluster;
 use cluster_tests::held::HeldPut;

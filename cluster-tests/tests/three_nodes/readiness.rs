@@ -1,4 +1,4 @@
-//! A node is ready while it can answer reads, and says so to balancers when it cannot.
+//! A node is ready while it can serve reads, and reports to load balancers when it cannot.
 
 use std::time::{Duration, Instant};
 
