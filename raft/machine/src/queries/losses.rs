@@ -1,14 +1,14 @@
-//! Which objects and uploads lack bytes, or would without some backends.
+//! Finds the objects and uploads that have lost data, or would lose it without some backends.
 //!
-//! A blob does not know who refers to it, so this is the one query that reads more than it returns: it walks over all
-//! versions and uploads, a bounded stretch per page.
+//! A blob has no back reference to its objects, so this query walks all versions and uploads, a bounded number of rows
+//! per page.
 
 use bytes::Bytes;
-use raft_types::keys::{CurrentKey, KeyRange, RowKey, UploadKey, VersionKey};
+use raft_types::keys::{BucketKey, KeyRange, Table, TableKey, UploadKey, VersionKey};
 use raft_types::records::{Content, ObjectRecord, ReplicaState, VersionEntry, VersionName};
 use raft_types::{BackendId, BlobId, BucketId, ObjectKey, UploadId, limits};
 
-use super::{blob, list_parts, resolve};
+use super::{VersionListEntry, VersionStart, VersionsQuery, blob, list_parts, list_versions, resolve};
 use crate::fault::Fault;
 use crate::port::ReadTables;
 use crate::rows;
@@ -56,53 +56,90 @@ pub fn losses(
     let mut walk = Walk {
         tables,
         gone,
-        from,
         budget: budget.max(1),
         page: LossPage::default(),
     };
-    // In the order in which writes move content between two pages: an upload is completed, an object is overwritten.
-    // So it may be met twice, but does not slip behind the walk. Only a delete by version id, which no surface offers,
-    // moves content the other way.
-    walk.table(|walk, key: UploadKey, _| walk.upload(key))?;
-    walk.table(|walk, key: CurrentKey, object| walk.object(key.bucket, key.key, &object))?;
-    walk.table(|walk, key: VersionKey, entry| match entry {
-        VersionEntry::Object(object) => walk.object(key.bucket, key.key, &object),
-        VersionEntry::DeleteMarker(_) => Ok(()),
-    })?;
+    // Uploads come first, because completing one moves its content to a version. Versions are walked by key and id,
+    // which stay the same when an overwrite or a delete by id moves a version between `current` and `versions`.
+    let uploads = KeyRange::of_table(Table::Uploads);
+    if from.is_empty() || (&uploads.lower[..]..&uploads.upper[..]).contains(&from) {
+        walk.uploads(from.max(&uploads.lower[..]))?;
+    }
+    if walk.page.next.is_none() {
+        walk.versions(VersionKey::parse(from).ok())?;
+    }
     Ok(walk.page)
 }
+
+/// Versions read at a time.
+const STEP: usize = 256;
 
 struct Walk<'a, T> {
     tables: &'a T,
     gone: &'a [BackendId],
-    /// The row to go on with, whose key names its table too. Empty once that table is reached.
-    from: &'a [u8],
     budget: usize,
     page: LossPage,
 }
 
 impl<T: ReadTables> Walk<'_, T> {
-    fn table<K: RowKey>(
-        &mut self,
-        visit: impl Fn(&mut Self, K, K::Record) -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
-        let range = KeyRange::of_table(K::TABLE);
-        let is_reached = self.from.is_empty() || (&range.lower[..]..&range.upper[..]).contains(&self.from);
-        if self.page.next.is_some() || !is_reached {
-            return Ok(());
-        }
-        let mut rows = rows::scan::<_, K>(self.tables, &range)?;
-        rows.seek(self.from.max(&range.lower[..]))?;
-        self.from = &[];
-        while let Some((key, record)) = rows.take()? {
+    fn uploads(&mut self, from: &[u8]) -> Result<(), Fault> {
+        let mut rows = rows::scan::<_, UploadKey>(self.tables, &KeyRange::of_table(Table::Uploads))?;
+        rows.seek(from)?;
+        while let Some((key, _)) = rows.take()? {
             if self.budget == 0 {
                 self.page.next = Some(key.to_bytes());
                 break;
             }
             self.budget -= 1;
-            visit(self, key, record)?;
+            self.upload(key)?;
         }
         Ok(())
+    }
+
+    fn versions(&mut self, mut after: Option<VersionKey>) -> Result<(), Fault> {
+        let mut buckets = rows::scan::<_, BucketKey>(self.tables, &KeyRange::of_table(Table::Buckets))?;
+        if let Some(VersionKey { bucket, .. }) = after {
+            buckets.seek(&BucketKey { bucket }.to_bytes())?;
+        }
+        while self.page.next.is_none()
+            && let Some((BucketKey { bucket }, _)) = buckets.take()?
+        {
+            let start = match after.take().filter(|after| after.bucket == bucket) {
+                Some(after) => VersionStart::AfterVersion(after.key, VersionName::Id(after.version)),
+                None => VersionStart::Beginning,
+            };
+            self.bucket(bucket, start)?;
+        }
+        Ok(())
+    }
+
+    fn bucket(&mut self, bucket: BucketId, start: VersionStart) -> Result<(), Fault> {
+        let mut query = VersionsQuery {
+            bucket,
+            prefix: Bytes::new(),
+            delimiter: Bytes::new(),
+            start,
+            limit: STEP,
+        };
+        loop {
+            let page = list_versions(self.tables, &query)?;
+            for listed in page.entries {
+                let VersionListEntry::Version { key, entry, .. } = listed else {
+                    continue;
+                };
+                self.budget = self.budget.saturating_sub(1);
+                if let VersionEntry::Object(object) = &entry {
+                    self.object(bucket, key.clone(), object)?;
+                }
+                if self.budget == 0 {
+                    let version = entry.version();
+                    self.page.next = Some(VersionKey { bucket, key, version }.to_bytes());
+                    return Ok(());
+                }
+            }
+            let Some(next) = page.next else { return Ok(()) };
+            query.start = next;
+        }
     }
 
     fn object(&mut self, bucket: BucketId, key: ObjectKey, object: &ObjectRecord) -> Result<(), Fault> {

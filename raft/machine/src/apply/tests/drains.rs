@@ -4,7 +4,7 @@ use bytes::Bytes;
 use raft_types::commands::{
     AbandonReplicas, AddReplica, Command, DrainBackend, MarkSuspect, SetBackendState,
 };
-use raft_types::records::{BackendState, DrainGoal, Versioning, WorkKind};
+use raft_types::records::{BackendState, DrainGoal, VersionName, Versioning, WorkKind};
 use raft_types::{BackendId, BlobId, Rejection};
 
 use super::fixture::{Machine, key, replica, written_of};
@@ -179,4 +179,25 @@ fn an_upload_that_is_completed_between_two_pages_is_among_the_losses() {
         .map(|loss| loss.key)
         .collect();
     assert_eq!(found, ["completed", "object"].map(key));
+}
+
+#[test]
+fn a_version_promoted_between_two_pages_is_among_the_losses() {
+    for budget in 1..8 {
+        let mut machine = Machine::with_versioning(Versioning::Enabled);
+        put_on(&mut machine, "a", &[1]);
+        put_on(&mut machine, "a", &[2]);
+        put_on(&mut machine, "b", &[2]);
+        put_on(&mut machine, "c", &[2]);
+        let mut page = queries::losses(&machine.tables, &[ONE], &[], budget).unwrap();
+        let current = machine.current("a").unwrap().version;
+        machine.delete("a", Some(VersionName::Id(current)));
+        let rest = queries::losses(&machine.tables, &[ONE], &page.next.unwrap(), 100).unwrap();
+        page.losses.extend(rest.losses);
+        assert_eq!(
+            page.losses.into_iter().map(|loss| loss.key).collect::<Vec<_>>(),
+            [key("a")],
+            "{budget}"
+        );
+    }
 }
