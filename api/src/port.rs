@@ -24,14 +24,17 @@ mod body;
 mod bucket;
 mod checksum;
 mod conditions;
+mod copy;
 mod error;
 mod identity;
 mod list;
 mod multipart;
 mod name;
 mod object;
+mod operation;
+mod versions;
 
-use std::future::Future;
+use std::future::{Future, ready};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -41,8 +44,9 @@ pub use body::{BodyError, Digests, VerifiedBody};
 pub use bucket::{BucketInfo, BucketList, CreateBucket, ListBuckets};
 pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumType, ObjectChecksum};
 pub use conditions::{ETagMatch, ReadConditions, ReadVerdict, WriteConditions};
+pub use copy::{Copied, CopyObject, CopyPart, CopySource};
 pub use error::{Condition, Error};
-pub use identity::{Caller, Credential, Operation, Owner, RequestId, RequestInfo, SecretKey};
+pub use identity::{Caller, Credential, Owner, RequestId, RequestInfo, SecretKey};
 pub use list::{ListCursor, ListEntry, ListObjects, ListPage};
 pub use multipart::{
     CompleteUpload, CompletedObject, CompletedPart, CreateUpload, ListParts, ListUploads, PartInfo, PartPage,
@@ -53,6 +57,10 @@ pub use object::{
     ByteRange, CreatedUpload, DeleteObject, DeletedObject, Encryption, FindObject, Found, ObjectInfo,
     ObjectMetadata, PartSpan, PutObject, StoredObject, UnixMillis,
 };
+pub use operation::Operation;
+pub use versions::{
+    BucketSettings, DeleteVersion, ListVersions, ListedVersion, VersionContent, VersionPage, Versioning,
+};
 
 /// The object use cases of the node, as the surfaces call them.
 ///
@@ -61,6 +69,8 @@ pub use object::{
 /// the thing exists. Any call may be dropped at any point, when its client leaves: what it has begun is
 /// then to be finished or undone by the node, as after an unknown outcome. A call that returns a 4xx kind of [`Error`] has had no effect; after
 /// [`Error::Unavailable`] or [`Error::Internal`] the outcome is unknown and takes effect at most once.
+///
+/// A method with a default body is optional: an implementation that lacks it returns [`Error::NotImplemented`].
 pub trait ObjectGateway: Clone + Send + Sync + 'static {
     /// A barrier on its way, started by [`begin`](Self::begin).
     type Barrier: Send + 'static;
@@ -238,4 +248,89 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         caller: Caller,
         request: UploadRef,
     ) -> impl Future<Output = Result<(), Error>> + Send;
+
+    /// Copies an object. The caller needs access to both buckets.
+    fn copy_object(
+        &self,
+        _view: Self::View,
+        _caller: Caller,
+        _request: CopyObject,
+    ) -> impl Future<Output = Result<Copied<StoredObject>, Error>> + Send {
+        ready(Err(Error::NotImplemented))
+    }
+
+    /// Stores a part whose bytes are read from an object.
+    fn copy_part(
+        &self,
+        _view: Self::View,
+        _caller: Caller,
+        _request: CopyPart,
+    ) -> impl Future<Output = Result<Copied<StoredPart>, Error>> + Send {
+        ready(Err(Error::NotImplemented))
+    }
+
+    /// The owner and versioning state of a bucket.
+    fn bucket_settings(
+        &self,
+        _view: Self::View,
+        _caller: Caller,
+        _bucket: BucketName,
+    ) -> impl Future<Output = Result<BucketSettings, Error>> + Send {
+        ready(Err(Error::NotImplemented))
+    }
+
+    /// Enables or suspends versioning.
+    fn set_versioning(
+        &self,
+        _view: Self::View,
+        _caller: Caller,
+        _bucket: BucketName,
+        _versioning: Versioning,
+    ) -> impl Future<Output = Result<(), Error>> + Send {
+        ready(Err(Error::NotImplemented))
+    }
+
+    /// One page of versions and delete markers. In an unversioned bucket every object is the version `null`.
+    fn list_versions(
+        &self,
+        _view: Self::View,
+        _caller: Caller,
+        _request: ListVersions,
+    ) -> impl Future<Output = Result<VersionPage, Error>> + Send {
+        ready(Err(Error::NotImplemented))
+    }
+
+    /// The owner of an object or of one of its versions, which must exist.
+    fn object_owner(
+        &self,
+        _view: Self::View,
+        _caller: Caller,
+        _request: FindObject,
+        _version: Option<VersionId>,
+    ) -> impl Future<Output = Result<Owner, Error>> + Send {
+        ready(Err(Error::NotImplemented))
+    }
+
+    /// Like [`find_object`](Self::find_object), for one version.
+    fn find_version(
+        &self,
+        _view: Self::View,
+        _caller: Caller,
+        _request: FindObject,
+        _version: VersionId,
+    ) -> impl Future<Output = Result<Found<Self::Handle>, Error>> + Send {
+        async { Err(Error::NotImplemented) }
+    }
+
+    /// Like [`delete_objects`](Self::delete_objects), where entries may name a version. A result's `marker` is the
+    /// delete marker that was created or removed.
+    fn delete_versions(
+        &self,
+        _view: Self::View,
+        _caller: Caller,
+        _bucket: BucketName,
+        _versions: Vec<DeleteVersion>,
+    ) -> impl Future<Output = Result<Vec<Result<DeletedObject, Error>>, Error>> + Send {
+        ready(Err(Error::NotImplemented))
+    }
 }

@@ -32,7 +32,7 @@ mod token;
 mod xml;
 
 pub use code::ErrorCode;
-pub use config::{Limits, S3Config, ServerSideEncryption};
+pub use config::{Limits, S3Config, S3Options, ServerSideEncryption};
 pub use observe::{Ending, RequestObserver, RequestRecord};
 pub use reply::ReplyBody;
 pub use service::{Answer, RequestIds, S3Service};

@@ -52,19 +52,11 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
 ];
 
 /// What tests may import beyond that, and why.
-const MAY_IMPORT_FOR_TESTS: &[(&str, &str, &str)] = &[
-    (
-        "api",
-        "raft-machine",
-        "the node behind the surface is a double over the naive model, so that it cannot promise what the \
-         state does not",
-    ),
-    (
-        "node-backend",
-        "cluster-tests-provider",
-        "the conformance suite runs against a server that others wrote",
-    ),
-];
+const MAY_IMPORT_FOR_TESTS: &[(&str, &str, &str)] = &[(
+    "node-backend",
+    "cluster-tests-provider",
+    "the conformance suite runs against a server that others wrote",
+)];
 
 /// Libraries that only the named crates may use, and why.
 const RESERVED: &[(&str, &[&str], &str)] = &[

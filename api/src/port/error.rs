@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::body::BodyError;
 use super::name::{PartNumber, VersionId};
+use super::object::UnixMillis;
 
 /// Every way in which an operation can fail. Closed: each surface says what each one is in its
 /// protocol.
@@ -103,6 +104,29 @@ pub enum Error {
     /// Something that should not happen did; logged where it did. The outcome of a write is unknown.
     #[error("internal error")]
     Internal,
+    /// The key has no such version.
+    #[error("no such version")]
+    NoSuchVersion,
+    /// The version id is not in the form that this cluster issues.
+    #[error("invalid version id")]
+    InvalidVersion(VersionId),
+    /// The requested version is a delete marker, which has no content.
+    #[error("the version is a delete marker")]
+    IsDeleteMarker {
+        /// Its id.
+        version: VersionId,
+        /// When it was created.
+        last_modified: UnixMillis,
+    },
+    /// The range of a copy extends beyond its source.
+    #[error("the range is outside the {size} bytes of the source")]
+    InvalidCopyRange {
+        /// The size of the source in bytes.
+        size: u64,
+    },
+    /// The gateway does not implement the operation.
+    #[error("not implemented")]
+    NotImplemented,
 }
 
 /// A condition of a request.

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
+use super::operation::Operation;
+
 /// What an access key stands for.
 #[derive(Debug)]
 pub struct Credential {
@@ -46,47 +48,6 @@ pub struct RequestInfo {
     pub id: RequestId,
     /// What it asks for.
     pub operation: Operation,
-}
-
-/// The operations of the S3 surface, by the names that AWS gives them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Operation {
-    /// `GET /`
-    ListBuckets,
-    /// `PUT /bucket`
-    CreateBucket,
-    /// `DELETE /bucket`
-    DeleteBucket,
-    /// `HEAD /bucket`
-    HeadBucket,
-    /// `GET /bucket?location`
-    GetBucketLocation,
-    /// `GET /bucket`
-    ListObjects,
-    /// `GET /bucket?list-type=2`
-    ListObjectsV2,
-    /// `PUT /bucket/key`
-    PutObject,
-    /// `GET /bucket/key`
-    GetObject,
-    /// `HEAD /bucket/key`
-    HeadObject,
-    /// `DELETE /bucket/key`
-    DeleteObject,
-    /// `POST /bucket?delete`
-    DeleteObjects,
-    /// `POST /bucket/key?uploads`
-    CreateMultipartUpload,
-    /// `PUT /bucket/key?partNumber&uploadId`
-    UploadPart,
-    /// `GET /bucket/key?uploadId`
-    ListParts,
-    /// `GET /bucket?uploads`
-    ListMultipartUploads,
-    /// `POST /bucket/key?uploadId`
-    CompleteMultipartUpload,
-    /// `DELETE /bucket/key?uploadId`
-    AbortMultipartUpload,
 }
 
 impl SecretKey {
@@ -159,54 +120,5 @@ impl RequestId {
 impl fmt::Display for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(std::str::from_utf8(&self.digits()).unwrap_or_default())
-    }
-}
-
-impl Operation {
-    /// Every operation.
-    pub const ALL: [Self; 18] = [
-        Self::ListBuckets,
-        Self::CreateBucket,
-        Self::DeleteBucket,
-        Self::HeadBucket,
-        Self::GetBucketLocation,
-        Self::ListObjects,
-        Self::ListObjectsV2,
-        Self::PutObject,
-        Self::GetObject,
-        Self::HeadObject,
-        Self::DeleteObject,
-        Self::DeleteObjects,
-        Self::CreateMultipartUpload,
-        Self::UploadPart,
-        Self::ListParts,
-        Self::ListMultipartUploads,
-        Self::CompleteMultipartUpload,
-        Self::AbortMultipartUpload,
-    ];
-
-    /// The name that AWS gives it; label of metrics and log lines.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::ListBuckets => "ListBuckets",
-            Self::CreateBucket => "CreateBucket",
-            Self::DeleteBucket => "DeleteBucket",
-            Self::HeadBucket => "HeadBucket",
-            Self::GetBucketLocation => "GetBucketLocation",
-            Self::ListObjects => "ListObjects",
-            Self::ListObjectsV2 => "ListObjectsV2",
-            Self::PutObject => "PutObject",
-            Self::GetObject => "GetObject",
-            Self::HeadObject => "HeadObject",
-            Self::DeleteObject => "DeleteObject",
-            Self::DeleteObjects => "DeleteObjects",
-            Self::CreateMultipartUpload => "CreateMultipartUpload",
-            Self::UploadPart => "UploadPart",
-            Self::ListParts => "ListParts",
-            Self::ListMultipartUploads => "ListMultipartUploads",
-            Self::CompleteMultipartUpload => "CompleteMultipartUpload",
-            Self::AbortMultipartUpload => "AbortMultipartUpload",
-        }
     }
 }

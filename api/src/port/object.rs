@@ -148,6 +148,6 @@ pub struct DeleteObject {
 /// A delete that took effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletedObject {
-    /// The delete marker that it made, in a bucket that keeps versions.
+    /// The delete marker that was created, or removed by its version id.
     pub marker: Option<VersionId>,
 }

@@ -118,6 +118,22 @@ codes! {
         "You have attempted to create more buckets than are allowed per account.";
     XAmzContentSha256Mismatch "XAmzContentSHA256Mismatch" BAD_REQUEST
         "The provided 'x-amz-content-sha256' header does not match what was computed.";
+    NoSuchVersion "NoSuchVersion" NOT_FOUND "The specified version does not exist.";
+    NoSuchBucketPolicy "NoSuchBucketPolicy" NOT_FOUND "The bucket policy does not exist.";
+    NoSuchCorsConfiguration "NoSuchCORSConfiguration" NOT_FOUND "The CORS configuration does not exist.";
+    NoSuchLifecycleConfiguration "NoSuchLifecycleConfiguration" NOT_FOUND
+        "The lifecycle configuration does not exist.";
+    NoSuchPublicAccessBlockConfiguration "NoSuchPublicAccessBlockConfiguration" NOT_FOUND
+        "The public access block configuration does not exist.";
+    NoSuchTagSet "NoSuchTagSet" NOT_FOUND "The TagSet does not exist.";
+    NoSuchWebsiteConfiguration "NoSuchWebsiteConfiguration" NOT_FOUND
+        "The specified bucket does not have a website configuration.";
+    NoEncryptionConfiguration "ServerSideEncryptionConfigurationNotFoundError" NOT_FOUND
+        "The server side encryption configuration was not found.";
+    NoObjectLockConfiguration "ObjectLockConfigurationNotFoundError" NOT_FOUND
+        "Object Lock configuration does not exist for this bucket.";
+    NoReplicationConfiguration "ReplicationConfigurationNotFoundError" NOT_FOUND
+        "The replication configuration was not found.";
 }
 
 #[cfg(test)]

@@ -27,6 +27,20 @@ pub struct S3Config {
     pub limits: Limits,
 }
 
+/// Optional behavior of an [`S3Service`](super::S3Service). Start from the default and set fields.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct S3Options {
+    /// Whether URLs presigned with Signature Version 2 are served.
+    pub presigned_v2: bool,
+}
+
+impl Default for S3Options {
+    fn default() -> Self {
+        Self { presigned_v2: true }
+    }
+}
+
 /// Whether the cluster encrypts what it stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServerSideEncryption {
@@ -44,7 +58,7 @@ pub struct Limits {
     /// Bytes of XML documents that all requests together may hold in memory; those of 64 KiB and less
     /// do not count.
     pub document_memory: usize,
-    /// How long a completion may take before its answer begins, with white space to keep the
+    /// How long a completion or copy may take before its answer begins, with white space to keep the
     /// connection alive, and how often more of that is sent. Clients wait 60 seconds.
     pub keep_alive: Duration,
 }

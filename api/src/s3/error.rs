@@ -7,6 +7,7 @@ use http::{HeaderName, HeaderValue, header};
 use super::auth::AuthError;
 use super::body::SpecError;
 use super::code::ErrorCode;
+use super::time::http_date;
 use crate::port::{self, BodyError, Condition};
 
 /// A refused or failed request: what the error document says and which headers go with it.
@@ -74,7 +75,7 @@ impl S3Error {
     pub(crate) fn query_not_implemented(name: &str) -> Self {
         Self::with_message(
             ErrorCode::NotImplemented,
-            "A query parameter you provided implies functionality that is not implemented.",
+            format!("The query parameter {name} implies functionality that is not implemented."),
         )
         .detail("Parameter", name)
     }
@@ -145,7 +146,7 @@ impl From<port::Error> for S3Error {
                 "The name of this bucket is reserved.",
             ),
             E::TooManyBuckets => ErrorCode::TooManyBuckets.into(),
-            E::NoSuchKey { marker } => no_such_key(marker.as_ref()),
+            E::NoSuchKey { marker } => Self::new(ErrorCode::NoSuchKey).delete_marker(marker.as_ref()),
             E::NoSuchUpload => ErrorCode::NoSuchUpload.into(),
             E::InvalidPart(number) => {
                 Self::new(ErrorCode::InvalidPart).detail("PartNumber", number.get().to_string())
@@ -186,6 +187,28 @@ impl From<port::Error> for S3Error {
                 "The cluster was rebuilt and is read-only until an operator accepts the result.",
             ),
             E::Internal => ErrorCode::InternalError.into(),
+            E::NoSuchVersion => ErrorCode::NoSuchVersion.into(),
+            E::InvalidVersion(version) => {
+                Self::invalid_argument("versionId", version.as_str(), "Invalid version id specified")
+            }
+            E::IsDeleteMarker {
+                version,
+                last_modified,
+            } => {
+                let mut error = Self::new(ErrorCode::MethodNotAllowed)
+                    .detail("ResourceType", "DeleteMarker")
+                    .header(header::ALLOW, HeaderValue::from_static("DELETE"))
+                    .delete_marker(Some(&version));
+                error
+                    .headers
+                    .extend(http_date(last_modified).map(|date| (header::LAST_MODIFIED, date)));
+                error
+            }
+            E::InvalidCopyRange { size } => Self::with_message(
+                ErrorCode::InvalidRange,
+                format!("The range is not valid for a source object of {size} bytes."),
+            ),
+            E::NotImplemented => ErrorCode::NotImplemented.into(),
         }
     }
 }
@@ -244,24 +267,23 @@ impl From<BodyError> for S3Error {
     }
 }
 
-fn no_such_key(marker: Option<&port::VersionId>) -> S3Error {
-    let error = S3Error::new(ErrorCode::NoSuchKey);
-    let Some(version) = marker else { return error };
-    let error = error.header(
-        HeaderName::from_static("x-amz-delete-marker"),
-        HeaderValue::from_static("true"),
-    );
-    match HeaderValue::from_str(version.as_str()) {
-        Ok(value) => error.header(HeaderName::from_static("x-amz-version-id"), value),
-        Err(_) => error,
-    }
-}
-
 pub(crate) fn precondition_failed(condition: Condition) -> S3Error {
     S3Error::new(ErrorCode::PreconditionFailed).detail("Condition", condition.header())
 }
 
 impl S3Error {
+    /// Adds the headers that name a delete marker.
+    fn delete_marker(self, marker: Option<&port::VersionId>) -> Self {
+        let Some(Ok(version)) = marker.map(|marker| HeaderValue::from_str(marker.as_str())) else {
+            return self;
+        };
+        self.header(
+            HeaderName::from_static("x-amz-delete-marker"),
+            HeaderValue::from_static("true"),
+        )
+        .header(HeaderName::from_static("x-amz-version-id"), version)
+    }
+
     fn retry_after(self, after: std::time::Duration) -> Self {
         // Whole seconds, rounded up: a client that comes back early finds nothing changed.
         let seconds = after.as_secs() + u64::from(after.subsec_nanos() > 0);

@@ -10,21 +10,21 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use http::header::{CONNECTION, CONTENT_TYPE, EXPECT};
+use http::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, EXPECT};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, Request, Response, Version};
 use http_body::Body;
 
-use super::auth::{AuthConfig, AuthError, AuthRequest, SigningKeys, VerifiedAuth, parse};
+use super::auth::{AuthConfig, AuthError, AuthRequest, SigningKeys, VerifiedAuth, parse, parse_version_two};
 use super::body::BodyResources;
 use super::code::ErrorCode;
-use super::config::S3Config;
+use super::config::{S3Config, S3Options};
 use super::error::{Framing, S3Error};
 use super::incoming::{Payload, Tracked};
 use super::observe::{RequestObserver, RequestRecord, Watch};
-use super::ops::{Call, DocumentMemory, dispatch};
+use super::ops::{COPY_SOURCE, Call, DocumentMemory, dispatch};
 use super::reply::{Content, Reply, ReplyBody};
-use super::request::{Headers, Query, Target, check_amz_headers, guard, host, route};
+use super::request::{Headers, Query, Target, bucket_of_host, check_amz_headers, guard, host, route};
 use super::xml::{DECLARATION, ErrorContext, error as error_document};
 use crate::port::{Caller, ObjectGateway, RequestId, RequestInfo};
 
@@ -39,6 +39,7 @@ pub struct S3Service<G> {
 pub(crate) struct Inner<G> {
     pub(crate) gateway: G,
     pub(crate) config: S3Config,
+    options: S3Options,
     auth: AuthConfig,
     host_id: HeaderValue,
     pub(crate) bodies: BodyResources,
@@ -76,8 +77,21 @@ impl<G: ObjectGateway> S3Service<G> {
         bodies: BodyResources,
         observer: Arc<dyn RequestObserver>,
     ) -> Self {
+        Self::with_options(gateway, config, S3Options::default(), bodies, observer)
+    }
+
+    /// Like [`new`](Self::new), with options other than the defaults.
+    #[must_use]
+    pub fn with_options(
+        gateway: G,
+        config: S3Config,
+        options: S3Options,
+        bodies: BodyResources,
+        observer: Arc<dyn RequestObserver>,
+    ) -> Self {
         let inner = Inner {
             gateway,
+            options,
             auth: config.auth(),
             host_id: HeaderValue::from_str(&config.host_id).unwrap_or(HeaderValue::from_static("-")),
             documents: DocumentMemory::new(config.limits.document_memory),
@@ -152,10 +166,25 @@ impl<G: ObjectGateway> Inner<G> {
         record.bucket = target.bucket().cloned();
         record.key = target.key().cloned();
         let query = Query::parse(parts.uri.query())?;
-        let operation = route(&parts.method, &target, &query)?;
+        let copies = parts.headers.contains_key(COPY_SOURCE)
+            || query
+                .hoisted()
+                .any(|(name, _)| name.eq_ignore_ascii_case(COPY_SOURCE));
+        let operation = route(&parts.method, &target, &query, copies)?;
         record.operation = Some(operation);
 
-        let auth = parse(parts, &self.auth, SystemTime::now()).map_err(|error| refused(&error, record))?;
+        let now = SystemTime::now();
+        let auth = match parse(parts, &self.auth, now) {
+            Err(AuthError::VersionTwo)
+                if self.options.presigned_v2 && !parts.headers.contains_key(AUTHORIZATION) =>
+            {
+                let domain = self.config.domain.as_deref();
+                let virtual_hosted = domain.is_some_and(|domain| bucket_of_host(host, domain).is_some());
+                parse_version_two(parts, &target, &query, virtual_hosted, now)
+            }
+            other => other,
+        };
+        let auth = auth.map_err(|error| refused(&error, record))?;
         let info = RequestInfo {
             id: record.id,
             operation,
@@ -163,9 +192,9 @@ impl<G: ObjectGateway> Inner<G> {
         let (view, caller, verified) = self.authenticate(&auth, &info, record).await?;
         drop(auth);
 
-        // Nobody learns what is understood before it is known who asks.
+        // Authenticate before validating headers, so anonymous callers cannot probe for supported features.
         let headers = Headers::new(&parts.headers, &query)?;
-        check_amz_headers(&headers, operation, self.config.encryption)?;
+        check_amz_headers(&headers, &parts.method, operation, self.config.encryption)?;
         let call = Call {
             service: self,
             parts,

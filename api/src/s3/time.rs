@@ -1,8 +1,9 @@
 //! Times as HTTP and XML write them.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use http::HeaderValue;
+use jiff::fmt::rfc2822::DateTimeParser;
 
 use crate::port::UnixMillis;
 
@@ -19,12 +20,16 @@ pub(crate) fn http_date(time: UnixMillis) -> Option<HeaderValue> {
 /// 9999-12-31T23:59:59Z.
 const LAST_SECOND: u64 = 253_402_300_799;
 
-/// A date of a conditional header; `None` when it is none, which makes the header count as absent
-/// (RFC 9110 section 13.1.3).
+/// Parses a date in any spelling that SDKs emit: the three of HTTP, RFC 2822 (one-digit days, numeric zones) and
+/// RFC 3339. A conditional header with anything else counts as absent (RFC 9110 section 13.1.3).
 pub(crate) fn parse_http_date(text: &str) -> Option<UnixMillis> {
-    let time: SystemTime = httpdate::parse_http_date(text).ok()?;
-    let since = time.duration_since(UNIX_EPOCH).ok()?;
-    Some(UnixMillis(since.as_secs().checked_mul(1000)?))
+    const RFC_2822: DateTimeParser = DateTimeParser::new().relaxed_weekday(true);
+    let http = httpdate::parse_http_date(text).ok();
+    let time = (http.and_then(|time| jiff::Timestamp::try_from(time).ok()))
+        .or_else(|| RFC_2822.parse_timestamp(text).ok())
+        .or_else(|| text.parse().ok())?;
+    // Every object is newer than 1970, so an earlier date compares the same way.
+    Some(UnixMillis(u64::try_from(time.as_second()).unwrap_or(0) * 1000))
 }
 
 /// `2009-10-12T17:50:30.000Z`, the form of every date in XML.
@@ -63,6 +68,29 @@ mod tests {
         assert!(http_date(UnixMillis(u64::MAX)).is_none());
         assert!(iso8601(UnixMillis(u64::MAX)).starts_with("9999-"));
         assert_eq!(parse_http_date("yesterday"), None);
-        assert_eq!(parse_http_date("Mon, 12 Oct 1969 17:50:30 GMT"), None);
+        assert_eq!(
+            parse_http_date("Mon, 12 Oct 1969 17:50:30 GMT"),
+            Some(UnixMillis(0))
+        );
+    }
+
+    #[test]
+    fn every_spelling_of_a_date_is_read() {
+        for text in [
+            "Thu, 02 Jan 2020 04:05:06 GMT",
+            "Thu, 2 Jan 2020 04:05:06 GMT",
+            "Thu, 02 Jan 2020 04:05:06 UTC",
+            "Thu, 02 Jan 2020 05:05:06 +0100",
+            "Mon, 02 Jan 2020 04:05:06 -0000",
+            "Thursday, 02-Jan-20 04:05:06 GMT",
+            "Thu Jan  2 04:05:06 2020",
+            "2020-01-02T04:05:06.789Z",
+        ] {
+            assert_eq!(
+                parse_http_date(text),
+                Some(UnixMillis(1_577_937_906_000)),
+                "{text}"
+            );
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::s3::body::{BodyConfig, BodyResources};
-use api::s3::{Limits, RequestObserver, S3Config, S3Service, ServerSideEncryption};
+use api::s3::{Limits, RequestObserver, S3Config, S3Options, S3Service, ServerSideEncryption};
 use http::uri::Scheme;
 use node_backend::BodyMemory;
 use node_crypto::EncryptionDisabled;
@@ -309,6 +309,10 @@ impl Started<'_> {
             settings,
         );
         let adopted = Arc::new(adopted);
+        let bodies = BodyResources::new(&BodyConfig {
+            idle_timeout: local.server.read_timeout,
+            ..BodyConfig::default()
+        })?;
         let gateway = Gateway::new(GatewayParts {
             metadata: metadata.clone(),
             access,
@@ -317,6 +321,7 @@ impl Started<'_> {
             reader: Arc::new(reader),
             keys: Arc::clone(&keys),
             room: BodyRoom::new(memory.clone()),
+            bodies: bodies.clone(),
             cluster: identity.cluster,
             incarnation: identity.incarnation.counter,
             is_writable: false.into(),
@@ -357,11 +362,9 @@ impl Started<'_> {
                 ..Limits::default()
             },
         };
-        let bodies = BodyResources::new(&BodyConfig {
-            idle_timeout: local.server.read_timeout,
-            ..BodyConfig::default()
-        })?;
-        let s3 = S3Service::new(gateway, config, bodies, observer);
+        let mut options = S3Options::default();
+        options.presigned_v2 = local.server.presigned_v2;
+        let s3 = S3Service::with_options(gateway, config, options, bodies, observer);
         wait_until_active(&metadata, &backends).await?;
         let attaching = KeepAttaching::start(&attach, Arc::clone(&agreement), &settings.backends);
         let gauges = Gauges::start(GaugeParts {

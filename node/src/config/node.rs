@@ -85,6 +85,8 @@ pub struct ServerConfig {
     pub drain_timeout: Duration,
     /// How an unsigned `GET /` is answered.
     pub root: RootAnswer,
+    /// Whether URLs presigned with Signature Version 2 are served.
+    pub presigned_v2: bool,
 }
 
 /// How an unsigned `GET /` is answered.

@@ -54,8 +54,7 @@ pub(crate) fn may_use(policy: &dyn AccessPolicy, caller: &Caller, name: &str, ow
 /// The bucket, if the caller may use it.
 ///
 /// # Errors
-/// [`Error::AccessDenied`] where the caller may not use a bucket of this name, whether or not there is
-/// one; [`Error::NoSuchBucket`] only to those who may.
+/// [`Error::NoSuchBucket`] only if the caller could use or create the missing bucket, else [`Error::AccessDenied`].
 pub(crate) fn usable_bucket(
     policy: &dyn AccessPolicy,
     tables: &impl ReadTables,
@@ -111,7 +110,9 @@ impl Gateway {
 }
 
 fn missing(policy: &dyn AccessPolicy, caller: &Caller, bucket: &BucketName) -> Error {
-    if may_use(policy, caller, bucket.as_str(), None) {
+    // A user who may create buckets learns from CreateBucket which names are free anyway.
+    let may_create = policy.create_buckets(caller.access_key()) == CreateBuckets::Allowed;
+    if may_create || may_use(policy, caller, bucket.as_str(), None) {
         Error::NoSuchBucket
     } else {
         Error::AccessDenied
@@ -252,7 +253,7 @@ users:
         for (key, user, error) in [
             ("admin-key", "admin", Error::NoSuchBucket),
             ("guest-key", "guest", Error::NoSuchBucket),
-            ("maker-key", "maker", Error::AccessDenied),
+            ("maker-key", "maker", Error::NoSuchBucket),
             ("photos-key", "photos-key", Error::AccessDenied),
         ] {
             let caller = caller(key, user);

@@ -1,6 +1,6 @@
 //! DELETE of one object or many.
 
-use api::port::{BucketName, Caller, DeleteObject, DeletedObject, Error, VersionId, WriteConditions};
+use api::port::{BucketName, Caller, DeleteObject, DeleteVersion, DeletedObject, Error, WriteConditions};
 use raft_types::commands::{DeleteObjects, DeleteTarget};
 use raft_types::limits::DELETE_KEYS;
 use raft_types::{BucketId, Command, DeleteResult, Outcome, PrincipalName};
@@ -13,19 +13,6 @@ use super::translate;
 use crate::metadata::RequestView;
 
 impl Gateway {
-    pub(super) async fn do_delete_object(
-        &self,
-        view: RequestView,
-        caller: Caller,
-        request: DeleteObject,
-    ) -> Result<DeletedObject, Error> {
-        let bucket = request.bucket.clone();
-        let mut results = self
-            .do_delete_objects(view, caller, bucket, vec![request])
-            .await?;
-        results.pop().unwrap_or(Err(Error::Internal))
-    }
-
     /// One command for each hundred keys. When one of them does not get through, the outcomes of those
     /// before it stand, and the rest are answered as unknown.
     pub(super) async fn do_delete_objects(
@@ -33,7 +20,7 @@ impl Gateway {
         view: RequestView,
         caller: Caller,
         bucket: BucketName,
-        objects: Vec<DeleteObject>,
+        objects: Vec<DeleteVersion>,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
         let (_, UsableBucket { id, record }) = self.usable(&view, &caller, bucket).await?;
         drop(view);
@@ -61,19 +48,14 @@ impl Gateway {
         &self,
         bucket: BucketId,
         owner: Option<PrincipalName>,
-        batch: &[DeleteObject],
+        batch: &[DeleteVersion],
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
-        let targets = batch
-            .iter()
-            .map(|object| {
-                let key = translate::object_key(&object.key).ok_or(Error::Internal)?;
-                Ok(DeleteTarget {
-                    key,
-                    version: None,
-                    conditions: translate::conditions(&object.conditions),
-                })
-            })
-            .collect::<Result<Vec<_>, Error>>()?;
+        let parsed: Vec<_> = batch.iter().map(target).collect();
+        let targets: Vec<_> = parsed.iter().flatten().cloned().collect();
+        if targets.is_empty() {
+            return Ok(parsed.into_iter().filter_map(Result::err).map(Err).collect());
+        }
+        let sent = targets.len();
         let command = Command::DeleteObjects(DeleteObjects {
             bucket,
             targets,
@@ -92,23 +74,34 @@ impl Gateway {
             }
             other => return Err(unexpected("DeleteObjects", &other)),
         };
-        if deletions.results.len() != batch.len() {
+        if deletions.results.len() != sent {
             return Err(unexpected("DeleteObjects", &Outcome::Deleted(deletions)));
         }
-        Ok(deletions
-            .results
-            .into_iter()
-            .zip(batch)
-            .map(|(result, object)| deleted(result, object))
-            .collect())
+        let mut results = deletions.results.into_iter();
+        let outcomes = parsed.into_iter().zip(batch).map(|(target, request)| {
+            target?;
+            deleted(results.next().ok_or(Error::Internal)?, &request.object)
+        });
+        Ok(outcomes.collect())
     }
+}
+
+fn target(DeleteVersion { object, version }: &DeleteVersion) -> Result<DeleteTarget, Error> {
+    Ok(DeleteTarget {
+        key: translate::object_key(&object.key).ok_or(Error::Internal)?,
+        version: version.as_ref().map(translate::version_name).transpose()?,
+        conditions: translate::conditions(&object.conditions),
+    })
 }
 
 fn deleted(result: DeleteResult, object: &DeleteObject) -> Result<DeletedObject, Error> {
     match result {
-        DeleteResult::Gone(gone) => Ok(DeletedObject {
-            marker: gone.marker.map(|marker| VersionId::new(&marker.to_string())),
-        }),
+        DeleteResult::Gone(gone) => {
+            let marker = gone.marker.or(gone.removed.filter(|_| gone.removed_marker));
+            Ok(DeletedObject {
+                marker: marker.map(translate::port_version),
+            })
+        }
         DeleteResult::Rejected(other) => Err(rejected("DeleteObjects", other, &object.conditions)),
     }
 }

@@ -5,11 +5,13 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use api::port::{
-    BucketInfo, BucketList, BucketName, ByteRange, Caller, CompleteUpload, CompletedObject, CreateBucket,
-    CreateUpload, CreatedUpload, Credential, DeleteObject, DeletedObject, Error, FindObject, Found,
-    ListBuckets, ListObjects, ListPage, ListParts, ListUploads, ObjectGateway, PartPage, PutObject,
-    RequestInfo, StoredObject, StoredPart, UploadPage, UploadPart, UploadRef, VerifiedBody,
+    BucketInfo, BucketList, BucketName, BucketSettings, ByteRange, Caller, CompleteUpload, CompletedObject,
+    Copied, CopyObject, CopyPart, CreateBucket, CreateUpload, CreatedUpload, Credential, DeleteObject,
+    DeleteVersion, DeletedObject, Error, FindObject, Found, ListBuckets, ListObjects, ListPage, ListParts,
+    ListUploads, ListVersions, ObjectGateway, Owner, PartPage, PutObject, RequestInfo, StoredObject,
+    StoredPart, UploadPage, UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage, Versioning,
 };
+use api::s3::body::BodyResources;
 use raft_types::IncarnationCounter;
 
 use super::access::AccessPolicy;
@@ -42,6 +44,8 @@ pub(crate) struct GatewayParts {
     pub(crate) reader: Arc<BlobReader>,
     pub(crate) keys: Arc<BucketKeys>,
     pub(crate) room: BodyRoom,
+    /// Hashes the bytes of streamed copies.
+    pub(crate) bodies: BodyResources,
     pub(crate) cluster: raft_types::ClusterId,
     pub(crate) incarnation: IncarnationCounter,
     pub(crate) limits: ObjectLimits,
@@ -150,7 +154,7 @@ impl ObjectGateway for Gateway {
         body: B,
     ) -> Result<StoredObject, Error> {
         self.check_writable(&view).await?;
-        self.do_put_object(view, caller, request, body).await
+        Ok(self.do_put_object(view, caller, request, body).await?.0)
     }
 
     async fn find_object(
@@ -159,7 +163,7 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: FindObject,
     ) -> Result<Found<ObjectHandle>, Error> {
-        self.do_find_object(view, caller, request).await
+        self.do_find_object(view, caller, request, None).await
     }
 
     async fn read_object(&self, handle: ObjectHandle, range: ByteRange) -> Result<ObjectBody, Error> {
@@ -172,8 +176,10 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: DeleteObject,
     ) -> Result<DeletedObject, Error> {
-        self.check_writable(&view).await?;
-        self.do_delete_object(view, caller, request).await
+        let mut results = self
+            .delete_objects(view, caller, request.bucket.clone(), vec![request])
+            .await?;
+        results.pop().unwrap_or(Err(Error::Internal))
     }
 
     async fn delete_objects(
@@ -183,8 +189,12 @@ impl ObjectGateway for Gateway {
         bucket: BucketName,
         objects: Vec<DeleteObject>,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
-        self.check_writable(&view).await?;
-        self.do_delete_objects(view, caller, bucket, objects).await
+        let versions = objects.into_iter().map(|object| DeleteVersion {
+            object,
+            version: None,
+        });
+        self.delete_versions(view, caller, bucket, versions.collect())
+            .await
     }
 
     async fn list_objects(
@@ -260,5 +270,93 @@ impl ObjectGateway for Gateway {
     async fn abort_upload(&self, view: RequestView, caller: Caller, request: UploadRef) -> Result<(), Error> {
         self.check_writable(&view).await?;
         self.do_abort_upload(view, caller, request).await
+    }
+
+    async fn copy_object(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: CopyObject,
+    ) -> Result<Copied<StoredObject>, Error> {
+        self.check_writable(&view).await?;
+        self.do_copy_object(view, caller, request).await
+    }
+
+    async fn copy_part(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: CopyPart,
+    ) -> Result<Copied<StoredPart>, Error> {
+        self.check_writable(&view).await?;
+        self.do_copy_part(view, caller, request).await
+    }
+
+    async fn bucket_settings(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: BucketName,
+    ) -> Result<BucketSettings, Error> {
+        self.do_bucket_settings(&view, &caller, bucket).await
+    }
+
+    async fn set_versioning(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: BucketName,
+        versioning: Versioning,
+    ) -> Result<(), Error> {
+        self.check_writable(&view).await?;
+        self.do_set_versioning(view, caller, bucket, versioning).await
+    }
+
+    async fn list_versions(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: ListVersions,
+    ) -> Result<VersionPage, Error> {
+        let context = (self.clone(), caller, request);
+        let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListVersions)| {
+            gateway.do_list_versions(view, caller, request)
+        };
+        Ok(view.decide_on_disk(context, query).await?.1)
+    }
+
+    async fn object_owner(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: FindObject,
+        version: Option<VersionId>,
+    ) -> Result<Owner, Error> {
+        let settings = self
+            .do_bucket_settings(&view, &caller, request.bucket.clone())
+            .await?;
+        self.do_find_object(view, caller, request, version).await?;
+        Ok(settings.owner)
+    }
+
+    async fn find_version(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: FindObject,
+        version: VersionId,
+    ) -> Result<Found<ObjectHandle>, Error> {
+        self.do_find_object(view, caller, request, Some(version)).await
+    }
+
+    async fn delete_versions(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: BucketName,
+        versions: Vec<DeleteVersion>,
+    ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
+        self.check_writable(&view).await?;
+        self.do_delete_objects(view, caller, bucket, versions).await
     }
 }

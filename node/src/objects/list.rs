@@ -3,6 +3,8 @@
 use api::port::{Caller, Error, ListCursor, ListEntry, ListObjects, ListPage};
 use bytes::Bytes;
 use raft_machine::queries::{self, ListQuery, ListStart};
+use raft_types::ObjectKey;
+use raft_types::records::ObjectRecord;
 
 use super::access::{UsableBucket, usable_bucket};
 use super::errors::state_fault;
@@ -49,22 +51,26 @@ impl Gateway {
         for entry in found.entries {
             match entry {
                 queries::ListEntry::Prefix(prefix) => page.common_prefixes.push(text(&prefix)?),
-                queries::ListEntry::Object(key, record) => page.entries.push(ListEntry {
-                    key: translate::port_object_key(&key).ok_or(Error::Internal)?,
-                    size: record.size,
-                    etag: translate::etag(&record.etag),
-                    last_modified: translate::millis(record.modified),
-                    checksum: record.checksums.first().map(|checksum| {
-                        (
-                            translate::port_algorithm(checksum.algorithm),
-                            translate::port_scope(checksum.scope),
-                        )
-                    }),
-                }),
+                queries::ListEntry::Object(key, record) => page.entries.push(list_entry(&key, &record)?),
             }
         }
         Ok(page)
     }
+}
+
+pub(super) fn list_entry(key: &ObjectKey, record: &ObjectRecord) -> Result<ListEntry, Error> {
+    Ok(ListEntry {
+        key: translate::port_object_key(key).ok_or(Error::Internal)?,
+        size: record.size,
+        etag: translate::etag(&record.etag),
+        last_modified: translate::millis(record.modified),
+        checksum: record.checksums.first().map(|checksum| {
+            (
+                translate::port_algorithm(checksum.algorithm),
+                translate::port_scope(checksum.scope),
+            )
+        }),
+    })
 }
 
 pub(super) fn bytes_of(text: &str) -> Bytes {

@@ -14,6 +14,7 @@ mod access;
 mod body;
 mod buckets;
 mod complete;
+mod copy;
 mod delete;
 mod errors;
 mod gateway;
@@ -35,6 +36,7 @@ mod sealed;
 mod tests;
 mod translate;
 mod upload_id;
+mod versions;
 
 pub(crate) use access::{AccessPolicy, CreateBuckets};
 #[cfg(test)]
@@ -43,4 +45,4 @@ pub(crate) use errors::unavailable;
 pub(crate) use gateway::{Gateway, GatewayParts, ObjectLimits};
 pub(crate) use granted::{Access, Granted, ReadGranted};
 pub(crate) use memory::BodyRoom;
-pub(crate) use translate::headers_of_footer;
+pub(crate) use translate::{headers_of_footer, versioning_of_footer};

@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::port::{
     Caller, ChecksumAlgorithm, ChecksumType, ETag, Encryption, Error, PutObject, ReadVerdict, StoredObject,
-    VerifiedBody, WriteConditions,
+    UnixMillis, VerifiedBody, WriteConditions,
 };
 use node_crypto::footer::{FooterFacts, Order, Place, UploadPart};
 use raft_machine::{ReadTables, queries};
@@ -49,7 +49,7 @@ impl Gateway {
         caller: Caller,
         request: PutObject,
         body: B,
-    ) -> Result<StoredObject, Error> {
+    ) -> Result<(StoredObject, UnixMillis), Error> {
         self.check_size(body.length())?;
         let ((_, caller, request, _), accepted) = view
             .decide(
@@ -65,12 +65,14 @@ impl Gateway {
         let order = self.order(view.read_index());
         // A body may take hours; a snapshot that old would pin files of the store.
         drop(view);
+        let mut headers = translate::footer_headers(&request.metadata);
+        headers.extend(translate::footer_versioning(record.versioning));
         let facts = BodyOf {
             bucket: id,
             record: &record,
             key: &key,
             upload: None,
-            headers: translate::footer_headers(&request.metadata),
+            headers,
             user_metadata: request.metadata.user.clone(),
             order,
             computed: None,
@@ -111,7 +113,7 @@ impl Gateway {
             Outcome::Rejected(other) => return Err(rejected("CommitObject", other, &request.conditions)),
             other => return Err(unexpected("CommitObject", &other)),
         };
-        Ok(StoredObject {
+        let stored = StoredObject {
             etag: ETag::from_md5(digests.md5),
             version: translate::version(committed.version, committed.is_null, committed.versioning),
             checksum: checksum.map(|checksum| api::port::ObjectChecksum {
@@ -120,7 +122,8 @@ impl Gateway {
                 parts: None,
             }),
             encryption,
-        })
+        };
+        Ok((stored, translate::millis(committed.modified)))
     }
 
     fn accept_put(

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::port::{ByteRange, Caller, Error, FindObject, Found, ObjectInfo, PartNumber, PartSpan};
+use api::port::{ByteRange, Caller, Error, FindObject, Found, ObjectInfo, PartNumber, PartSpan, VersionId};
 use raft_machine::queries::{self, Lookup};
 use raft_types::BlobId;
 use raft_types::records::{BlobRecord, Content, ObjectRecord};
@@ -20,11 +20,16 @@ use crate::metadata::RequestView;
 pub struct ObjectHandle {
     view: RequestView,
     source: ContentSource,
+    record: ObjectRecord,
 }
 
 impl ObjectHandle {
+    pub(super) fn into_record(self) -> ObjectRecord {
+        self.record
+    }
+
     pub(super) async fn open(self, range: ByteRange) -> Result<ObjectBody, Error> {
-        let Self { view, source } = self;
+        let Self { view, source, .. } = self;
         let end = range.offset.checked_add(range.length).ok_or(Error::Internal)?;
         if end > source.size {
             return Err(Error::Internal);
@@ -36,7 +41,7 @@ impl ObjectHandle {
 /// What one view says of a version.
 struct Seen {
     info: ObjectInfo,
-    content: Content,
+    record: ObjectRecord,
     /// A blob of it that was looked up already.
     known: Option<(BlobId, BlobRecord)>,
 }
@@ -47,11 +52,14 @@ impl Gateway {
         view: RequestView,
         caller: Caller,
         request: FindObject,
+        version: Option<VersionId>,
     ) -> Result<Found<ObjectHandle>, Error> {
-        let ((_, caller, _), Seen { info, content, known }) = view
+        let ((_, caller, ..), Seen { info, record, known }) = view
             .decide(
-                (self.clone(), caller, request),
-                |view, (gateway, caller, request)| gateway.find(view, caller, request),
+                (self.clone(), caller, request, version),
+                |view, (gateway, caller, request, version)| {
+                    gateway.find(view, caller, request, version.as_ref())
+                },
             )
             .await?;
         let source = ContentSource {
@@ -60,27 +68,43 @@ impl Gateway {
             keys: Arc::clone(&self.parts.keys),
             room: self.parts.room.of(&caller),
             guard: view.guard(),
-            content,
+            content: record.content.clone(),
             known,
             size: info.size,
         };
         Ok(Found {
             info,
-            handle: ObjectHandle { view, source },
+            handle: ObjectHandle { view, source, record },
         })
     }
 
-    fn find(&self, view: &RequestView, caller: &Caller, request: &FindObject) -> Result<Seen, Error> {
+    fn find(
+        &self,
+        view: &RequestView,
+        caller: &Caller,
+        request: &FindObject,
+        version: Option<&VersionId>,
+    ) -> Result<Seen, Error> {
         let UsableBucket { id, record: bucket } =
             usable_bucket(&*self.policy(), view.tables(), caller, &request.bucket)?;
         let key = translate::object_key(&request.key).ok_or(Error::NoSuchKey { marker: None })?;
-        let object = match queries::lookup(view.tables(), id, &key, None).map_err(state_fault)? {
-            Lookup::Object(object) => *object,
-            Lookup::DeleteMarker(marker) => {
+        let name = version.map(translate::version_name).transpose()?;
+        let found = queries::lookup(view.tables(), id, &key, name.as_ref()).map_err(state_fault)?;
+        let object = match (found, version) {
+            (Lookup::Object(object), _) => *object,
+            (Lookup::DeleteMarker(marker), None) => {
                 let marker = translate::version(marker.version, marker.is_null, bucket.versioning);
                 return Err(Error::NoSuchKey { marker });
             }
-            Lookup::Nothing => return Err(Error::NoSuchKey { marker: None }),
+            (Lookup::DeleteMarker(marker), Some(version)) => {
+                let (version, last_modified) = (version.clone(), translate::millis(marker.modified));
+                return Err(Error::IsDeleteMarker {
+                    version,
+                    last_modified,
+                });
+            }
+            (Lookup::Nothing, None) => return Err(Error::NoSuchKey { marker: None }),
+            (Lookup::Nothing, Some(_)) => return Err(Error::NoSuchVersion),
         };
         let part = match request.part {
             Some(number) => Some(part_span(view, &object, number)?),
@@ -90,10 +114,9 @@ impl Gateway {
             encryption,
             looked_at: known,
         } = sealed::shown(view.tables(), &bucket, &object.content, object.size)?;
-        let content = object.content.clone();
         Ok(Seen {
-            info: translate::object_info(object, bucket.versioning, encryption, part),
-            content,
+            info: translate::object_info(&object, bucket.versioning, encryption, part),
+            record: object,
             known,
         })
     }

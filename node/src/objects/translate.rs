@@ -1,8 +1,8 @@
 //! Between the vocabulary of the surface and that of the state. Pure.
 
 use api::port::{
-    Checksum, ChecksumAlgorithm, ChecksumType, ETag, ETagMatch, Encryption, ObjectChecksum, ObjectInfo,
-    ObjectKey, ObjectMetadata, Owner, PartSpan, UnixMillis, UploadId, VersionId, WriteConditions,
+    Checksum, ChecksumAlgorithm, ChecksumType, ETag, ETagMatch, Encryption, Error, ObjectChecksum,
+    ObjectInfo, ObjectKey, ObjectMetadata, Owner, PartSpan, UnixMillis, UploadId, VersionId, WriteConditions,
 };
 use bytes::Bytes;
 use raft_types::checksum as state;
@@ -67,10 +67,18 @@ pub(crate) fn version(
 ) -> Option<VersionId> {
     match versioning {
         Versioning::Off => None,
-        Versioning::Enabled | Versioning::Suspended => {
-            Some(VersionId::new(&VersionName::of(version, is_null).to_string()))
-        }
+        Versioning::Enabled | Versioning::Suspended => Some(port_version(VersionName::of(version, is_null))),
     }
+}
+
+/// The id by which clients know a version.
+pub(crate) fn port_version(name: VersionName) -> VersionId {
+    VersionId::new(&name.to_string())
+}
+
+/// The version that a client names.
+pub(crate) fn version_name(id: &VersionId) -> Result<VersionName, Error> {
+    id.as_str().parse().map_err(|_| Error::InvalidVersion(id.clone()))
 }
 
 /// Conditions of a write; `None` where there is nothing to decide.
@@ -120,7 +128,7 @@ pub(crate) fn user_metadata(metadata: &ObjectMetadata) -> Vec<MetadataPair> {
         .collect()
 }
 
-fn port_metadata(headers: Option<SystemHeaders>, user: Vec<MetadataPair>) -> ObjectMetadata {
+fn port_metadata(headers: Option<SystemHeaders>, user: &[MetadataPair]) -> ObjectMetadata {
     let headers = headers.unwrap_or_default();
     ObjectMetadata {
         content_type: headers.content_type,
@@ -129,7 +137,10 @@ fn port_metadata(headers: Option<SystemHeaders>, user: Vec<MetadataPair>) -> Obj
         content_disposition: headers.content_disposition,
         cache_control: headers.cache_control,
         expires: headers.expires,
-        user: user.into_iter().map(|pair| (pair.name, pair.value)).collect(),
+        user: user
+            .iter()
+            .map(|pair| (pair.name.clone(), pair.value.clone()))
+            .collect(),
     }
 }
 
@@ -146,6 +157,28 @@ pub(crate) fn footer_headers(metadata: &ObjectMetadata) -> Vec<(String, String)>
     .into_iter()
     .filter_map(|(name, value)| Some((name.to_owned(), value.clone()?)))
     .collect()
+}
+
+/// The entry of a footer's system metadata that holds the bucket's versioning state at the time of the write.
+const VERSIONING_ENTRY: &str = "x-holdfast-versioning";
+
+/// The footer entry that tells a rebuild whether a write kept earlier versions. None for an unversioned bucket.
+pub(crate) fn footer_versioning(versioning: Versioning) -> Option<(String, String)> {
+    let value = match versioning {
+        Versioning::Off => return None,
+        Versioning::Enabled => "enabled",
+        Versioning::Suspended => "suspended",
+    };
+    Some((VERSIONING_ENTRY.to_owned(), value.to_owned()))
+}
+
+/// The inverse of [`footer_versioning`].
+pub(crate) fn versioning_of_footer(pairs: &[(String, String)]) -> Versioning {
+    let recorded = |state: &Versioning| footer_versioning(*state).is_some_and(|entry| pairs.contains(&entry));
+    [Versioning::Enabled, Versioning::Suspended]
+        .into_iter()
+        .find(recorded)
+        .unwrap_or(Versioning::Off)
 }
 
 /// The headers of which [`footer_headers`] has said this.
@@ -232,7 +265,7 @@ pub(crate) fn object_checksum(checksums: &[state::Checksum], parts: Option<u32>)
 
 /// What is known of an object.
 pub(crate) fn object_info(
-    record: ObjectRecord,
+    record: &ObjectRecord,
     versioning: Versioning,
     encryption: Encryption,
     part: Option<PartSpan>,
@@ -243,7 +276,7 @@ pub(crate) fn object_info(
         last_modified: millis(record.modified),
         version: version(record.version, record.is_null, versioning),
         checksum: object_checksum(&record.checksums, record.etag.parts.map(u32::from)),
-        metadata: port_metadata(record.headers, record.metadata),
+        metadata: port_metadata(record.headers.clone(), &record.metadata),
         encryption,
         part,
     }

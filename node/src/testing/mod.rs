@@ -19,7 +19,7 @@ mod world;
 pub(crate) use body::{Feeder, TestBody};
 pub(crate) use requests::{collect, conditions, key_of};
 pub(crate) use wire::{Fate, Wire};
-pub(crate) use world::{CHUNK, Options, World, open as open_store};
+pub(crate) use world::{CHUNK, Options, World, bodies, caller_named, open as open_store};
 
 use std::future::Future;
 use std::task::Poll;

@@ -2,9 +2,9 @@
 
 use api::port::{
     BucketName, ByteRange, ChecksumAlgorithm, ChecksumType, CompleteUpload, CompletedObject, CompletedPart,
-    CreateBucket, CreateUpload, DeleteObject, DeletedObject, ETagMatch, Error, FindObject, ObjectGateway,
-    ObjectKey, ObjectMetadata, PartNumber, PutObject, StoredObject, StoredPart, UploadId, UploadPart,
-    UploadRef, WriteConditions,
+    CopyObject, CopySource, CreateBucket, CreateUpload, DeleteObject, DeletedObject, ETagMatch, Error,
+    FindObject, ObjectGateway, ObjectKey, ObjectMetadata, PartNumber, PutObject, StoredObject, StoredPart,
+    UploadId, UploadPart, UploadRef, Versioning, WriteConditions,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -181,6 +181,34 @@ impl World {
         self.gateway
             .delete_object(self.view().await, self.caller(), request)
             .await
+    }
+
+    pub(crate) async fn set_versioning(&self, versioning: Versioning) {
+        let set = self
+            .gateway
+            .set_versioning(self.view().await, self.caller(), bucket(), versioning);
+        set.await.unwrap();
+    }
+
+    /// CopyObject within the bucket, with new, empty metadata.
+    pub(crate) async fn copy_object(&self, from: &str, to: &str) -> StoredObject {
+        let request = CopyObject {
+            source: CopySource {
+                bucket: bucket(),
+                key: key_of(from),
+                version: None,
+                conditions: Default::default(),
+            },
+            bucket: bucket(),
+            key: key_of(to),
+            metadata: Some(ObjectMetadata::default()),
+            checksum: None,
+            conditions: WriteConditions::default(),
+        };
+        let copied = self
+            .gateway
+            .copy_object(self.view().await, self.caller(), request);
+        copied.await.unwrap().stored
     }
 
     /// Begins a multipart upload.

@@ -1,10 +1,11 @@
 //! A node of one, its backends, its use cases and its jobs.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use api::port::{Caller, Credential, SecretKey};
+use api::s3::body::{BodyConfig, BodyResources};
 use node_backend::fault::{Faulty, Script};
 use node_backend::memory::MemoryBackend;
 use node_backend::{Backend, BodyMemory};
@@ -65,6 +66,8 @@ pub(crate) struct Options {
     pub(crate) clock_behind: Duration,
     /// The memory of bodies under way.
     pub(crate) room: BodyRoom,
+    /// Users and their rights; without it, every caller may do everything.
+    pub(crate) access: Option<Arc<dyn AccessPolicy>>,
 }
 
 impl Default for Options {
@@ -88,6 +91,7 @@ impl Default for Options {
             blob_bytes: raft_types::limits::BLOB_SIZE,
             clock_behind: Duration::ZERO,
             room: BodyRoom::new(BodyMemory::unbounded()),
+            access: None,
         }
     }
 }
@@ -208,13 +212,18 @@ impl World {
 
     /// A world of these options, with a bucket and nothing in it.
     pub(crate) async fn with(options: Options) -> Self {
+        let world = Self::empty(options).await;
+        world.create_bucket().await;
+        world
+    }
+
+    /// A world without a bucket.
+    pub(crate) async fn empty(options: Options) -> Self {
         let master = options
             .encrypted
             .then(|| *MasterKey::generate().unwrap().expose());
         let backends = options.empty_backends();
-        let world = Self::on(options, tempfile::tempdir().unwrap(), backends, master).await;
-        world.create_bucket().await;
-        world
+        Self::on(options, tempfile::tempdir().unwrap(), backends, master).await
     }
 
     /// Another node that goes on from a copy of this one's state, with the same backends and keys, in a life above
@@ -292,7 +301,10 @@ impl World {
         let (reader, suspicions) = BlobReader::new(identity.cluster, lives, Arc::clone(&attached));
         let granted = Granted {
             revision: u64::MAX,
-            policy: Arc::new(Everything(credential(USER))),
+            policy: options
+                .access
+                .clone()
+                .unwrap_or_else(|| Arc::new(Everything(credential(USER)))),
         };
         let gateway = Gateway::new(GatewayParts {
             metadata: metadata.clone(),
@@ -303,6 +315,7 @@ impl World {
             reader: Arc::new(reader),
             keys: Arc::clone(&keys),
             room: options.room.clone(),
+            bodies: bodies(),
             cluster: identity.cluster,
             incarnation: identity.incarnation.counter,
             is_writable: false.into(),
@@ -427,6 +440,13 @@ impl World {
     }
 }
 
+/// The hashing threads, shared by all tests of the process.
+pub(crate) fn bodies() -> BodyResources {
+    static BODIES: LazyLock<BodyResources> =
+        LazyLock::new(|| BodyResources::new(&BodyConfig::default()).unwrap());
+    BODIES.clone()
+}
+
 /// The data directory in a folder.
 pub(crate) fn open(folder: &TempDir) -> Store {
     let store = Store::open(OpenOptions {
@@ -480,7 +500,7 @@ fn sealing(master: Option<&[u8; 32]>) -> Sealing {
 }
 
 /// A caller of this user.
-pub(super) fn caller_named(user: &str) -> Caller {
+pub(crate) fn caller_named(user: &str) -> Caller {
     Caller::verified(credential(user))
 }
 

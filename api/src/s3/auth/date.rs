@@ -43,8 +43,7 @@ impl AmzDate {
 
     /// Reads the value of a `Date` header.
     pub(super) fn parse_http(text: &str) -> Option<Self> {
-        let time = httpdate::parse_http_date(text).ok()?;
-        let seconds = unix_seconds(time);
+        let seconds = i64::try_from(crate::s3::time::parse_http_date(text)?.0 / 1000).ok()?;
         let mut basic = String::with_capacity(16);
         write_basic(&mut basic, seconds)?;
         Some(Self {

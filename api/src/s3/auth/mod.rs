@@ -18,7 +18,8 @@
 //! | `X-Amz-Algorithm=AWS4-HMAC-SHA256&…` | verified |
 //! | neither, and nothing that looks like a part of either | anonymous |
 //! | both | 400 |
-//! | Signature Version 2, other schemes | 400 |
+//! | `AWSAccessKeyId=…&Signature=…` (Version 2) | [`AuthError::VersionTwo`]; the service verifies it separately |
+//! | Version 2 in the header, other schemes | 400 |
 //! | SigV4A (ECDSA), session tokens | refused by name |
 //!
 //! Signed must be `host` and every `x-amz-*` header of the request; a header that is declared as signed
@@ -46,10 +47,12 @@ mod presigned;
 mod query;
 mod request;
 mod scope;
+mod version_two;
 
 pub use chunk::ChunkSigner;
 pub(in crate::s3) use chunk::parse_signature;
 pub use error::{AuthError, Mechanism, SignatureMismatch};
 pub use keys::SigningKeys;
 pub use payload::{PayloadMode, TrailerMode};
+pub(in crate::s3) use request::parse_version_two;
 pub use request::{AuthConfig, AuthRequest, AuthScheme, VerifiedAuth, parse};

@@ -20,7 +20,7 @@ pub(super) struct Presigned<'r> {
 }
 
 /// The longest validity: seven days, in seconds.
-const MAX_EXPIRES: i64 = 604_800;
+pub(super) const MAX_EXPIRES: i64 = 604_800;
 
 impl<'r> Presigned<'r> {
     /// Reads the parameters of a presigned request.

@@ -19,7 +19,9 @@ use super::payload::{DeclaredPayload, PayloadMode, UNSIGNED_PAYLOAD, WholePayloa
 use super::presigned::Presigned;
 use super::query::{Query, SignedQuery};
 use super::scope::CredentialScope;
+use super::version_two::PresignedV2;
 use crate::port::SecretKey;
+use crate::s3::request::{self, Target};
 
 /// What a server demands of signatures.
 #[derive(Debug, Clone, Default)]
@@ -29,7 +31,7 @@ pub struct AuthConfig {
 }
 
 /// How far the clock of a client may be off, in seconds either way. The figure of AWS.
-const ALLOWED_SKEW: i64 = 15 * 60;
+pub(super) const ALLOWED_SKEW: i64 = 15 * 60;
 
 /// A request whose authentication was read and not verified yet.
 #[derive(Debug)]
@@ -40,7 +42,7 @@ pub struct AuthRequest<'r>(Scheme<'r>);
 pub enum AuthScheme {
     /// Signature Version 4 in the Authorization header.
     Header,
-    /// Signature Version 4 in the query.
+    /// A signature in the query.
     Presigned,
     /// It does not say.
     Anonymous,
@@ -50,6 +52,7 @@ pub enum AuthScheme {
 enum Scheme<'r> {
     Header(SignedRequest<'r>, DeclaredPayload),
     Presigned(SignedRequest<'r>, WholePayload),
+    PresignedV2(PresignedV2, WholePayload),
     Anonymous(WholePayload),
 }
 
@@ -87,7 +90,8 @@ pub fn parse<'r>(
     config: &AuthConfig,
     now: SystemTime,
 ) -> Result<AuthRequest<'r>, AuthError> {
-    if parts.headers.contains_key("x-amz-security-token") {
+    let mut tokens = parts.headers.get_all("x-amz-security-token").iter();
+    if tokens.any(|token| !token.is_empty()) {
         return Err(AuthError::SessionToken);
     }
     let query = Query::parse(parts.uri.query())?;
@@ -97,8 +101,20 @@ pub fn parse<'r>(
         (true, SignedQuery::No) => signed_by_header(parts, query, config, now),
         (false, SignedQuery::VersionFour) => presigned(parts, query, config, now),
         (false, SignedQuery::VersionTwo) => Err(AuthError::VersionTwo),
-        (false, SignedQuery::No) => anonymous(parts),
+        (false, SignedQuery::No) => Ok(AuthRequest(Scheme::Anonymous(whole_payload(parts)?))),
     }
+}
+
+/// Like [`parse`], for a URL presigned with Signature Version 2.
+pub(in crate::s3) fn parse_version_two(
+    parts: &Parts,
+    target: &Target,
+    query: &request::Query<'_>,
+    virtual_hosted: bool,
+    now: SystemTime,
+) -> Result<AuthRequest<'static>, AuthError> {
+    let signed = PresignedV2::parse(parts, target, query, virtual_hosted, now)?;
+    Ok(AuthRequest(Scheme::PresignedV2(signed, whole_payload(parts)?)))
 }
 
 impl AuthRequest<'_> {
@@ -107,6 +123,7 @@ impl AuthRequest<'_> {
     pub fn access_key(&self) -> Option<&str> {
         match &self.0 {
             Scheme::Header(signed, _) | Scheme::Presigned(signed, _) => Some(signed.credential.access_key()),
+            Scheme::PresignedV2(signed, _) => Some(&signed.access_key),
             Scheme::Anonymous(_) => None,
         }
     }
@@ -116,7 +133,7 @@ impl AuthRequest<'_> {
     pub const fn scheme(&self) -> AuthScheme {
         match self.0 {
             Scheme::Header(..) => AuthScheme::Header,
-            Scheme::Presigned(..) => AuthScheme::Presigned,
+            Scheme::Presigned(..) | Scheme::PresignedV2(..) => AuthScheme::Presigned,
             Scheme::Anonymous(_) => AuthScheme::Anonymous,
         }
     }
@@ -136,6 +153,12 @@ impl AuthRequest<'_> {
             }
             Scheme::Presigned(signed, payload) => {
                 signed.verify(secret, keys)?;
+                (*payload).into()
+            }
+            Scheme::PresignedV2(signed, payload) => {
+                let verified = signed.verify(secret.unwrap_or_else(|| keys.decoy()));
+                secret.ok_or_else(|| AuthError::InvalidAccessKeyId(signed.access_key.as_str().into()))?;
+                verified?;
                 (*payload).into()
             }
             Scheme::Anonymous(payload) => (*payload).into(),
@@ -294,12 +317,11 @@ fn presigned<'r>(
     Ok(AuthRequest(Scheme::Presigned(signed, declared)))
 }
 
-fn anonymous(parts: &Parts) -> Result<AuthRequest<'_>, AuthError> {
-    let payload = match header::single(&parts.headers, "x-amz-content-sha256")? {
-        Some(value) => DeclaredPayload::parse(value)?.whole()?,
-        None => WholePayload::Unsigned,
-    };
-    Ok(AuthRequest(Scheme::Anonymous(payload)))
+fn whole_payload(parts: &Parts) -> Result<WholePayload, AuthError> {
+    match header::single(&parts.headers, "x-amz-content-sha256")? {
+        Some(value) => DeclaredPayload::parse(value)?.whole(),
+        None => Ok(WholePayload::Unsigned),
+    }
 }
 
 fn check_region(

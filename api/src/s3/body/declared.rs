@@ -91,7 +91,7 @@ impl BodySpec {
             SentLength::NoBody | SentLength::Unknown => None,
         };
         let checksum = match kind {
-            BodyKind::Object | BodyKind::Document => checksum(parts, &payload)?,
+            BodyKind::Object | BodyKind::Document => checksum(parts, &payload, length)?,
             BodyKind::Completion => without_trailer(parts)?,
         };
         Ok(Self {
@@ -117,13 +117,13 @@ impl BodySpec {
     }
 }
 
-fn checksum(parts: &Parts, payload: &PayloadMode) -> Result<DeclaredChecksum, SpecError> {
+fn checksum(parts: &Parts, payload: &PayloadMode, length: u64) -> Result<DeclaredChecksum, SpecError> {
     let carries_trailer = match payload {
         PayloadMode::UnsignedChunks => true,
         PayloadMode::SignedChunks { trailer, .. } => trailer.is_signed(),
         PayloadMode::Unsigned | PayloadMode::Sha256(_) => false,
     };
-    let in_head = declared_checksum(&parts.headers, &parts.uri)?;
+    let in_head = declared_checksum(&parts.headers, &parts.uri, length)?;
     match (in_head, announced_trailer(&parts.headers)?) {
         (Some(_), Some(_)) => Err(SpecError::SeveralChecksums),
         (None, Some(_)) if !carries_trailer => Err(SpecError::UnexpectedTrailer),

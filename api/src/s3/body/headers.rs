@@ -6,6 +6,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::{HeaderMap, Uri};
 use percent_encoding::percent_decode_str;
 
+use super::engine::Engine;
 use super::error::SpecError;
 use crate::port::{Checksum, ChecksumAlgorithm};
 use crate::s3::checksum;
@@ -33,11 +34,11 @@ pub(super) enum SentLength {
 /// names the framing of the request. `None` when nothing is left.
 #[must_use]
 pub fn stored_content_encoding(value: &str) -> Option<String> {
-    let codings = value.split(',').map(str::trim);
-    let stored: Vec<&str> = codings
-        .filter(|coding| !coding.is_empty() && !is_chunked(coding))
-        .collect();
-    (!stored.is_empty()).then(|| stored.join(","))
+    let codings = value
+        .split(',')
+        .filter(|coding| !coding.trim().is_empty() && !is_chunked(coding.trim()));
+    let stored = codings.collect::<Vec<_>>().join(",");
+    (!stored.is_empty()).then(|| stored.trim().to_owned())
 }
 
 /// Whether `Content-Encoding` says `aws-chunked`.
@@ -106,35 +107,55 @@ pub(super) fn content_md5(headers: &HeaderMap) -> Result<Option<[u8; 16]>, SpecE
     Ok(Some(digest))
 }
 
-/// The only checksum in the headers, or in the query of a presigned request, to which some clients move
-/// their headers.
-pub(super) fn declared_checksum(headers: &HeaderMap, uri: &Uri) -> Result<Option<Checksum>, SpecError> {
-    let mut found = None;
-    let mut add = |name: &str, value: &[u8]| {
-        let Some(algorithm) = checksum_name(name)? else {
-            return Ok(());
-        };
-        let text = std::str::from_utf8(value.trim_ascii()).ok();
-        let value = text.and_then(|text| checksum::decode(algorithm, text));
-        match found.replace(value.ok_or(SpecError::InvalidChecksum(algorithm))?) {
-            Some(_) => Err(SpecError::SeveralChecksums),
-            None => Ok(()),
-        }
-    };
+/// The checksum of a body of `length` bytes, from the headers or from the query of a presigned request.
+pub(super) fn declared_checksum(
+    headers: &HeaderMap,
+    uri: &Uri,
+    length: u64,
+) -> Result<Option<Checksum>, SpecError> {
+    let mut found = Vec::new();
     for (name, value) in headers {
-        add(name.as_str(), value.as_bytes())?;
+        found.extend(checksum_of(name.as_str(), value.as_bytes())?);
     }
     for parameter in uri.query().unwrap_or_default().split('&') {
         let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-        // Escaped or not, it is the same name, and whoever decides what is understood reads it decoded.
         let decoded = || percent_decode_str(name).map(|byte| byte.to_ascii_lowercase());
         if decoded().take(CHECKSUM_PREFIX.len()).eq(CHECKSUM_PREFIX.bytes()) {
             let name: Vec<u8> = decoded().collect();
             let value: Vec<u8> = percent_decode_str(value).collect();
-            add(&String::from_utf8_lossy(&name), &value)?;
+            let checksum = checksum_of(&String::from_utf8_lossy(&name), &value)?;
+            // The JavaScript SDK presigns the checksum of an empty body, because it does not have the real one yet.
+            let counts = |checksum: &Checksum| {
+                !found.contains(checksum) && (length == 0 || !is_of_empty_body(checksum))
+            };
+            found.extend(checksum.filter(counts));
         }
     }
-    Ok(found)
+    match found[..] {
+        [] => Ok(None),
+        [checksum] => Ok(Some(checksum)),
+        _ => Err(SpecError::SeveralChecksums),
+    }
+}
+
+/// The checksum in a header; `None` for any other header.
+fn checksum_of(name: &str, value: &[u8]) -> Result<Option<Checksum>, SpecError> {
+    let Some(algorithm) = checksum_name(name)? else {
+        return Ok(None);
+    };
+    let text = std::str::from_utf8(value.trim_ascii()).ok();
+    let checksum = text.and_then(|text| checksum::decode(algorithm, text));
+    checksum.map(Some).ok_or(SpecError::InvalidChecksum(algorithm))
+}
+
+fn is_of_empty_body(checksum: &Checksum) -> bool {
+    match checksum.algorithm() {
+        ChecksumAlgorithm::Sha1 => checksum.bytes() == Engine::sha1().finish().bytes(),
+        ChecksumAlgorithm::Sha256 => checksum.bytes() == Engine::sha256().finish().bytes(),
+        ChecksumAlgorithm::Crc32 | ChecksumAlgorithm::Crc32c | ChecksumAlgorithm::Crc64Nvme => {
+            checksum.bytes().iter().all(|byte| *byte == 0)
+        }
+    }
 }
 
 /// The only checksum that the trailer is to carry.

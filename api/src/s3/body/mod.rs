@@ -23,6 +23,7 @@
 
 mod budget;
 mod chunked;
+mod copied;
 mod declared;
 mod digests;
 mod engine;
@@ -37,6 +38,7 @@ mod source;
 mod trailer;
 
 pub use chunked::MAX_SIGNED_CHUNK;
+pub use copied::CopiedBody;
 pub use declared::{BodyKind, BodySpec};
 pub use error::SpecError;
 pub use headers::stored_content_encoding;

@@ -42,7 +42,7 @@ pub struct BodyConfig {
 #[derive(Debug, Clone)]
 pub struct BodyResources {
     idle_timeout: Duration,
-    pool: Arc<HashPool>,
+    pub(super) pool: Arc<HashPool>,
     memory: ChunkMemory,
 }
 

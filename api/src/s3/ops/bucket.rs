@@ -5,7 +5,8 @@ use http::StatusCode;
 use http::header::{HeaderName, HeaderValue, LOCATION};
 use http_body::Body;
 
-use super::{Call, document, parameter};
+use super::document::{self, MAX_CONFIGURATION};
+use super::{Call, parameter};
 use crate::port::{BucketName, CreateBucket, ListBuckets, ObjectGateway};
 use crate::s3::body::BodyKind;
 use crate::s3::code::ErrorCode;
@@ -15,8 +16,6 @@ use crate::s3::reply::Reply;
 use crate::s3::request::refuse_conditions;
 use crate::s3::xml;
 
-/// Most bytes of a `CreateBucketConfiguration`.
-const MAX_CONFIGURATION: u64 = 16 * 1024;
 /// Most buckets of one page, as AWS has it.
 const MAX_BUCKETS: u32 = 10_000;
 

@@ -1,40 +1,24 @@
-//! CompleteMultipartUpload, which may take longer than a client waits for the first byte.
-
-use std::future::Future;
-use std::pin::Pin;
-use std::sync::Arc;
+//! CompleteMultipartUpload.
 
 use bytes::Bytes;
+use http::HeaderMap;
 use http::header::{IF_MATCH, IF_NONE_MATCH};
 use http_body::Body;
 
-use super::{Call, document, parameter, write_encryption, write_version};
-use crate::port::{
-    BucketName, Checksum, ChecksumAlgorithm, ChecksumType, CompleteUpload, CompletedObject, ObjectGateway,
-    ObjectKey, RequestId, UploadRef,
-};
+use super::slow::SlowReply;
+use super::{Call, document, parameter, write_stored};
+use crate::port::{Checksum, ChecksumAlgorithm, ChecksumType, CompleteUpload, ObjectGateway, UploadRef};
 use crate::s3::body::BodyKind;
 use crate::s3::checksum;
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 use crate::s3::incoming::Payload;
-use crate::s3::reply::{Late, Reply};
+use crate::s3::reply::Reply;
 use crate::s3::request::{Headers, write_conditions};
-use crate::s3::service::Inner;
-use crate::s3::xml::{self, CompleteError, DECLARATION, ErrorContext};
+use crate::s3::xml::{self, CompleteError};
 
 /// Most bytes of a list of parts: 10,000 of them with SHA-256, on lines of their own.
 const MAX_DOCUMENT: u64 = 4 << 20;
-
-/// What an answer needs when the operation is done.
-struct Completion<G> {
-    service: Arc<Inner<G>>,
-    bucket: BucketName,
-    key: ObjectKey,
-    location: String,
-    resource: String,
-    id: RequestId,
-}
 
 pub(super) async fn complete_upload<G, B>(
     call: Call<'_, G>,
@@ -67,14 +51,7 @@ where
     let listed = xml::complete_upload(&document.bytes)?;
     drop(document);
 
-    let completion = Completion {
-        service: Arc::clone(service),
-        bucket: bucket.clone(),
-        key: key.clone(),
-        location: format!("{}://{}{}", service.config.scheme, call.host, parts.uri.path()),
-        resource: parts.uri.path().to_owned(),
-        id: call.id,
-    };
+    let location = format!("{}://{}{}", service.config.scheme, call.host, parts.uri.path());
     let request = CompleteUpload {
         upload,
         parts: listed,
@@ -83,53 +60,15 @@ where
         checksum_type,
         size,
     };
-    let gateway = service.gateway.clone();
-    let (view, caller) = (call.view, call.caller);
-    let mut operation: Operation = Box::pin(async move {
-        gateway
-            .complete_upload(view, caller, request)
-            .await
-            .map_err(S3Error::from)
-    });
-    let period = service.config.limits.keep_alive;
-    match tokio::time::timeout(period, &mut operation).await {
-        Ok(outcome) => completion.answer(outcome),
-        Err(_) => Ok(Reply::keep_alive(Box::pin(completion.late(operation)), period)),
-    }
-}
-
-type Operation = Pin<Box<dyn Future<Output = Result<CompletedObject, S3Error>> + Send>>;
-
-impl<G: ObjectGateway> Completion<G> {
-    /// The answer to an operation that was quick.
-    fn answer(&self, outcome: Result<CompletedObject, S3Error>) -> Result<Reply<G::ReadBody>, S3Error> {
-        let object = outcome?;
-        let mut reply = Reply::xml([DECLARATION, &self.document(&object)].concat());
-        write_version(&mut reply.headers, object.version.as_ref());
-        write_encryption(&mut reply.headers, object.encryption);
-        Ok(reply)
-    }
-
-    /// The end of an answer that has begun: its status is 200 whatever comes, as clients of S3 know.
-    async fn late(self, operation: Operation) -> Late {
-        match operation.await {
-            Ok(object) => (self.document(&object), None),
-            Err(error) => {
-                let context = ErrorContext {
-                    bucket: Some(&self.bucket),
-                    key: Some(&self.key),
-                    resource: &self.resource,
-                    request_id: self.id,
-                    host_id: &self.service.config.host_id,
-                };
-                (xml::error(&error, &context), Some(error.code()))
-            }
-        }
-    }
-
-    fn document(&self, object: &CompletedObject) -> String {
-        xml::complete_result(&self.location, &self.bucket, &self.key, object)
-    }
+    let (reply, gateway) = (SlowReply::new(&call)?, service.gateway.clone());
+    let (view, caller, bucket, key) = (call.view, call.caller, bucket.clone(), key.clone());
+    let operation = async move {
+        let object = gateway.complete_upload(view, caller, request).await?;
+        let mut headers = HeaderMap::new();
+        write_stored(&mut headers, object.version.as_ref(), object.encryption);
+        Ok((headers, xml::complete_result(&location, &bucket, &key, &object)))
+    };
+    reply.run(operation).await
 }
 
 /// The checksum that the client expects of the whole object. A composite one may say the number of its

@@ -6,8 +6,10 @@ use http::header::{HeaderName, HeaderValue, IF_MATCH};
 use http_body::Body;
 
 use super::document::{self, Integrity};
-use super::{Call, write_version};
-use crate::port::{DeleteObject, DeletedObject, ETagMatch, ObjectGateway, ObjectKey, WriteConditions};
+use super::{Call, parameter, write_version};
+use crate::port::{
+    DeleteObject, DeleteVersion, DeletedObject, ETagMatch, Error, ObjectGateway, ObjectKey, WriteConditions,
+};
 use crate::s3::body::BodyKind;
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
@@ -29,19 +31,27 @@ pub(super) async fn delete_object<G: ObjectGateway>(
         key: key.clone(),
         conditions,
     };
-    let deleted = call
-        .service
-        .gateway
-        .delete_object(call.view, call.caller, request)
-        .await?;
+    let (gateway, version) = (&call.service.gateway, parameter::version_id(call.query)?);
+    let deleted = if version.is_none() {
+        gateway.delete_object(call.view, call.caller, request).await?
+    } else {
+        let versions = vec![DeleteVersion {
+            object: request,
+            version: version.clone(),
+        }];
+        let mut results = gateway
+            .delete_versions(call.view, call.caller, bucket.clone(), versions)
+            .await?;
+        results.pop().unwrap_or(Err(Error::Internal))?
+    };
     let mut reply = Reply::empty(StatusCode::NO_CONTENT);
     if deleted.marker.is_some() {
         reply.headers.insert(
             HeaderName::from_static("x-amz-delete-marker"),
             HeaderValue::from_static("true"),
         );
-        write_version(&mut reply.headers, deleted.marker.as_ref());
     }
+    write_version(&mut reply.headers, deleted.marker.or(version).as_ref());
     Ok(reply)
 }
 
@@ -82,21 +92,28 @@ where
             if_match,
             if_none_match: None,
         };
-        requests.push(DeleteObject {
+        let object = DeleteObject {
             bucket: bucket.clone(),
             key,
             conditions,
+        };
+        requests.push(DeleteVersion {
+            object,
+            version: target.version.clone(),
         });
     }
-    let asked = requests.len();
-    let outcomes = match asked {
-        0 => Vec::new(),
-        _ => {
-            service
-                .gateway
-                .delete_objects(call.view, call.caller, bucket.clone(), requests)
-                .await?
-        }
+    let (gateway, asked) = (&service.gateway, requests.len());
+    let outcomes = if asked == 0 {
+        Vec::new()
+    } else if requests.iter().any(|request| request.version.is_some()) {
+        gateway
+            .delete_versions(call.view, call.caller, bucket.clone(), requests)
+            .await?
+    } else {
+        let objects = requests.into_iter().map(|request| request.object).collect();
+        gateway
+            .delete_objects(call.view, call.caller, bucket.clone(), objects)
+            .await?
     };
     if outcomes.len() != asked {
         tracing::error!(
@@ -107,7 +124,7 @@ where
         return Err(ErrorCode::InternalError.into());
     }
     let mut outcomes = outcomes.into_iter();
-    let told: Vec<(&str, Result<DeletedObject, S3Error>)> = targets
+    let told: Vec<(_, Result<DeletedObject, S3Error>)> = targets
         .iter()
         .zip(accepted)
         .map(|(target, accepted)| {
@@ -115,7 +132,7 @@ where
                 Some(outcome) => outcome.map_err(S3Error::from),
                 None => Err(ErrorCode::KeyTooLong.into()),
             };
-            (target.key.as_str(), outcome)
+            (target, outcome)
         })
         .collect();
     Ok(Reply::xml(xml::delete_result(verbosity, &told)))

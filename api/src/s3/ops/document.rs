@@ -15,6 +15,9 @@ use crate::s3::error::S3Error;
 use crate::s3::incoming::Payload;
 use crate::s3::service::Inner;
 
+/// Most bytes of a bucket configuration or an ACL.
+pub(super) const MAX_CONFIGURATION: u64 = 16 * 1024;
+
 /// A document, verified to its last byte.
 pub(super) struct Document {
     pub(super) bytes: Vec<u8>,
@@ -113,6 +116,22 @@ where
     };
     let bytes = read?;
     Ok(Document { bytes, integrity })
+}
+
+/// Reads a body that must be empty, however it is framed.
+pub(super) async fn read_empty<G, B>(
+    service: &Inner<G>,
+    parts: &Parts,
+    payload: Payload<B>,
+) -> Result<(), S3Error>
+where
+    G: ObjectGateway,
+    B: Body<Data = Bytes> + Send + Unpin + 'static,
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    read(service, parts, payload, BodyKind::Document, 0)
+        .await
+        .map(drop)
 }
 
 /// As AWS calls a document that is too large.

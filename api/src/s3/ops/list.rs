@@ -41,7 +41,7 @@ pub(super) async fn list_objects_v2<G: ObjectGateway>(
         echo.prefix,
         echo.delimiter.unwrap_or_default(),
     ];
-    let after = match token {
+    let after = match token.filter(|token| !token.is_empty()) {
         Some(token) => Some(
             tokens
                 .open(&scope, token)
@@ -74,8 +74,10 @@ pub(super) async fn list_objects_v2<G: ObjectGateway>(
     Ok(Reply::xml(list_v2(&list, &page)))
 }
 
-/// What both versions have in common.
-fn parse<'r, G: ObjectGateway>(call: &Call<'r, G>) -> Result<(ListEcho<'r>, ListObjects), S3Error> {
+/// The parameters that all listings of keys share.
+pub(super) fn parse<'r, G: ObjectGateway>(
+    call: &Call<'r, G>,
+) -> Result<(ListEcho<'r>, ListObjects), S3Error> {
     let query = call.query;
     let bucket = call.bucket()?;
     let echo = ListEcho {

@@ -1,7 +1,10 @@
 //! The operations: a request's parts into a call on the node, what the node says into an answer.
 
+mod acl;
 mod bucket;
 mod complete;
+mod copy;
+mod defaults;
 mod delete;
 mod document;
 mod list;
@@ -9,6 +12,8 @@ mod multipart;
 mod parameter;
 mod put;
 mod read;
+mod slow;
+mod versions;
 
 use std::sync::Arc;
 
@@ -18,6 +23,7 @@ use http::header::{ETAG, HeaderName, HeaderValue};
 use http::request::Parts;
 use http_body::Body;
 
+pub(crate) use copy::COPY_SOURCE;
 pub(crate) use document::DocumentMemory;
 
 use super::checksum::encode_object;
@@ -28,8 +34,8 @@ use super::reply::Reply;
 use super::request::{Headers, Query, Target};
 use super::service::Inner;
 use crate::port::{
-    BucketName, Caller, ETag, Encryption, ObjectChecksum, ObjectGateway, ObjectKey, Operation, RequestId,
-    VersionId,
+    BucketName, Caller, ETag, Encryption, FindObject, ObjectChecksum, ObjectGateway, ObjectKey, Operation,
+    Owner, RequestId, VersionId,
 };
 
 const VERSION_ID: HeaderName = HeaderName::from_static("x-amz-version-id");
@@ -61,47 +67,41 @@ where
     B: Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    // Those with a body first; all others refuse one.
+    use Operation as Op;
     match operation {
-        Operation::PutObject => return put::put_object(call, payload).await,
-        Operation::UploadPart => return put::upload_part(call, payload).await,
-        Operation::CreateBucket => return bucket::create_bucket(call, payload).await,
-        Operation::DeleteObjects => return delete::delete_objects(call, payload).await,
-        Operation::CreateMultipartUpload => return multipart::create_upload(call, payload).await,
-        Operation::CompleteMultipartUpload => return complete::complete_upload(call, payload).await,
-        Operation::ListBuckets
-        | Operation::DeleteBucket
-        | Operation::HeadBucket
-        | Operation::GetBucketLocation
-        | Operation::ListObjects
-        | Operation::ListObjectsV2
-        | Operation::GetObject
-        | Operation::HeadObject
-        | Operation::DeleteObject
-        | Operation::ListParts
-        | Operation::ListMultipartUploads
-        | Operation::AbortMultipartUpload => payload.expect_none()?,
+        Op::PutObject => return put::put_object(call, payload).await,
+        Op::UploadPart => return put::upload_part(call, payload).await,
+        Op::CreateBucket => return bucket::create_bucket(call, payload).await,
+        Op::DeleteObjects => return delete::delete_objects(call, payload).await,
+        Op::CreateMultipartUpload => return multipart::create_upload(call, payload).await,
+        Op::CompleteMultipartUpload => return complete::complete_upload(call, payload).await,
+        Op::PutBucketVersioning => return versions::put_versioning(call, payload).await,
+        Op::PutBucketAcl | Op::PutObjectAcl => return acl::put_acl(call, payload).await,
+        // Some SDKs frame the empty body of a copy in chunks.
+        Op::CopyObject | Op::UploadPartCopy => {
+            document::read_empty(call.service, call.parts, payload).await?
+        }
+        _ => payload.expect_none()?,
     }
-    drop(payload);
     match operation {
-        Operation::ListBuckets => bucket::list_buckets(call).await,
-        Operation::DeleteBucket => bucket::delete_bucket(call).await,
-        Operation::HeadBucket => bucket::head_bucket(call).await,
-        Operation::GetBucketLocation => bucket::bucket_location(call).await,
-        Operation::ListObjects => list::list_objects(call).await,
-        Operation::ListObjectsV2 => list::list_objects_v2(call).await,
-        Operation::GetObject => read::get_object(call).await,
-        Operation::HeadObject => read::head_object(call).await,
-        Operation::DeleteObject => delete::delete_object(call).await,
-        Operation::ListParts => multipart::list_parts(call).await,
-        Operation::ListMultipartUploads => multipart::list_uploads(call).await,
-        Operation::AbortMultipartUpload => multipart::abort_upload(call).await,
-        Operation::PutObject
-        | Operation::UploadPart
-        | Operation::CreateBucket
-        | Operation::DeleteObjects
-        | Operation::CreateMultipartUpload
-        | Operation::CompleteMultipartUpload => Err(ErrorCode::InternalError.into()),
+        Op::ListBuckets => bucket::list_buckets(call).await,
+        Op::DeleteBucket => bucket::delete_bucket(call).await,
+        Op::HeadBucket => bucket::head_bucket(call).await,
+        Op::GetBucketLocation => bucket::bucket_location(call).await,
+        Op::ListObjects => list::list_objects(call).await,
+        Op::ListObjectsV2 => list::list_objects_v2(call).await,
+        Op::GetObject => read::get_object(call).await,
+        Op::HeadObject => read::head_object(call).await,
+        Op::DeleteObject => delete::delete_object(call).await,
+        Op::ListParts => multipart::list_parts(call).await,
+        Op::ListMultipartUploads => multipart::list_uploads(call).await,
+        Op::AbortMultipartUpload => multipart::abort_upload(call).await,
+        Op::CopyObject => copy::copy_object(call).await,
+        Op::UploadPartCopy => copy::copy_part(call).await,
+        Op::GetBucketVersioning => versions::get_versioning(call).await,
+        Op::ListObjectVersions => versions::list_versions(call).await,
+        Op::GetBucketAcl | Op::GetObjectAcl => acl::get_acl(call).await,
+        _ => defaults::respond(operation, call).await,
     }
 }
 
@@ -119,6 +119,28 @@ impl<'r, G: ObjectGateway> Call<'r, G> {
             Target::Object(bucket, key) => Ok((bucket, key)),
             Target::Service | Target::Bucket(_) => Err(ErrorCode::InternalError.into()),
         }
+    }
+
+    /// The owner of the addressed bucket or object version, after checking that it exists and may be accessed.
+    async fn owner(self) -> Result<Owner, S3Error> {
+        let (gateway, bucket) = (&self.service.gateway, self.bucket()?.clone());
+        let Some(key) = self.target.key().cloned() else {
+            return Ok(gateway
+                .bucket_settings(self.view, self.caller, bucket)
+                .await?
+                .owner);
+        };
+        let (request, version) = (
+            FindObject {
+                bucket,
+                key,
+                part: None,
+            },
+            parameter::version_id(self.query)?,
+        );
+        Ok(gateway
+            .object_owner(self.view, self.caller, request, version)
+            .await?)
     }
 }
 
@@ -139,6 +161,12 @@ fn write_version(headers: &mut HeaderMap, version: Option<&VersionId>) {
     if let Some(Ok(value)) = version.map(|version| HeaderValue::from_str(version.as_str())) {
         headers.insert(VERSION_ID, value);
     }
+}
+
+/// The headers of a response to a write. AWS names no version while versioning is suspended.
+fn write_stored(headers: &mut HeaderMap, version: Option<&VersionId>, encryption: Encryption) {
+    write_version(headers, version.filter(|version| version.as_str() != "null"));
+    write_encryption(headers, encryption);
 }
 
 fn write_encryption(headers: &mut HeaderMap, encryption: Encryption) {

@@ -11,7 +11,6 @@ use crate::port::{
     ChecksumAlgorithm, ChecksumType, CreateUpload, ListParts, ListUploads, ObjectGateway, UploadCursor,
     UploadId, UploadRef,
 };
-use crate::s3::body::BodyKind;
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 use crate::s3::incoming::Payload;
@@ -34,7 +33,7 @@ where
     let metadata = metadata(call.headers)?;
     let service = call.service;
     // Some clients send a body of no bytes, in whatever way.
-    document::read(service, call.parts, payload, BodyKind::Document, 0).await?;
+    document::read_empty(service, call.parts, payload).await?;
     let request = CreateUpload {
         bucket: bucket.clone(),
         key: key.clone(),
@@ -70,19 +69,13 @@ fn checksum_kind(headers: &Headers<'_>) -> Result<Option<(ChecksumAlgorithm, Che
             None => return refuse("Value for x-amz-checksum-type header is invalid."),
         },
     };
-    let Some(name) = headers.amz("x-amz-checksum-algorithm")? else {
+    let Some(algorithm) = checksum_algorithm(headers)? else {
         return match kind {
             None => Ok(None),
             Some(_) => {
                 refuse("The x-amz-checksum-type header can only be used with x-amz-checksum-algorithm.")
             }
         };
-    };
-    let Some(algorithm) = A::from_name(name) else {
-        return refuse(
-            "Checksum algorithm provided is unsupported. Please try again with any of the valid types: \
-                       [CRC32, CRC32C, CRC64NVME, SHA1, SHA256]",
-        );
     };
     match (algorithm, kind) {
         (A::Crc64Nvme, None | Some(T::FullObject)) => Ok(Some((algorithm, T::FullObject))),
@@ -97,6 +90,22 @@ fn checksum_kind(headers: &Headers<'_>) -> Result<Option<(ChecksumAlgorithm, Che
             "The FULL_OBJECT checksum type cannot be used with the sha1 and sha256 checksum algorithms.",
         ),
     }
+}
+
+/// `x-amz-checksum-algorithm`.
+pub(super) fn checksum_algorithm(headers: &Headers<'_>) -> Result<Option<ChecksumAlgorithm>, S3Error> {
+    let Some(name) = headers
+        .amz("x-amz-checksum-algorithm")?
+        .filter(|name| !name.is_empty())
+    else {
+        return Ok(None);
+    };
+    let message = "Checksum algorithm provided is unsupported. Please try again with any of the valid types: \
+                   [CRC32, CRC32C, CRC64NVME, SHA1, SHA256]";
+    let algorithm = ChecksumAlgorithm::from_name(name);
+    algorithm
+        .map(Some)
+        .ok_or_else(|| S3Error::with_message(ErrorCode::InvalidRequest, message))
 }
 
 pub(super) async fn list_parts<G: ObjectGateway>(call: Call<'_, G>) -> Result<Reply<G::ReadBody>, S3Error> {

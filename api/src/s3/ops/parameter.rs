@@ -1,6 +1,6 @@
 //! Parameters of queries that several operations share.
 
-use crate::port::{PartNumber, UploadId};
+use crate::port::{PartNumber, UploadId, VersionId};
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 use crate::s3::request::Query;
@@ -87,5 +87,17 @@ pub(super) fn upload_id(query: &Query<'_>) -> Result<UploadId, S3Error> {
         )),
         Some(id) if id.len() > MAX_UPLOAD_ID => Err(ErrorCode::NoSuchUpload.into()),
         Some(id) => Ok(UploadId::new(id)),
+    }
+}
+
+/// `versionId`.
+pub(super) fn version_id(query: &Query<'_>) -> Result<Option<VersionId>, S3Error> {
+    match query.get("versionId") {
+        Some("") => Err(S3Error::invalid_argument(
+            "versionId",
+            "",
+            "Version id cannot be the empty string",
+        )),
+        id => Ok(id.map(VersionId::new)),
     }
 }

@@ -5,7 +5,7 @@ use http::StatusCode;
 use http::header::{CONTENT_RANGE, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use http_body::Body;
 
-use super::{Call, parameter, write_checksum, write_encryption, write_etag, write_version};
+use super::{Call, parameter, write_checksum, write_etag, write_stored};
 use crate::port::{ObjectGateway, PutObject, UploadPart, UploadRef};
 use crate::s3::body::{BodyKind, BodySpec};
 use crate::s3::checksum::encode;
@@ -45,8 +45,7 @@ where
         .await?;
     let mut reply = Reply::empty(StatusCode::OK);
     write_etag(&mut reply.headers, &stored.etag)?;
-    write_version(&mut reply.headers, stored.version.as_ref());
-    write_encryption(&mut reply.headers, stored.encryption);
+    write_stored(&mut reply.headers, stored.version.as_ref(), stored.encryption);
     if let Some(checksum) = &stored.checksum {
         write_checksum(&mut reply.headers, checksum);
     }
@@ -63,19 +62,7 @@ where
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     refuse_partial(call.headers)?;
-    refuse_conditions(call.headers, &[])?;
-    let (bucket, key) = call.object()?;
-    let upload = parameter::upload_id(call.query)?;
-    let number = parameter::part_number(call.query)?
-        .ok_or_else(|| S3Error::invalid_argument("partNumber", "", "This operation needs a partNumber."))?;
-    let request = UploadPart {
-        upload: UploadRef {
-            bucket: bucket.clone(),
-            key: key.clone(),
-            upload,
-        },
-        number,
-    };
+    let request = part_of(&call)?;
     let service = call.service;
     let spec = BodySpec::parse(
         call.parts,
@@ -98,6 +85,20 @@ where
             .insert(HeaderName::from_static(checksum.algorithm().header()), value);
     }
     Ok(reply)
+}
+
+/// The part that an UploadPart or UploadPartCopy writes.
+pub(super) fn part_of<G: ObjectGateway>(call: &Call<'_, G>) -> Result<UploadPart, S3Error> {
+    refuse_conditions(call.headers, &[])?;
+    let (bucket, key) = call.object()?;
+    let upload = UploadRef {
+        bucket: bucket.clone(),
+        key: key.clone(),
+        upload: parameter::upload_id(call.query)?,
+    };
+    let number = parameter::part_number(call.query)?
+        .ok_or_else(|| S3Error::invalid_argument("partNumber", "", "This operation needs a partNumber."))?;
+    Ok(UploadPart { upload, number })
 }
 
 /// A PUT of a part of a representation is not one of all of it (RFC 9110 section 14.5).

@@ -80,11 +80,15 @@ async fn open<G: ObjectGateway>(call: Call<'_, G>) -> Result<(Reply<G::ReadBody>
         key: key.clone(),
         part,
     };
-    let found = call
-        .service
-        .gateway
-        .find_object(call.view, call.caller, request)
-        .await?;
+    let gateway = &call.service.gateway;
+    let found = match parameter::version_id(call.query)? {
+        None => gateway.find_object(call.view, call.caller, request).await?,
+        Some(version) => {
+            gateway
+                .find_version(call.view, call.caller, request, version)
+                .await?
+        }
+    };
     let info = found.info;
     match conditions.evaluate(&info.etag, info.last_modified) {
         ReadVerdict::Proceed => {}
@@ -110,10 +114,9 @@ impl Selection {
         let range = call.headers.get(&RANGE)?;
         Ok(Self {
             range: range.and_then(|value| Some((RangeSpec::parse(value)?, value.to_owned()))),
-            // The policy of headers lets no other value through.
             checksums: match call.headers.amz("x-amz-checksum-mode")? {
-                Some(_) => ShowChecksums::Yes,
-                None => ShowChecksums::No,
+                Some(mode) if mode.eq_ignore_ascii_case("ENABLED") => ShowChecksums::Yes,
+                _ => ShowChecksums::No,
             },
             // Nobody gets here unsigned, so whoever overrides has signed that.
             overrides: Overrides::parse(call.query)?,

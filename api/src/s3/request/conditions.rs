@@ -17,13 +17,32 @@ enum Comparison {
     Weak,
 }
 
-/// The conditions of a GET or HEAD. A date that is none counts as absent, as HTTP demands.
+/// The conditions of a GET or HEAD. An unreadable date counts as absent, as HTTP demands.
 pub(crate) fn read_conditions(headers: &Headers<'_>) -> Result<ReadConditions, S3Error> {
+    conditions(
+        headers,
+        &[IF_MATCH, IF_NONE_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE],
+    )
+}
+
+/// The conditions on the source of a copy.
+pub(crate) fn source_conditions(headers: &Headers<'_>) -> Result<ReadConditions, S3Error> {
+    let names = [
+        "x-amz-copy-source-if-match",
+        "x-amz-copy-source-if-none-match",
+        "x-amz-copy-source-if-modified-since",
+        "x-amz-copy-source-if-unmodified-since",
+    ];
+    conditions(headers, &names.map(HeaderName::from_static))
+}
+
+fn conditions(headers: &Headers<'_>, names: &[HeaderName; 4]) -> Result<ReadConditions, S3Error> {
+    let [if_match, if_none_match, if_modified_since, if_unmodified_since] = names;
     Ok(ReadConditions {
-        if_match: tags(headers, &IF_MATCH, Comparison::Strong)?,
-        if_none_match: tags(headers, &IF_NONE_MATCH, Comparison::Weak)?,
-        if_modified_since: headers.get(&IF_MODIFIED_SINCE)?.and_then(parse_http_date),
-        if_unmodified_since: headers.get(&IF_UNMODIFIED_SINCE)?.and_then(parse_http_date),
+        if_match: tags(headers, if_match, Comparison::Strong)?,
+        if_none_match: tags(headers, if_none_match, Comparison::Weak)?,
+        if_modified_since: headers.get(if_modified_since)?.and_then(parse_http_date),
+        if_unmodified_since: headers.get(if_unmodified_since)?.and_then(parse_http_date),
     })
 }
 

@@ -29,6 +29,10 @@ impl<'r> Headers<'r> {
             if OF_THE_FRAMING.contains(&header.as_str()) {
                 return Err(S3Error::header_not_implemented(header.as_str()));
             }
+            // boto3 repeats the headers of a presigned request in its query.
+            if map.get_all(&header).iter().eq([value]) {
+                continue;
+            }
             if map.contains_key(&header) || hoisted.iter().any(|(known, _)| *known == header) {
                 return Err(refuse("A header was given more than once."));
             }
@@ -47,6 +51,13 @@ impl<'r> Headers<'r> {
                 .find(|(known, _)| known == name)
                 .map(|(_, value)| *value)),
         }
+    }
+
+    /// The value of a list header, whose lines are joined with commas.
+    pub(crate) fn joined(&self, name: &HeaderName) -> Result<Option<String>, S3Error> {
+        let lines = self.map.get_all(name).iter().map(|value| text(name, value));
+        let lines = lines.collect::<Result<Vec<_>, _>>()?;
+        Ok((!lines.is_empty()).then(|| lines.join(",")))
     }
 
     /// The value of the header with this lower-case name.

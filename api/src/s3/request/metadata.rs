@@ -28,10 +28,13 @@ pub(crate) fn metadata(headers: &Headers<'_>) -> Result<ObjectMetadata, S3Error>
     let text = |name: &HeaderName| Ok::<_, S3Error>(headers.get(name)?.map(str::to_owned));
     let metadata = ObjectMetadata {
         content_type: text(&CONTENT_TYPE)?.filter(|value| !value.is_empty()),
-        content_encoding: headers.get(&CONTENT_ENCODING)?.and_then(stored_content_encoding),
-        content_language: text(&CONTENT_LANGUAGE)?,
+        content_encoding: headers
+            .joined(&CONTENT_ENCODING)?
+            .as_deref()
+            .and_then(stored_content_encoding),
+        content_language: headers.joined(&CONTENT_LANGUAGE)?,
         content_disposition: text(&CONTENT_DISPOSITION)?,
-        cache_control: text(&CACHE_CONTROL)?,
+        cache_control: headers.joined(&CACHE_CONTROL)?,
         expires: text(&EXPIRES)?,
         user: user_metadata(headers)?,
     };

@@ -15,12 +15,12 @@ mod rfc2047;
 mod route;
 mod target;
 
-pub(crate) use conditions::{read_conditions, refuse_conditions, write_conditions};
+pub(crate) use conditions::{read_conditions, refuse_conditions, source_conditions, write_conditions};
 pub(crate) use guard::guard;
 pub(crate) use headers::Headers;
 pub(crate) use metadata::{Overrides, metadata, write_metadata};
 pub(crate) use policy::check_amz_headers;
 pub(crate) use query::Query;
 pub(crate) use range::{ContentRange, RangeSpec};
-pub(crate) use route::route;
-pub(crate) use target::{Target, host};
+pub(crate) use route::{names_feature, route};
+pub(crate) use target::{Target, bucket_of_host, host};

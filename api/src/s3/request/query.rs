@@ -55,8 +55,7 @@ const SIGNATURE: [&str; 7] = [
     "x-amz-security-token",
 ];
 
-/// The parameters that signed a request before Version 4. Whoever reads signatures refuses them, and says what
-/// to use instead: as something that is not built they would tell nobody.
+/// The parameters of a Signature Version 2 URL.
 const VERSION_TWO: [&str; 3] = [ACCESS_KEY, "Expires", "Signature"];
 
 /// Makes a request one that was signed so.
@@ -132,8 +131,7 @@ impl<'r> Query<'r> {
         self.of(Part::Request)
     }
 
-    /// The headers that a presigned request carries in its query: every `x-amz-` name that does not
-    /// belong to the signature. Empty unless the request is presigned.
+    /// The headers that a request carries in its query: every `x-amz-` name that is not part of the signature.
     pub(crate) fn hoisted(&self) -> impl Iterator<Item = (&str, &str)> {
         self.of(Part::Headers)
     }
@@ -156,10 +154,8 @@ impl Part {
             Self::Request
         } else if SIGNATURE.iter().any(is) || (presigned && is(&PAYLOAD)) {
             Self::Signature
-        } else if presigned {
-            Self::Headers
         } else {
-            Self::Request
+            Self::Headers
         }
     }
 }

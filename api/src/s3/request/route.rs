@@ -1,8 +1,7 @@
-//! Which operation a request means.
+//! Maps a request to its operation, by method, path depth and sub-resource.
 //!
-//! One table decides: method, level, and the parameters that select a sub-resource. A parameter that
-//! the operation does not know is 501, whatever it is: what it would change is not built, and a request
-//! is never carried out as something less than what it asks for.
+//! A query parameter that names an S3 feature which the operation lacks is refused, so a request is never carried out
+//! as something less than it asks for. Other parameters are ignored, as on AWS.
 
 use http::Method;
 
@@ -12,18 +11,18 @@ use crate::port::Operation;
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 
-/// One row: which requests mean an operation.
+/// The requests that mean one operation.
 struct Row {
     method: Method,
     level: Level,
-    /// One of these parameters selects the operation; without any, nothing does.
+    /// Any of these parameters selects the row. A row without selectors is the default of its method and level.
     selectors: &'static [&'static str],
     operation: Operation,
-    /// The parameters that the operation knows beside its selectors.
+    /// The other parameters that the operation reads.
     parameters: &'static [&'static str],
 }
 
-/// How much of a name a request has.
+/// What the path names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Level {
     Service,
@@ -31,7 +30,7 @@ enum Level {
     Object,
 }
 
-/// The parameters by which a signed GET or HEAD overrides headers of its answer.
+/// The parameters of GetObject and HeadObject.
 const READ: &[&str] = &[
     "partNumber",
     "response-cache-control",
@@ -40,132 +39,114 @@ const READ: &[&str] = &[
     "response-content-language",
     "response-content-type",
     "response-expires",
+    "versionId",
 ];
 
-/// Selectors come before the plain row of their method and level.
-const TABLE: &[Row] = &[
-    row(
-        Method::GET,
-        Level::Service,
-        &[],
-        Operation::ListBuckets,
-        &["prefix", "continuation-token", "max-buckets"],
-    ),
-    row(
-        Method::GET,
-        Level::Bucket,
-        &["location"],
-        Operation::GetBucketLocation,
-        &[],
-    ),
-    row(
-        Method::GET,
-        Level::Bucket,
-        &["uploads"],
-        Operation::ListMultipartUploads,
-        &[
-            "delimiter",
-            "encoding-type",
-            "key-marker",
-            "max-uploads",
-            "prefix",
-            "upload-id-marker",
-        ],
-    ),
-    row(
-        Method::GET,
-        Level::Bucket,
-        &["list-type"],
-        Operation::ListObjectsV2,
-        &[
-            "continuation-token",
-            "delimiter",
-            "encoding-type",
-            "fetch-owner",
-            "max-keys",
-            "prefix",
-            "start-after",
-        ],
-    ),
-    row(
-        Method::GET,
-        Level::Bucket,
-        &[],
-        Operation::ListObjects,
-        &["delimiter", "encoding-type", "marker", "max-keys", "prefix"],
-    ),
-    row(Method::HEAD, Level::Bucket, &[], Operation::HeadBucket, &[]),
-    row(Method::PUT, Level::Bucket, &[], Operation::CreateBucket, &[]),
-    row(Method::DELETE, Level::Bucket, &[], Operation::DeleteBucket, &[]),
-    row(
-        Method::POST,
-        Level::Bucket,
-        &["delete"],
-        Operation::DeleteObjects,
-        &[],
-    ),
-    row(
-        Method::GET,
-        Level::Object,
-        &["uploadId"],
-        Operation::ListParts,
-        &["encoding-type", "max-parts", "part-number-marker"],
-    ),
-    row(Method::GET, Level::Object, &[], Operation::GetObject, READ),
-    row(Method::HEAD, Level::Object, &[], Operation::HeadObject, READ),
-    row(
-        Method::PUT,
-        Level::Object,
-        &["partNumber", "uploadId"],
-        Operation::UploadPart,
-        &[],
-    ),
-    row(Method::PUT, Level::Object, &[], Operation::PutObject, &[]),
-    row(
-        Method::POST,
-        Level::Object,
-        &["uploads"],
-        Operation::CreateMultipartUpload,
-        &[],
-    ),
-    row(
-        Method::POST,
-        Level::Object,
-        &["uploadId"],
-        Operation::CompleteMultipartUpload,
-        &[],
-    ),
-    row(
-        Method::DELETE,
-        Level::Object,
-        &["uploadId"],
-        Operation::AbortMultipartUpload,
-        &[],
-    ),
-    row(Method::DELETE, Level::Object, &[], Operation::DeleteObject, &[]),
-];
-
-/// Sub-resources without a value of their own.
-const WITHOUT_VALUE: [&str; 3] = ["delete", "location", "uploads"];
-
-const fn row(
-    method: Method,
-    level: Level,
-    selectors: &'static [&'static str],
-    operation: Operation,
-    parameters: &'static [&'static str],
-) -> Row {
-    Row {
-        method,
-        level,
-        selectors,
-        operation,
-        parameters,
-    }
+macro_rules! rows {
+    ($($method:ident $level:ident $selectors:tt $operation:ident $parameters:expr;)+) => {
+        &[$(Row {
+            method: Method::$method,
+            level: Level::$level,
+            selectors: &$selectors,
+            operation: Operation::$operation,
+            parameters: $parameters,
+        }),+]
+    };
 }
 
-/// The operation that a request means.
-pub(crate) fn route(method: &Method, target: &Target, query: &Query<'_>) -> Result<Operation, S3Error> {
+/// The first matching row wins, so a default row comes last.
+const TABLE: &[Row] = rows! {
+    GET Service [] ListBuckets &["prefix", "continuation-token", "max-buckets"];
+    GET Bucket ["location"] GetBucketLocation &[];
+    GET Bucket ["versioning"] GetBucketVersioning &[];
+    GET Bucket ["acl"] GetBucketAcl &[];
+    GET Bucket ["accelerate"] GetBucketAccelerateConfiguration &[];
+    GET Bucket ["cors"] GetBucketCors &[];
+    GET Bucket ["encryption"] GetBucketEncryption &[];
+    GET Bucket ["lifecycle"] GetBucketLifecycleConfiguration &[];
+    GET Bucket ["logging"] GetBucketLogging &[];
+    GET Bucket ["notification"] GetBucketNotificationConfiguration &[];
+    GET Bucket ["object-lock"] GetObjectLockConfiguration &[];
+    GET Bucket ["ownershipControls"] GetBucketOwnershipControls &[];
+    GET Bucket ["policy"] GetBucketPolicy &[];
+    GET Bucket ["policyStatus"] GetBucketPolicyStatus &[];
+    GET Bucket ["publicAccessBlock"] GetPublicAccessBlock &[];
+    GET Bucket ["replication"] GetBucketReplication &[];
+    GET Bucket ["requestPayment"] GetBucketRequestPayment &[];
+    GET Bucket ["tagging"] GetBucketTagging &[];
+    GET Bucket ["website"] GetBucketWebsite &[];
+    GET Bucket ["versions"] ListObjectVersions
+        &["delimiter", "encoding-type", "key-marker", "max-keys", "prefix", "version-id-marker"];
+    GET Bucket ["uploads"] ListMultipartUploads
+        &["delimiter", "encoding-type", "key-marker", "max-uploads", "prefix", "upload-id-marker"];
+    GET Bucket ["list-type"] ListObjectsV2
+        &["continuation-token", "delimiter", "encoding-type", "fetch-owner", "max-keys", "prefix", "start-after"];
+    GET Bucket [] ListObjects &["delimiter", "encoding-type", "marker", "max-keys", "prefix"];
+    HEAD Bucket [] HeadBucket &[];
+    PUT Bucket ["versioning"] PutBucketVersioning &[];
+    PUT Bucket ["acl"] PutBucketAcl &[];
+    PUT Bucket [] CreateBucket &[];
+    DELETE Bucket ["cors"] DeleteBucketCors &[];
+    DELETE Bucket ["lifecycle"] DeleteBucketLifecycle &[];
+    DELETE Bucket ["policy"] DeleteBucketPolicy &[];
+    DELETE Bucket ["tagging"] DeleteBucketTagging &[];
+    DELETE Bucket [] DeleteBucket &[];
+    POST Bucket ["delete"] DeleteObjects &[];
+    GET Object ["uploadId"] ListParts &["encoding-type", "max-parts", "part-number-marker"];
+    GET Object ["acl"] GetObjectAcl &["versionId"];
+    GET Object ["legal-hold"] GetObjectLegalHold &["versionId"];
+    GET Object ["retention"] GetObjectRetention &["versionId"];
+    GET Object ["tagging"] GetObjectTagging &["versionId"];
+    GET Object [] GetObject READ;
+    HEAD Object [] HeadObject READ;
+    PUT Object ["partNumber", "uploadId"] UploadPart &[];
+    PUT Object ["acl"] PutObjectAcl &["versionId"];
+    PUT Object [] PutObject &[];
+    POST Object ["uploads"] CreateMultipartUpload &[];
+    POST Object ["uploadId"] CompleteMultipartUpload &[];
+    DELETE Object ["uploadId"] AbortMultipartUpload &[];
+    DELETE Object ["tagging"] DeleteObjectTagging &["versionId"];
+    DELETE Object [] DeleteObject &["versionId"];
+};
+
+/// Parameters that change what a request does, besides the selectors of [`TABLE`].
+const FEATURES: &[&str] = &[
+    "abac",
+    "analytics",
+    "attributes",
+    "bucket-region",
+    "events",
+    "intelligent-tiering",
+    "inventory",
+    "metadataConfiguration",
+    "metadataInventoryTable",
+    "metadataJournalTable",
+    "metadataTable",
+    "metrics",
+    "renameObject",
+    "restore",
+    "select",
+    "select-type",
+    "session",
+    "torrent",
+    "versionId",
+];
+
+/// Whether a parameter names an S3 feature. Case is ignored, so a misspelled `versionid` deletes no current object.
+pub(crate) fn names_feature(name: &str) -> bool {
+    let selectors = TABLE.iter().flat_map(|row| row.selectors);
+    selectors
+        .chain(FEATURES)
+        .any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// The operation of a request. `copies` says that it has an `x-amz-copy-source` header.
+pub(crate) fn route(
+    method: &Method,
+    target: &Target,
+    query: &Query<'_>,
+    copies: bool,
+) -> Result<Operation, S3Error> {
     let level = match target {
         Target::Service => Level::Service,
         Target::Bucket(_) => Level::Bucket,
@@ -177,47 +158,44 @@ pub(crate) fn route(method: &Method, target: &Target, query: &Query<'_>) -> Resu
     let mut rows = TABLE
         .iter()
         .filter(|row| row.method == *method && row.level == level);
-    let meant = |row: &&Row| row.selectors.is_empty() || row.selectors.iter().any(|name| query.has(name));
-    let Some(row) = rows.find(meant) else {
+    let selected = |row: &&Row| row.selectors.is_empty() || row.selectors.iter().any(|name| query.has(name));
+    let Some(row) = rows.find(selected) else {
         return Err(no_operation(method, level, query));
     };
-    if let Some(name) = unknown(query, row) {
+    if let Some((name, _)) = query.asked().find(|(name, value)| row.refuses(name, value)) {
         return Err(S3Error::query_not_implemented(name));
     }
-    match WITHOUT_VALUE.iter().find(|name| query.non_empty(name).is_some()) {
-        Some(name) => {
-            let value = query.get(name).unwrap_or_default();
-            Err(S3Error::invalid_argument(
-                name,
-                value,
-                "The sub-resource has no value.",
-            ))
+    Ok(match row.operation {
+        Operation::PutObject if copies => Operation::CopyObject,
+        Operation::UploadPart if copies => Operation::UploadPartCopy,
+        operation => operation,
+    })
+}
+
+impl Row {
+    fn refuses(&self, name: &str, value: &str) -> bool {
+        if self.selectors.contains(&name) || self.parameters.contains(&name) {
+            return false;
         }
-        None => Ok(row.operation),
+        // AWS adds sub-resources every year, and they have no value. Ignoring a new one on a write would overwrite or
+        // delete the object. Names that begin with `x-` are reserved for clients.
+        let may_be_new = !self.method.is_safe() && value.is_empty() && !name.starts_with("x-");
+        may_be_new || names_feature(name)
     }
 }
 
-/// A parameter that `row` does not know. Those of a signature do not count, nor the headers of a
-/// presigned request, which are judged as headers, nor the name of the operation that SDKs add.
-fn unknown<'q>(query: &'q Query<'_>, row: &Row) -> Option<&'q str> {
-    let known =
-        |name: &&str| *name == "x-id" || row.selectors.contains(name) || row.parameters.contains(name);
-    query.asked().map(|(name, _)| name).find(|name| !known(name))
-}
-
-/// Why nothing is meant: a sub-resource that is not built, or a method that does not fit.
+/// The error for a request without a row: a missing feature, or a method that does not apply.
 fn no_operation(method: &Method, level: Level, query: &Query<'_>) -> S3Error {
-    if let Some((name, _)) = query.asked().find(|(name, _)| *name != "x-id") {
+    if let Some((name, _)) = query.asked().find(|(name, _)| !name.starts_with("x-")) {
         return S3Error::query_not_implemented(name);
     }
     if (method, level) == (&Method::POST, Level::Bucket) {
-        // A form that uploads an object.
+        // An HTML form upload.
         return ErrorCode::NotImplemented.into();
     }
     let allowed = match level {
         Level::Service => "GET",
-        Level::Bucket => "GET, HEAD, PUT, POST, DELETE",
-        Level::Object => "GET, HEAD, PUT, POST, DELETE",
+        Level::Bucket | Level::Object => "GET, HEAD, PUT, POST, DELETE",
     };
     S3Error::new(ErrorCode::MethodNotAllowed)
         .detail("Method", method.as_str())
@@ -235,8 +213,8 @@ mod tests {
     use http::Method;
     use proptest::prelude::*;
 
-    use super::{Level, TABLE, route};
-    use crate::port::{BucketName, ObjectKey, Operation};
+    use super::{FEATURES, Level, TABLE, names_feature, route};
+    use crate::port::Operation;
     use crate::s3::code::ErrorCode;
     use crate::s3::request::{Query, Target};
 
@@ -253,17 +231,17 @@ mod tests {
     fn ask(method: &Method, path: &str, query: &str) -> Result<Operation, ErrorCode> {
         let target = Target::parse(path, "h", None).unwrap();
         let query = Query::parse(Some(query)).unwrap();
-        route(method, &target, &query).map_err(|error| error.code())
+        route(method, &target, &query, false).map_err(|error| error.code())
     }
 
     #[test]
     fn every_operation_has_a_row() {
+        let target = Target::parse("/b-b/k", "h", None).unwrap();
+        let copy = |query| route(&Method::PUT, &target, &Query::parse(Some(query)).unwrap(), true).unwrap();
+        let copies = [copy(""), copy("partNumber=1&uploadId=u")];
         for operation in Operation::ALL {
-            assert!(
-                TABLE.iter().any(|row| row.operation == operation),
-                "{}",
-                operation.name()
-            );
+            let has_row = TABLE.iter().any(|row| row.operation == operation);
+            assert!(has_row != copies.contains(&operation), "{}", operation.name());
         }
     }
 
@@ -393,79 +371,20 @@ mod tests {
         }
     }
 
-    /// Everything that S3 knows and this front end does not build.
-    const NOT_BUILT: [&str; 48] = [
-        "abac",
-        "accelerate",
-        "acl",
-        "allow-unordered",
-        "analytics",
-        "append",
-        "attributes",
-        "bucket-region",
-        "continuation-token-x",
-        "cors",
-        "encryption",
-        "events",
-        "force",
-        "id",
-        "intelligent-tiering",
-        "inventory",
-        "legal-hold",
-        "lifecycle",
-        "lifecycle-typo",
-        "logging",
-        "metadata",
-        "metadataConfiguration",
-        "metadataTable",
-        "metrics",
-        "notification",
-        "object-lock",
-        "ownershipControls",
-        "policy",
-        "policyStatus",
-        "position",
-        "publicAccessBlock",
-        "renameObject",
-        "replication",
-        "requestPayment",
-        "restore",
-        "retention",
-        "select",
-        "select-type",
-        "session",
-        "tagging",
-        "torrent",
-        "versionId",
-        "versioning",
-        "versions",
-        "website",
-        "X-Amz-Copy-Source",
-        "X-Amz-Content-Sha256",
-        "uploadid",
-    ];
-
     #[test]
-    fn a_sub_resource_that_is_not_built_is_501_with_every_method() {
-        for parameter in NOT_BUILT {
-            for method in [
-                Method::GET,
-                Method::HEAD,
-                Method::PUT,
-                Method::POST,
-                Method::DELETE,
-            ] {
-                for path in ["/b-b", "/b-b/k"] {
-                    for query in [
-                        parameter.to_owned(),
-                        format!("{parameter}=x"),
-                        format!("{parameter}&delete&uploads&uploadId=u"),
-                    ] {
-                        assert_eq!(
-                            ask(&method, path, &query),
-                            Err(ErrorCode::NotImplemented),
-                            "{method} {path}?{query}"
-                        );
+    fn a_feature_never_falls_back_to_the_plain_operation() {
+        let selectors = TABLE.iter().flat_map(|row| row.selectors);
+        for &name in selectors.chain(FEATURES).chain(&["uploadid", "VersionID"]) {
+            for method in &METHODS[..5] {
+                for (path, level) in [("/b-b", Level::Bucket), ("/b-b/k", Level::Object)] {
+                    let row = TABLE.iter().find(|row| {
+                        let reads = row.selectors.contains(&name)
+                            || row.selectors.is_empty() && row.parameters.contains(&name);
+                        row.method == method && row.level == level && reads
+                    });
+                    let expected = row.map(|row| row.operation).ok_or(ErrorCode::NotImplemented);
+                    for query in [name.to_owned(), format!("{name}=x")] {
+                        assert_eq!(ask(method, path, &query), expected, "{method} {path}?{query}");
                     }
                 }
             }
@@ -502,35 +421,18 @@ mod tests {
         );
     }
 
-    #[test]
-    fn a_sub_resource_with_a_value_it_does_not_have_is_refused() {
-        for (method, path, query) in [
-            (Method::POST, "/b-b", "delete=x"),
-            (Method::POST, "/b-b/k", "uploads=x"),
-            (Method::GET, "/b-b", "location=x"),
-        ] {
-            assert_eq!(
-                ask(&method, path, query),
-                Err(ErrorCode::InvalidArgument),
-                "{method} {path}?{query}"
-            );
-        }
-    }
-
     proptest! {
         #[test]
-        fn an_unknown_parameter_never_leaves_an_operation_standing(
-            method in 0..METHODS.len(), name in "[a-zA-Z-]{1,16}", object in any::<bool>(),
+        fn an_unknown_parameter_is_ignored_unless_it_could_be_a_new_sub_resource(
+            method in 0..5_usize, name in "[a-wA-Z][a-zA-Z-]{0,15}", path in "/b-b(/k)?",
         ) {
-            let known = TABLE.iter().any(|row| row.selectors.contains(&&*name) || row.parameters.contains(&&*name));
-            prop_assume!(!known && name != "x-id" && !name.to_ascii_lowercase().starts_with("x-amz-"));
-            let target = if object {
-                Target::Object(BucketName::new("books").unwrap(), ObjectKey::new("k").unwrap())
-            } else {
-                Target::Bucket(BucketName::new("books").unwrap())
-            };
-            let query = Query::parse(Some(&name)).unwrap();
-            prop_assert!(route(&METHODS[method], &target, &query).is_err());
+            let method = &METHODS[method];
+            prop_assume!(!names_feature(&name) && method != Method::POST);
+            let plain = ask(method, &path, "");
+            prop_assert_eq!(ask(method, &path, &format!("{name}=value")), plain);
+            prop_assert_eq!(ask(method, &path, &format!("x-y{name}")), plain);
+            let expected = if method.is_safe() { plain } else { Err(ErrorCode::NotImplemented) };
+            prop_assert_eq!(ask(method, &path, &name), expected);
         }
     }
 }

@@ -25,7 +25,7 @@ impl Target {
     pub(crate) fn parse(path: &str, host: &str, domain: Option<&str>) -> Result<Self, S3Error> {
         let path = path.strip_prefix('/').ok_or(ErrorCode::InvalidUri)?;
         if let Some(bucket) = domain.and_then(|domain| bucket_of_host(host, domain)) {
-            return Self::within(bucket_name(&bucket.to_ascii_lowercase())?, path);
+            return Self::within(&bucket.to_ascii_lowercase(), path);
         }
         if path.is_empty() {
             return Ok(Self::Service);
@@ -33,15 +33,23 @@ impl Target {
         // Split before decoding: an escaped slash is part of a name, and no bucket's name has one.
         let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
         let bucket = decode(bucket, Plus::Literal).map_err(|_| ErrorCode::InvalidUri)?;
-        Self::within(bucket_name(&bucket)?, key)
+        Self::within(&bucket, key)
     }
 
-    fn within(bucket: BucketName, key: &str) -> Result<Self, S3Error> {
+    fn within(bucket: &str, key: &str) -> Result<Self, S3Error> {
+        Self::named(
+            bucket,
+            &decode(key, Plus::Literal).map_err(|_| ErrorCode::InvalidUri)?,
+        )
+    }
+
+    /// Validates a decoded bucket name and key. An empty key names the bucket.
+    pub(crate) fn named(bucket: &str, key: &str) -> Result<Self, S3Error> {
+        let bucket = bucket_name(bucket)?;
         if key.is_empty() {
             return Ok(Self::Bucket(bucket));
         }
-        let key = decode(key, Plus::Literal).map_err(|_| ErrorCode::InvalidUri)?;
-        match ObjectKey::new(&key) {
+        match ObjectKey::new(key) {
             Ok(key) => Ok(Self::Object(bucket, key)),
             Err(InvalidName::LongKey) => Err(S3Error::new(ErrorCode::KeyTooLong)
                 .detail("Size", key.len().to_string())
@@ -72,7 +80,7 @@ fn bucket_name(name: &str) -> Result<BucketName, S3Error> {
 }
 
 /// What stands before `.domain` in a host, without its port.
-fn bucket_of_host<'h>(host: &'h str, domain: &str) -> Option<&'h str> {
+pub(crate) fn bucket_of_host<'h>(host: &'h str, domain: &str) -> Option<&'h str> {
     let name = without_port(host);
     let label = name.len().checked_sub(domain.len() + 1)?;
     let (bucket, rest) = name.split_at_checked(label)?;

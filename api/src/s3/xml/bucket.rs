@@ -28,6 +28,11 @@ pub(crate) fn location(region: &str) -> String {
     XmlWriter::root_text("LocationConstraint", region)
 }
 
+/// A document with constant, well-formed `content`.
+pub(crate) fn constant(root: &str, content: &'static str) -> String {
+    XmlWriter::document(128 + content.len(), root, |xml| xml.raw(&[content]))
+}
+
 /// An owner or initiator.
 pub(super) fn owner(xml: &mut XmlWriter, name: &str, owner: &Owner) {
     xml.element(name, |xml| {
@@ -38,11 +43,12 @@ pub(super) fn owner(xml: &mut XmlWriter, name: &str, owner: &Owner) {
 
 /// Reads a `CreateBucketConfiguration`: its location constraint.
 pub(crate) fn create_bucket_configuration(bytes: &[u8]) -> Result<Option<String>, XmlError> {
-    let mut xml = XmlReader::document(bytes, "CreateBucketConfiguration")?;
+    let mut xml = XmlReader::document(bytes, &["CreateBucketConfiguration", "CreateBucketConstraint"])?;
     let mut location = None;
     while let Some(child) = xml.child()? {
         match child.local_name().as_ref() {
             "LocationConstraint" => once(&mut location, xml.text()?)?,
+            "Location" | "Bucket" | "Tags" if xml.child()?.is_none() => {}
             "Location" => return Err(XmlError::NotImplemented("Location")),
             "Bucket" => return Err(XmlError::NotImplemented("Bucket")),
             "Tags" => return Err(XmlError::NotImplemented("Tags")),

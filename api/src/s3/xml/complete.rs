@@ -5,7 +5,7 @@ use super::write::XmlWriter;
 use crate::port::{
     BucketName, Checksum, ChecksumAlgorithm, CompletedObject, CompletedPart, ETag, ObjectKey, PartNumber,
 };
-use crate::s3::checksum::{decode, encode_object};
+use crate::s3::checksum::decode;
 
 /// Why a list of parts was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +28,13 @@ impl From<XmlError> for CompleteError {
 
 /// Reads the parts that a client wants in its object.
 pub(crate) fn complete_upload(bytes: &[u8]) -> Result<Vec<CompletedPart>, CompleteError> {
-    let mut xml = XmlReader::document(bytes, "CompleteMultipartUpload")?;
+    // SDKs have sent the name of the model's shape, or of its member, as the root.
+    let roots = [
+        "CompleteMultipartUpload",
+        "CompletedMultipartUpload",
+        "MultipartUpload",
+    ];
+    let mut xml = XmlReader::document(bytes, &roots)?;
     let mut parts: Vec<CompletedPart> = Vec::new();
     while let Some(child) = xml.child()? {
         if child.local_name().as_ref() != "Part" {
@@ -57,10 +63,15 @@ fn part(xml: &mut XmlReader<'_>) -> Result<CompletedPart, CompleteError> {
                 PartNumber::new(xml.number()?).ok_or(CompleteError::Number)?,
             )?,
             "ETag" => once(&mut etag, read_etag(&xml.text()?))?,
+            // Clients that resume an upload send back the entries of ListParts.
+            "LastModified" | "Size" => drop(xml.text()?),
             name => {
                 let algorithm = super::checksum_of_element(name)
                     .ok_or(XmlError::Malformed("an element is not known here"))?;
-                once(&mut checksum, read_checksum(algorithm, &xml.text()?)?)?;
+                let text = xml.text()?;
+                if !text.is_empty() {
+                    once(&mut checksum, read_checksum(algorithm, &text)?)?;
+                }
             }
         }
     }
@@ -97,13 +108,7 @@ pub(crate) fn complete_result(
         xml.text("Bucket", bucket.as_str());
         xml.text("Key", key.as_str());
         xml.etag(&object.etag);
-        if let Some(checksum) = &object.checksum {
-            xml.text(
-                super::checksum_element(checksum.checksum.algorithm()),
-                &encode_object(checksum),
-            );
-            xml.text("ChecksumType", checksum.kind.name());
-        }
+        xml.object_checksum(object.checksum.as_ref());
     })
 }
 

@@ -3,7 +3,7 @@
 use super::complete::read_etag;
 use super::read::{XmlError, XmlReader, once};
 use super::write::XmlWriter;
-use crate::port::{DeletedObject, ETag};
+use crate::port::{DeletedObject, ETag, VersionId};
 use crate::s3::error::S3Error;
 
 /// Most keys of one request.
@@ -34,11 +34,13 @@ pub(crate) struct DeleteTarget {
     pub(crate) key: String,
     /// Only if the current version is this one.
     pub(crate) etag: Option<ETag>,
+    /// The version to remove permanently.
+    pub(crate) version: Option<VersionId>,
 }
 
 /// Reads a `Delete` document.
 pub(crate) fn delete_objects(bytes: &[u8]) -> Result<DeleteRequest, XmlError> {
-    let mut xml = XmlReader::document(bytes, "Delete")?;
+    let mut xml = XmlReader::document(bytes, &["Delete"])?;
     let mut quiet = None;
     let mut targets = Vec::new();
     while let Some(child) = xml.child()? {
@@ -62,19 +64,24 @@ pub(crate) fn delete_objects(bytes: &[u8]) -> Result<DeleteRequest, XmlError> {
 }
 
 fn target(xml: &mut XmlReader<'_>) -> Result<DeleteTarget, XmlError> {
-    let (mut key, mut etag) = (None, None);
+    let (mut key, mut etag, mut version) = (None, None, None);
     while let Some(child) = xml.child()? {
         match child.local_name().as_ref() {
             "Key" => once(&mut key, xml.text()?)?,
             "ETag" => once(&mut etag, read_etag(&xml.text()?))?,
-            "VersionId" => return Err(XmlError::NotImplemented("VersionId")),
+            "VersionId" => once(&mut version, xml.text()?)?,
             "LastModifiedTime" => return Err(XmlError::NotImplemented("LastModifiedTime")),
             "Size" => return Err(XmlError::NotImplemented("Size")),
             _ => return Err(XmlError::Malformed("an element is not known here")),
         }
     }
+    let version = version
+        .as_deref()
+        .map(str::trim)
+        .filter(|id| !id.is_empty())
+        .map(VersionId::new);
     match key {
-        Some(key) if !key.is_empty() => Ok(DeleteTarget { key, etag }),
+        Some(key) if !key.is_empty() => Ok(DeleteTarget { key, etag, version }),
         _ => Err(XmlError::Malformed("an object has no key")),
     }
 }
@@ -90,21 +97,25 @@ fn read_verbosity(text: &str) -> Result<Verbosity, XmlError> {
 /// `DeleteResult`: one outcome per key, in the order asked.
 pub(crate) fn delete_result(
     verbosity: Verbosity,
-    outcomes: &[(&str, Result<DeletedObject, S3Error>)],
+    outcomes: &[(&DeleteTarget, Result<DeletedObject, S3Error>)],
 ) -> String {
     XmlWriter::document(128 + outcomes.len() * 96, "DeleteResult", |xml| {
-        for (key, outcome) in outcomes {
+        for (target, outcome) in outcomes {
+            let name = |xml: &mut XmlWriter| {
+                xml.text("Key", &target.key);
+                xml.optional("VersionId", target.version.as_ref().map(VersionId::as_str));
+            };
             match outcome {
                 Ok(_) if verbosity == Verbosity::Quiet => {}
                 Ok(deleted) => xml.element("Deleted", |xml| {
-                    xml.text("Key", key);
+                    name(xml);
                     if let Some(marker) = &deleted.marker {
                         xml.text("DeleteMarker", "true");
                         xml.text("DeleteMarkerVersionId", marker.as_str());
                     }
                 }),
                 Err(error) => xml.element("Error", |xml| {
-                    xml.text("Key", key);
+                    name(xml);
                     xml.text("Code", error.code().name());
                     xml.text("Message", error.message());
                 }),

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::bucket::owner;
 use super::write::XmlWriter;
-use crate::port::{ListEntry, ListPage};
+use crate::port::{ListEntry, ListPage, Owner};
 use crate::s3::percent::encode_for_listing;
 use crate::s3::time::iso8601;
 
@@ -110,20 +110,21 @@ fn common(xml: &mut XmlWriter, echo: &ListEcho<'_>, page: &ListPage, owners: Sho
     encoding.element(xml);
     xml.number("IsTruncated", page.next.is_some());
     for entry in &page.entries {
-        xml.element("Contents", |xml| contents(xml, entry, encoding, page, owners));
+        xml.element("Contents", |xml| {
+            contents(
+                xml,
+                entry,
+                encoding,
+                (owners == ShowOwner::Yes).then_some(&page.owner),
+            )
+        });
     }
     for prefix in &page.common_prefixes {
         xml.element("CommonPrefixes", |xml| xml.text("Prefix", &encoding.key(prefix)));
     }
 }
 
-fn contents(
-    xml: &mut XmlWriter,
-    entry: &ListEntry,
-    encoding: KeyEncoding,
-    page: &ListPage,
-    owners: ShowOwner,
-) {
+pub(super) fn contents(xml: &mut XmlWriter, entry: &ListEntry, encoding: KeyEncoding, shown: Option<&Owner>) {
     xml.text("Key", &encoding.key(entry.key.as_str()));
     xml.text("LastModified", &iso8601(entry.last_modified));
     xml.etag(&entry.etag);
@@ -132,8 +133,8 @@ fn contents(
         xml.text("ChecksumType", kind.name());
     }
     xml.number("Size", entry.size);
-    if owners == ShowOwner::Yes {
-        owner(xml, "Owner", &page.owner);
+    if let Some(shown) = shown {
+        owner(xml, "Owner", shown);
     }
     xml.text("StorageClass", "STANDARD");
 }

@@ -3,23 +3,29 @@
 //! Reading is strict and bounded: no document type, no entity but the five that XML predefines, no
 //! element that the operation does not know. What is not understood is refused, never skipped.
 
+mod acl;
 mod bucket;
 mod complete;
+mod copy;
 mod delete;
 mod error;
 mod list;
 mod multipart;
 mod read;
+mod versions;
 mod write;
 
 use crate::port::ChecksumAlgorithm;
 
-pub(crate) use bucket::{bucket_list, create_bucket_configuration, location};
+pub(crate) use acl::{is_private_acl, private_acl};
+pub(crate) use bucket::{bucket_list, constant, create_bucket_configuration, location};
 pub(crate) use complete::{CompleteError, complete_result, complete_upload};
+pub(crate) use copy::{copy_object_result, copy_part_result};
 pub(crate) use delete::{DeleteRequest, delete_objects, delete_result};
 pub(crate) use error::{ErrorContext, error};
 pub(crate) use list::{KeyEncoding, ListEcho, ListV1, ListV2, ShowOwner, list_v1, list_v2};
 pub(crate) use multipart::{PartListEcho, UploadListEcho, initiate_result, part_list, upload_list};
+pub(crate) use versions::{read_versioning, version_list, versioning};
 pub(crate) use write::DECLARATION;
 
 /// The element that carries a checksum of this algorithm.

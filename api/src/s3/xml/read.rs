@@ -24,8 +24,8 @@ pub(super) struct XmlReader<'a> {
 }
 
 impl<'a> XmlReader<'a> {
-    /// Enters the root, which must be called `root`.
-    pub(super) fn document(bytes: &'a [u8], root: &str) -> Result<Self, XmlError> {
+    /// Enters the root, which must have one of these names.
+    pub(super) fn document(bytes: &'a [u8], roots: &[&str]) -> Result<Self, XmlError> {
         let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
         let text = std::str::from_utf8(bytes).map_err(|_| XmlError::Malformed("not UTF-8"))?;
         let mut reader = Reader::from_str(text);
@@ -37,11 +37,11 @@ impl<'a> XmlReader<'a> {
             match xml.event()? {
                 Event::Decl(declaration) => match declaration.encoding() {
                     None => {}
-                    Some(Ok(encoding)) if encoding.eq_ignore_ascii_case("utf-8") => {}
+                    Some(Ok(encoding)) if reads_as_utf8(&encoding, text) => {}
                     Some(_) => return Err(XmlError::Malformed("the encoding is not UTF-8")),
                 },
                 Event::Text(text) if is_blank(&text) => {}
-                Event::Start(start) if start.local_name().as_ref() == root => return Ok(xml),
+                Event::Start(start) if roots.contains(&start.local_name().as_ref()) => return Ok(xml),
                 _ => return Err(XmlError::Malformed("another root element was expected")),
             }
         }
@@ -118,6 +118,12 @@ impl<'a> XmlReader<'a> {
 
 const WHITE: [char; 4] = [' ', '\t', '\r', '\n'];
 
+/// Whether `text` means the same in the declared encoding as in UTF-8.
+fn reads_as_utf8(encoding: &str, text: &str) -> bool {
+    let is = |names: [&str; 2]| names.iter().any(|name| name.eq_ignore_ascii_case(encoding));
+    is(["utf-8", "utf8"]) || is(["us-ascii", "iso-8859-1"]) && text.is_ascii()
+}
+
 fn is_blank(text: &str) -> bool {
     text.bytes()
         .all(|byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n'))
@@ -151,7 +157,7 @@ impl From<XmlError> for S3Error {
             ),
             XmlError::NotImplemented(element) => Self::with_message(
                 ErrorCode::NotImplemented,
-                "An element you provided implies functionality that is not implemented.",
+                format!("The element {element} implies functionality that is not implemented."),
             )
             .detail("Element", element),
         }

@@ -2,6 +2,9 @@
 
 use std::fmt::{Display, Write as _};
 
+use crate::port::ObjectChecksum;
+use crate::s3::checksum::encode_object;
+
 /// First line of every document.
 pub(crate) const DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
 
@@ -125,11 +128,23 @@ impl XmlWriter {
         self.raw(&["&quot;</ETag>"]);
     }
 
+    /// The checksum of an object and its type.
+    pub(super) fn object_checksum(&mut self, checksum: Option<&ObjectChecksum>) {
+        if let Some(checksum) = checksum {
+            self.text(
+                super::checksum_element(checksum.checksum.algorithm()),
+                &encode_object(checksum),
+            );
+            self.text("ChecksumType", checksum.kind.name());
+        }
+    }
+
     fn escape(&mut self, text: &str) {
         escape_into(&mut self.out, text, self.forbidden);
     }
 
-    fn raw(&mut self, pieces: &[&str]) {
+    /// Appends markup without escaping it.
+    pub(super) fn raw(&mut self, pieces: &[&str]) {
         pieces.iter().for_each(|piece| self.out.push_str(piece));
     }
 }

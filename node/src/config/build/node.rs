@@ -108,6 +108,7 @@ fn server(section: &Section, findings: &mut Diagnostics) -> ServerConfig {
         body_memory: section.size("body_memory").unwrap_or_default(),
         shutdown_delay: time("shutdown_delay"),
         drain_timeout: time("drain_timeout"),
+        presigned_v2: section.flag("presigned_v2").unwrap_or_default(),
         root: match section.flag("root_health") {
             Some(true) => RootAnswer::Health,
             _ => RootAnswer::S3,

@@ -43,6 +43,9 @@ pub(super) const SERVER: &[Key] = &[
     Key::new("drain_timeout", ANY_TIME, "How long in-flight requests have to finish after `shutdown_delay`.")
         .default("20s")
         .local(),
+    Key::new("presigned_v2", Form::Flag, "Serve URLs presigned with Signature Version 2, the default of boto3, aws-cli 1 and `s3cmd signurl`.")
+        .default("true")
+        .local(),
     Key::new("root_health", Form::Flag, "Return 200 instead of an error for an unsigned `GET /`, for health checks that cannot use another path.")
         .default("false")
         .local(),

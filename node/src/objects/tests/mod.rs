@@ -8,4 +8,5 @@ mod memory;
 mod outcomes;
 mod puts;
 mod reads;
+mod s3;
 mod uploads;

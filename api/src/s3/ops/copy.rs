@@ -1,0 +1,168 @@
+//! CopyObject and UploadPartCopy.
+
+use http::header::{IF_MATCH, IF_NONE_MATCH};
+use http::{HeaderMap, HeaderValue};
+
+use super::multipart::checksum_algorithm;
+use super::slow::SlowReply;
+use super::{Call, parameter, put, write_stored};
+use crate::port::{ByteRange, CopyObject, CopyPart, CopySource, Error, ObjectGateway, VersionId};
+use crate::s3::code::ErrorCode;
+use crate::s3::error::S3Error;
+use crate::s3::percent::{Plus, decode};
+use crate::s3::reply::Reply;
+use crate::s3::request::{Headers, Query, Target, metadata, source_conditions, write_conditions};
+use crate::s3::xml;
+
+/// The header that turns a PUT into a copy.
+pub(crate) const COPY_SOURCE: &str = "x-amz-copy-source";
+const RANGE: &str = "x-amz-copy-source-range";
+const DIRECTIVE: &str = "x-amz-metadata-directive";
+
+pub(super) async fn copy_object<G: ObjectGateway>(call: Call<'_, G>) -> Result<Reply<G::ReadBody>, S3Error> {
+    let (headers, (bucket, key)) = (call.headers, call.object()?);
+    if let Some(range) = headers.amz(RANGE)? {
+        return Err(S3Error::invalid_argument(
+            RANGE,
+            range,
+            "Only UploadPartCopy can copy a range.",
+        ));
+    }
+    let request = CopyObject {
+        source: source(headers)?,
+        bucket: bucket.clone(),
+        key: key.clone(),
+        metadata: match headers.amz(DIRECTIVE)? {
+            None | Some("" | "COPY") => None,
+            Some("REPLACE") => Some(metadata(headers)?),
+            Some(other) => {
+                let message = "Unknown metadata directive. Use COPY or REPLACE.";
+                return Err(S3Error::invalid_argument(DIRECTIVE, other, message));
+            }
+        },
+        checksum: checksum_algorithm(headers)?,
+        conditions: write_conditions(headers, &[IF_MATCH, IF_NONE_MATCH])?,
+    };
+    refuse_pointless_copy(headers, &request)?;
+    let (reply, gateway) = (SlowReply::new(&call)?, call.service.gateway.clone());
+    let (view, caller) = (call.view, call.caller);
+    let operation = async move {
+        let copied = gateway
+            .copy_object(view, caller, request)
+            .await
+            .map_err(copy_failed)?;
+        let mut headers = source_version(copied.source_version.as_ref());
+        write_stored(
+            &mut headers,
+            copied.stored.version.as_ref(),
+            copied.stored.encryption,
+        );
+        Ok((headers, xml::copy_object_result(&copied)))
+    };
+    reply.run(operation).await
+}
+
+pub(super) async fn copy_part<G: ObjectGateway>(call: Call<'_, G>) -> Result<Reply<G::ReadBody>, S3Error> {
+    let request = CopyPart {
+        source: source(call.headers)?,
+        range: call.headers.amz(RANGE)?.map(range).transpose()?,
+        part: put::part_of(&call)?,
+    };
+    let (reply, gateway) = (SlowReply::new(&call)?, call.service.gateway.clone());
+    let (view, caller) = (call.view, call.caller);
+    let operation = async move {
+        let copied = gateway
+            .copy_part(view, caller, request)
+            .await
+            .map_err(copy_failed)?;
+        Ok((
+            source_version(copied.source_version.as_ref()),
+            xml::copy_part_result(&copied),
+        ))
+    };
+    reply.run(operation).await
+}
+
+/// Parses `[/]bucket/key[?versionId=id]`.
+fn source(headers: &Headers<'_>) -> Result<CopySource, S3Error> {
+    let value = headers.amz(COPY_SOURCE)?.unwrap_or_default();
+    let invalid = || {
+        let message =
+            "The copy source must be a URL-encoded bucket/key, optionally followed by ?versionId=ID.";
+        S3Error::invalid_argument(COPY_SOURCE, value, message)
+    };
+    let (path, version) = match value.rfind("?versionId=").map(|at| value.split_at(at)) {
+        Some((path, query)) => (path, parameter::version_id(&Query::parse(query.get(1..))?)?),
+        None => (value, None),
+    };
+    // Some SDKs escape the slashes too, so the path is decoded before it is split. AWS reads `+` as a space here.
+    let path = decode(path, Plus::Space).map_err(|_| invalid())?;
+    let (bucket, key) = path
+        .strip_prefix('/')
+        .unwrap_or(&path)
+        .split_once('/')
+        .ok_or_else(invalid)?;
+    let Target::Object(bucket, key) = Target::named(bucket, key)? else {
+        return Err(invalid());
+    };
+    Ok(CopySource {
+        bucket,
+        key,
+        version,
+        conditions: source_conditions(headers)?,
+    })
+}
+
+/// Parses `bytes=first-last`, the only form that a copy takes.
+fn range(value: &str) -> Result<ByteRange, S3Error> {
+    let number = |text: &str| text.parse::<u64>().ok().filter(|_| !text.starts_with('+'));
+    let parsed = || {
+        let (first, last) = value.strip_prefix("bytes=")?.split_once('-')?;
+        let offset = number(first)?;
+        let length = number(last)?.checked_sub(offset)?.checked_add(1)?;
+        Some(ByteRange { offset, length })
+    };
+    let message =
+        "The range must be bytes=first-last, with the zero-based offsets of the first and last byte to copy.";
+    parsed().ok_or_else(|| S3Error::invalid_argument(RANGE, value, message))
+}
+
+fn refuse_pointless_copy(headers: &Headers<'_>, request: &CopyObject) -> Result<(), S3Error> {
+    let CopyObject {
+        source, bucket, key, ..
+    } = request;
+    let onto_itself = (&source.bucket, &source.key, &source.version) == (bucket, key, &None);
+    let changes = request.metadata.is_some()
+        || request.checksum.is_some()
+        || headers.amz("x-amz-storage-class")?.is_some()
+        || headers.amz("x-amz-server-side-encryption")?.is_some();
+    if onto_itself && !changes {
+        let message = "This copy request is illegal because it is trying to copy an object to itself without changing \
+                       the object's metadata, storage class, checksum or encryption attributes.";
+        return Err(S3Error::with_message(ErrorCode::InvalidRequest, message));
+    }
+    Ok(())
+}
+
+fn source_version(version: Option<&VersionId>) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    if let Some(Ok(value)) = version.map(|version| HeaderValue::from_str(version.as_str())) {
+        headers.insert("x-amz-copy-source-version-id", value);
+    }
+    headers
+}
+
+fn copy_failed(error: Error) -> S3Error {
+    let message = match error {
+        Error::IsDeleteMarker { .. } => {
+            "The source of a copy may not name a delete marker by version id.".to_owned()
+        }
+        Error::TooLarge { maximum } => {
+            format!(
+                "One request copies at most {maximum} bytes. Copy the object in ranges with UploadPartCopy."
+            )
+        }
+        other => return other.into(),
+    };
+    S3Error::with_message(ErrorCode::InvalidRequest, message)
+}

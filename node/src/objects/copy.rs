@@ -1,0 +1,233 @@
+//! CopyObject and UploadPartCopy.
+//!
+//! A copy within a bucket shares the source's blobs. Any other copy streams through the normal write path, because a
+//! blob's key and footer bind it to one bucket.
+
+use std::sync::{Arc, OnceLock};
+
+use api::port::{
+    ByteRange, Caller, ChecksumAlgorithm, Condition, Copied, CopyObject, CopyPart, CopySource, Encryption,
+    Error, FindObject, Found, PutObject, ReadVerdict, StoredObject, StoredPart, VerifiedBody,
+};
+use futures_util::future::ready;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use raft_types::commands::{CopyReference, NewObject};
+use raft_types::records::ObjectRecord;
+use raft_types::{Command, Outcome, Rejection};
+
+use super::access::UsableBucket;
+use super::buckets::principal;
+use super::errors::{execute_failed, rejected, unavailable, unexpected};
+use super::gateway::Gateway;
+use super::read::ObjectHandle;
+use super::translate;
+use crate::metadata::RequestView;
+
+/// How often a copy by reference starts over because its source was replaced before the commit.
+const ATTEMPTS: usize = 5;
+
+/// Why the source of a streamed copy broke off. The write only sees a short body.
+type ReadFailure = Arc<OnceLock<Error>>;
+
+impl Gateway {
+    pub(super) async fn do_copy_object(
+        &self,
+        mut view: RequestView,
+        caller: Caller,
+        request: CopyObject,
+    ) -> Result<Copied<StoredObject>, Error> {
+        for _ in 0..ATTEMPTS {
+            let (_, bucket) = self.usable(&view, &caller, request.bucket.clone()).await?;
+            let source = self.find_source(&view, &caller, &request.source).await?;
+            let algorithm = source.info.checksum.map(|stored| stored.checksum.algorithm());
+            let needs_encrypting =
+                source.info.encryption == Encryption::None && self.parts.keys.encrypts(&bucket.record);
+            let needs_checksum = request.checksum.is_some() && request.checksum != algorithm;
+            if request.source.bucket != request.bucket || needs_encrypting || needs_checksum {
+                let checksum = request.checksum.or(algorithm);
+                return Box::pin(self.copy_bytes(view, caller, request, source, checksum)).await;
+            }
+            drop(view);
+            if let Some(copied) = self.copy_reference(&caller, &bucket, &request, source).await? {
+                return Ok(copied);
+            }
+            view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;
+        }
+        Err(unavailable())
+    }
+
+    pub(super) async fn do_copy_part(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: CopyPart,
+    ) -> Result<Copied<StoredPart>, Error> {
+        let Found { info, handle } = self.find_source(&view, &caller, &request.source).await?;
+        let range = request.range.unwrap_or(ByteRange {
+            offset: 0,
+            length: info.size,
+        });
+        if range
+            .offset
+            .checked_add(range.length)
+            .is_none_or(|end| end > info.size)
+        {
+            return Err(Error::InvalidCopyRange { size: info.size });
+        }
+        let last_modified = translate::millis(self.order(view.read_index()).time);
+        let (body, failure) = self.body_of(handle, range, None);
+        let stored = Box::pin(self.do_upload_part(view, caller, request.part, body)).await;
+        Ok(Copied {
+            stored: stored.map_err(|error| cause(error, &failure))?,
+            last_modified,
+            source_version: info.version,
+        })
+    }
+
+    /// Finds the source with the caller's read access, and checks its conditions.
+    async fn find_source(
+        &self,
+        view: &RequestView,
+        caller: &Caller,
+        source: &CopySource,
+    ) -> Result<Found<ObjectHandle>, Error> {
+        let request = FindObject {
+            bucket: source.bucket.clone(),
+            key: source.key.clone(),
+            part: None,
+        };
+        let found = self
+            .do_find_object(view.clone(), caller.clone(), request, source.version.clone())
+            .await;
+        let found = found.map_err(|error| match error {
+            // The response describes the destination, so it must not name the source's delete marker.
+            Error::NoSuchKey { .. } => Error::NoSuchKey { marker: None },
+            other => other,
+        })?;
+        let failed = match source
+            .conditions
+            .evaluate(&found.info.etag, found.info.last_modified)
+        {
+            ReadVerdict::Proceed => return Ok(found),
+            ReadVerdict::Failed(condition) => condition,
+            ReadVerdict::NotModified if source.conditions.if_none_match.is_some() => Condition::IfNoneMatch,
+            ReadVerdict::NotModified => Condition::IfModifiedSince,
+        };
+        Err(Error::PreconditionFailed(failed))
+    }
+
+    /// Commits a version that shares the source's content. `None` if the source version is gone by then.
+    async fn copy_reference(
+        &self,
+        caller: &Caller,
+        bucket: &UsableBucket,
+        request: &CopyObject,
+        Found { info, handle }: Found<ObjectHandle>,
+    ) -> Result<Option<Copied<StoredObject>>, Error> {
+        let ObjectRecord {
+            version,
+            size,
+            etag,
+            checksums,
+            ..
+        } = handle.into_record();
+        let metadata = request.metadata.as_ref().unwrap_or(&info.metadata);
+        let command = Command::CopyReference(Box::new(CopyReference {
+            bucket: bucket.id,
+            source: translate::object_key(&request.source.key).ok_or(Error::Internal)?,
+            source_version: version,
+            // They were checked against this version, which never changes.
+            source_conditions: None,
+            key: translate::object_key(&request.key).ok_or(Error::Internal)?,
+            object: NewObject {
+                size,
+                etag,
+                headers: translate::system_headers(metadata),
+                metadata: translate::user_metadata(metadata),
+                checksums,
+                storage_class: None,
+                owner: Some(principal(caller)?).filter(|user| *user != bucket.record.owner),
+            },
+            conditions: translate::conditions(&request.conditions),
+        }));
+        match self
+            .parts
+            .metadata
+            .execute(command)
+            .await
+            .map_err(execute_failed)?
+        {
+            Outcome::Committed(committed) => Ok(Some(Copied {
+                stored: StoredObject {
+                    etag: info.etag,
+                    version: translate::version(committed.version, committed.is_null, committed.versioning),
+                    checksum: info.checksum,
+                    encryption: info.encryption,
+                },
+                last_modified: translate::millis(committed.modified),
+                source_version: info.version,
+            })),
+            Outcome::Rejected(Rejection::SourceChanged) => Ok(None),
+            Outcome::Rejected(other) => Err(rejected("CopyReference", other, &request.conditions)),
+            other => Err(unexpected("CopyReference", &other)),
+        }
+    }
+
+    async fn copy_bytes(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: CopyObject,
+        Found { info, handle }: Found<ObjectHandle>,
+        checksum: Option<ChecksumAlgorithm>,
+    ) -> Result<Copied<StoredObject>, Error> {
+        let put = PutObject {
+            bucket: request.bucket,
+            key: request.key,
+            metadata: request.metadata.unwrap_or(info.metadata),
+            conditions: request.conditions,
+        };
+        let (body, failure) = self.body_of(
+            handle,
+            ByteRange {
+                offset: 0,
+                length: info.size,
+            },
+            checksum,
+        );
+        let written = self.do_put_object(view, caller, put, body).await;
+        let (stored, last_modified) = written.map_err(|error| cause(error, &failure))?;
+        Ok(Copied {
+            stored,
+            last_modified,
+            source_version: info.version,
+        })
+    }
+
+    /// A range of the source as a request body. No backend is read until the write asks for its first byte.
+    fn body_of(
+        &self,
+        handle: ObjectHandle,
+        range: ByteRange,
+        checksum: Option<ChecksumAlgorithm>,
+    ) -> (impl VerifiedBody + use<>, ReadFailure) {
+        let failure = ReadFailure::default();
+        let pieces = stream::once(handle.open(range))
+            .try_flatten()
+            .scan(Arc::clone(&failure), |failure, piece| {
+                ready(piece.map_err(|error| failure.set(error)).ok())
+            });
+        (
+            self.parts.bodies.copied(pieces.boxed(), range.length, checksum),
+            failure,
+        )
+    }
+}
+
+/// The client sent no body, so an error in the body is an error of the source.
+fn cause(error: Error, failure: &ReadFailure) -> Error {
+    match error {
+        Error::Body(_) => failure.get().cloned().unwrap_or(Error::Internal),
+        other => other,
+    }
+}

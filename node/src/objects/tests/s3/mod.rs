@@ -1,0 +1,21 @@
+//! S3 protocol tests: signed HTTP requests to the front end, served by the real gateway.
+
+mod buckets;
+mod conditions;
+mod copying;
+mod deleting;
+mod documents;
+mod fuzz;
+mod hostile;
+mod http2;
+mod identity;
+mod listing;
+mod mistakes;
+mod multipart;
+mod objects;
+mod presigned_v2;
+mod reading;
+mod support;
+mod tolerance;
+mod versioning;
+mod wire;

@@ -1,0 +1,136 @@
+//! Bucket versioning: its state, and the listing of versions.
+
+use api::port::{
+    BucketName, BucketSettings, Caller, Error, ListVersions, ListedVersion, VersionContent, VersionPage,
+    Versioning, WriteConditions,
+};
+use raft_machine::queries::{self, ListStart, VersionListEntry, VersionStart, VersionsQuery};
+use raft_types::commands::SetVersioning;
+use raft_types::records::{self, VersionEntry, VersionName};
+use raft_types::{Command, ObjectKey, Outcome};
+
+use super::access::{UsableBucket, usable_bucket};
+use super::errors::{execute_failed, rejected, state_fault, unexpected};
+use super::gateway::Gateway;
+use super::list::{bytes_of, list_entry, text};
+use super::translate;
+use crate::metadata::RequestView;
+
+impl Gateway {
+    pub(super) async fn do_bucket_settings(
+        &self,
+        view: &RequestView,
+        caller: &Caller,
+        bucket: BucketName,
+    ) -> Result<BucketSettings, Error> {
+        let (_, UsableBucket { record, .. }) = self.usable(view, caller, bucket).await?;
+        Ok(BucketSettings {
+            owner: translate::owner(&record.owner),
+            versioning: match record.versioning {
+                records::Versioning::Off => None,
+                records::Versioning::Enabled => Some(Versioning::Enabled),
+                records::Versioning::Suspended => Some(Versioning::Suspended),
+            },
+        })
+    }
+
+    pub(super) async fn do_set_versioning(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: BucketName,
+        versioning: Versioning,
+    ) -> Result<(), Error> {
+        let (_, UsableBucket { id, .. }) = self.usable(&view, &caller, bucket).await?;
+        drop(view);
+        let versioning = match versioning {
+            Versioning::Enabled => records::Versioning::Enabled,
+            Versioning::Suspended => records::Versioning::Suspended,
+        };
+        let command = Command::SetVersioning(SetVersioning {
+            bucket: id,
+            versioning,
+        });
+        match self
+            .parts
+            .metadata
+            .execute(command)
+            .await
+            .map_err(execute_failed)?
+        {
+            Outcome::Done => Ok(()),
+            Outcome::Rejected(other) => Err(rejected("SetVersioning", other, &WriteConditions::default())),
+            other => Err(unexpected("SetVersioning", &other)),
+        }
+    }
+
+    pub(super) fn do_list_versions(
+        &self,
+        view: &RequestView,
+        caller: &Caller,
+        request: &ListVersions,
+    ) -> Result<VersionPage, Error> {
+        let keys = &request.keys;
+        let UsableBucket { id, record } =
+            usable_bucket(&*self.policy(), view.tables(), caller, &keys.bucket)?;
+        let prefix = bytes_of(&keys.prefix);
+        let delimiter = bytes_of(keys.delimiter.as_deref().unwrap_or_default());
+        let marker = bytes_of(keys.after.as_ref().map_or("", |after| &after.0));
+        let version = request
+            .after_version
+            .as_ref()
+            .map(translate::version_name)
+            .transpose()?;
+        let start = match ListStart::from_marker(marker, &prefix, &delimiter) {
+            ListStart::Beginning => VersionStart::Beginning,
+            ListStart::AfterPrefix(prefix) => VersionStart::AfterPrefix(prefix),
+            ListStart::AfterKey(key) => match (ObjectKey::new(key.clone()), version) {
+                (Ok(key), Some(version)) => VersionStart::AfterVersion(key, version),
+                _ => VersionStart::AfterKey(key),
+            },
+        };
+        let query = VersionsQuery {
+            bucket: id,
+            prefix,
+            delimiter,
+            start,
+            limit: keys.limit as usize,
+        };
+        let found = queries::list_versions(view.tables(), &query).map_err(state_fault)?;
+        let mut page = VersionPage {
+            owner: translate::owner(&record.owner),
+            versions: Vec::new(),
+            common_prefixes: Vec::new(),
+            next: match found.next {
+                None | Some(VersionStart::Beginning) => None,
+                Some(VersionStart::AfterKey(name) | VersionStart::AfterPrefix(name)) => {
+                    Some((text(&name)?, None))
+                }
+                Some(VersionStart::AfterVersion(key, version)) => {
+                    Some((key.as_str().to_owned(), Some(translate::port_version(version))))
+                }
+            },
+        };
+        for entry in found.entries {
+            match entry {
+                VersionListEntry::Prefix(prefix) => page.common_prefixes.push(text(&prefix)?),
+                VersionListEntry::Version {
+                    key,
+                    entry,
+                    is_latest,
+                } => page.versions.push(ListedVersion {
+                    version: translate::port_version(VersionName::of(entry.version(), entry.is_null())),
+                    is_latest,
+                    content: match entry {
+                        VersionEntry::Object(object) => VersionContent::Object(list_entry(&key, &object)?),
+                        VersionEntry::DeleteMarker(marker) => VersionContent::DeleteMarker(
+                            translate::port_object_key(&key).ok_or(Error::Internal)?,
+                            translate::millis(marker.modified),
+                        ),
+                    },
+                }),
+            }
+        }
+        Ok(page)
+    }
+}
