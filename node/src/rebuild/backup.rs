@@ -59,6 +59,11 @@ impl Backup {
         Ok(known < (keyring.incarnation, keyring.revision))
     }
 
+    /// The incarnation and log index at which the backup was taken.
+    pub(super) fn position(&self) -> (u64, u64) {
+        (u64::from(self.life.0), self.view.applied_index())
+    }
+
     pub(super) fn has_bucket(&self, bucket: BucketId) -> Result<bool, Fault> {
         Ok(queries::bucket(&self.view, bucket)?.is_some())
     }
@@ -96,7 +101,7 @@ impl Backup {
     /// before, so it must not win unless an operator says so.
     pub(super) fn rival(&self, slot: &Slot, order: &Order, now: &View) -> Result<Option<Rival>, Fault> {
         let began = (order.incarnation, order.read_index);
-        if began >= (u64::from(self.life.0), self.view.applied_index()) {
+        if began >= self.position() {
             return Ok(None);
         }
         // A backend that is left out may come back, and what is replaced would be deleted there.

@@ -3,8 +3,10 @@
 
 use bytes::Bytes;
 use raft::View;
-use raft_machine::queries::{self, ListEntry, ListQuery, ListStart, UploadEntry, UploadStart, UploadsQuery};
-use raft_types::records::{FindingKind, FindingRecord};
+use raft_machine::queries::{
+    self, UploadEntry, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
+};
+use raft_types::records::{FindingKind, FindingRecord, VersionEntry, VersionName};
 use raft_types::{BucketId, BucketName, ObjectKey, UploadId};
 
 use super::backup::{Backup, have_copies, is_readable};
@@ -43,22 +45,24 @@ pub(super) fn note_all(backup: &Backup, draft: &mut Draft, remains: &Remains) ->
 
 impl Survivors<'_> {
     fn note_objects(&self, draft: &mut Draft) -> Result<(), RebuildError> {
-        let mut query = ListQuery {
-            bucket: self.bucket,
-            prefix: Bytes::new(),
-            delimiter: Bytes::new(),
-            start: ListStart::Beginning,
-            limit: PAGE,
-        };
-        loop {
-            let entries = queries::list_objects(self.view, &query)?.entries;
-            let Some(last) = entries.last() else {
-                return Ok(());
+        let mut start = Some(VersionStart::Beginning);
+        while let Some(from) = start {
+            let query = VersionsQuery {
+                bucket: self.bucket,
+                prefix: Bytes::new(),
+                delimiter: Bytes::new(),
+                start: from,
+                limit: PAGE,
             };
-            query.start = ListStart::AfterKey(Bytes::copy_from_slice(last.name()));
-            for entry in entries {
-                // What was adopted has a version of the new life, and is listed already.
-                if let ListEntry::Object(key, object) = entry
+            let page = queries::list_versions(self.view, &query)?;
+            start = page.next;
+            for entry in page.entries {
+                // An adopted write has a version of the new incarnation, and is reported already.
+                if let VersionListEntry::Version {
+                    key,
+                    entry: VersionEntry::Object(object),
+                    is_latest,
+                } = entry
                     && object.version.incarnation <= self.backup.life
                 {
                     let kind = if is_readable(self.view, &object, |backend| self.remains.reads(backend))? {
@@ -66,15 +70,22 @@ impl Survivors<'_> {
                     } else {
                         FindingKind::Missing
                     };
+                    let version = VersionName::of(object.version, object.is_null);
                     let finding = FindingRecord {
                         size: Some(object.size),
                         written: Some(object.modified),
+                        detail: if is_latest {
+                            String::new()
+                        } else {
+                            format!("noncurrent version {version}")
+                        },
                         ..self.finding(&key)
                     };
                     draft.note(kind, finding)?;
                 }
             }
         }
+        Ok(())
     }
 
     fn note_uploads(&self, draft: &mut Draft) -> Result<(), RebuildError> {

@@ -6,10 +6,10 @@ use raft_types::checksum::{Checksum, ChecksumAlgorithm, ChecksumScope};
 use raft_types::commands::{
     Adopt, CommitObject, CommitPart, NewBlob, NewObject, OrderStamp, UploadTarget, Written,
 };
-use raft_types::records::{FindingRecord, Frame, MetadataPair};
+use raft_types::records::{FindingRecord, Frame, MetadataPair, Versioning};
 use raft_types::{BlobId, BucketId, IncarnationCounter, MillisUtc, ObjectKey, PartNumber, UploadId};
 
-use crate::objects::headers_of_footer;
+use crate::objects::{headers_of_footer, versioning_of_footer};
 use crate::replicas::frame;
 
 /// What writes compete for: a key, or one part of an upload.
@@ -72,6 +72,16 @@ impl Write {
     /// Its first blob, which names it.
     pub(super) fn id(&self) -> BlobId {
         BlobId(self.last.facts().place.body.0)
+    }
+
+    /// The bucket's versioning state when the write began.
+    pub(super) fn versioning(&self) -> Versioning {
+        versioning_of_footer(&self.last.facts().system_metadata)
+    }
+
+    /// Whether it is a part or the version `null`, which the next such write replaces.
+    pub(super) fn is_null(&self) -> bool {
+        self.versioning() != Versioning::Enabled
     }
 
     pub(super) fn has_all_blobs(&self) -> bool {

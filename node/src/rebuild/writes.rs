@@ -6,10 +6,12 @@
 //!
 //! A write that is not recovered gets no row. It stays in quarantine, so accepting the rebuild does not delete it.
 
+use std::collections::BTreeMap;
+
 use node_crypto::footer::Footer;
 use raft_machine::queries;
 use raft_types::checksum::ChecksumScope;
-use raft_types::commands::{Adopt, CreateUpload, NewBlob, UploadTarget};
+use raft_types::commands::{Adopt, AdoptBucket, CreateUpload, NewBlob, UploadTarget};
 use raft_types::records::{FindingKind, Versioning};
 use raft_types::{BlobId, BucketId, Rejection, limits};
 
@@ -31,7 +33,12 @@ struct Walk<'a> {
     draft: &'a mut Draft,
     /// The newest write so far of the slot that is being passed.
     leading: Option<Write>,
+    /// The versioning state to leave each bucket in, and the position in history that it dates from.
+    versioning: BTreeMap<BucketId, (Position, Versioning)>,
 }
+
+/// An incarnation and a log index.
+type Position = (u64, u64);
 
 /// Adopts or lists every write of the catalog.
 pub(super) fn adopt_all(scan: &Scan<'_>, draft: &mut Draft) -> Result<(), RebuildError> {
@@ -39,6 +46,7 @@ pub(super) fn adopt_all(scan: &Scan<'_>, draft: &mut Draft) -> Result<(), Rebuil
         scan,
         draft,
         leading: None,
+        versioning: BTreeMap::new(),
     };
     let mut body: Option<Body> = None;
     for row in scan.catalog.footers() {
@@ -61,7 +69,13 @@ pub(super) fn adopt_all(scan: &Scan<'_>, draft: &mut Draft) -> Result<(), Rebuil
     if let Some(ended) = body {
         walk.meet(ended)?;
     }
-    walk.leading.take().map_or(Ok(()), |write| walk.adopt(write))
+    if let Some(write) = walk.leading.take() {
+        walk.adopt(write)?;
+    }
+    for (bucket, (_, versioning)) in std::mem::take(&mut walk.versioning) {
+        walk.set_versioning(bucket, versioning)?;
+    }
+    Ok(())
 }
 
 impl Walk<'_> {
@@ -86,7 +100,7 @@ impl Walk<'_> {
             return self.draft.note(FindingKind::Superseded, write.finding(detail));
         }
         match self.leading.take() {
-            Some(earlier) if earlier.slot == write.slot && !self.keeps_versions(&write.slot)? => {
+            Some(earlier) if earlier.slot == write.slot && earlier.is_null() && write.is_null() => {
                 let detail = format!("by {}", write.id());
                 self.draft
                     .note(FindingKind::Superseded, earlier.finding(detail))?;
@@ -98,9 +112,44 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn keeps_versions(&self, slot: &Slot) -> Result<bool, RebuildError> {
-        let bucket = queries::bucket(&self.draft.view(), slot.bucket)?;
-        Ok(slot.part.is_none() && bucket.is_some_and(|bucket| bucket.versioning == Versioning::Enabled))
+    /// Puts the bucket in the versioning state that a write saw, so that replaying it keeps or replaces earlier versions
+    /// as the original did.
+    fn replay_versioning(&mut self, write: &Write) -> Result<(), RebuildError> {
+        let (bucket, seen, order) = (write.slot.bucket, write.versioning(), &write.last.facts().order);
+        let before = self.set_versioning(bucket, seen)?;
+        let newest = self
+            .versioning
+            .entry(bucket)
+            .or_insert((self.scan.backup.position(), before));
+        let position = (order.incarnation, order.read_index);
+        if seen != Versioning::Off && (position >= newest.0 || newest.1 == Versioning::Off) {
+            *newest = (position, seen);
+        }
+        Ok(())
+    }
+
+    /// Returns the previous state. Versioning cannot be turned off again; suspended, a write behaves the same.
+    fn set_versioning(
+        &mut self,
+        bucket: BucketId,
+        versioning: Versioning,
+    ) -> Result<Versioning, RebuildError> {
+        let record = queries::bucket(&self.draft.view(), bucket)?.ok_or(RebuildError::Lost("a bucket"))?;
+        let versioning = match (record.versioning, versioning) {
+            (Versioning::Enabled | Versioning::Suspended, Versioning::Off) => Versioning::Suspended,
+            _ => versioning,
+        };
+        if versioning != record.versioning {
+            let step = AdoptBucket {
+                bucket,
+                name: record.name.clone(),
+                owner: record.owner,
+                versioning,
+            };
+            self.draft
+                .adopt(Adopt::Bucket(step), format_args!("bucket {}", record.name))?;
+        }
+        Ok(record.versioning)
     }
 
     fn adopt(&mut self, write: Write) -> Result<(), RebuildError> {
@@ -118,6 +167,7 @@ impl Walk<'_> {
                 self.open_upload(UploadTarget { bucket, key, upload })?,
             ),
             None => {
+                self.replay_versioning(&write)?;
                 if let Some(current) = queries::current(&self.draft.view(), bucket, &key)? {
                     finding.detail = format!("in the place of the version with the ETag {}", current.etag);
                 }

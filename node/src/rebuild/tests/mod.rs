@@ -3,6 +3,7 @@
 mod faults;
 mod keyrings;
 mod removal;
+mod versions;
 mod with_backup;
 mod without_backup;
 

@@ -1,8 +1,6 @@
 //! Rebuilds from only the backends and the master key.
 
 use api::port::Error;
-use raft_types::commands::SetVersioning;
-use raft_types::records::Versioning;
 
 use super::*;
 use crate::testing::conditions;
@@ -149,34 +147,6 @@ async fn uploads_are_open_again_whether_they_were_completed_or_not() {
         world.complete(key, upload, &[(7, part)]).await.unwrap();
         assert_holds(&world, key, 2).await;
     }
-    finish(world).await;
-}
-
-#[tokio::test]
-async fn a_bucket_that_keeps_versions_gets_all_of_them_in_their_order() {
-    let site = Site::new(Options::default()).await;
-    let enable = SetVersioning {
-        bucket: raft_types::BucketId(1),
-        versioning: Versioning::Enabled,
-    };
-    site.old
-        .metadata
-        .execute(Command::SetVersioning(enable))
-        .await
-        .unwrap();
-    for seed in 1..=4 {
-        site.put("key", seed).await;
-    }
-    let etags = |world: &World| {
-        world
-            .rows()
-            .objects()
-            .map(|(_, object)| object.etag)
-            .collect::<Vec<_>>()
-    };
-    let before = etags(&site.old);
-    let world = site.rebuild().await;
-    assert_eq!((etags(&world), 4), (before.clone(), before.len()));
     finish(world).await;
 }
 
