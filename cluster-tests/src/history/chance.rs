@@ -1,11 +1,11 @@
-//! Clients that do things of chance on a few keys, so that they meet.
+//! Clients that send random requests for a few keys, so that they contend.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::history::{Condition, History, RecordingClient, Reply, Value};
+use crate::history::{Call, Condition, History, Operation, RecordingClient, Reply, Value};
 use crate::seed::Rng;
 
 /// Sizes that are stored in one call, and one that is streamed.
@@ -77,7 +77,15 @@ impl Player {
         let if_seen = seen
             .get(key)
             .map_or(Condition::IfAbsent, |value| Condition::IfIs(*value));
-        let put = match rng.below(12) {
+        let other = &keys[rng.below(keys.len() as u64) as usize];
+        let put = match rng.below(15) {
+            12 => return client.create_and_undo(key, length).await.is_some(),
+            13 | 14 => match if_seen {
+                Condition::IfIs(value) if other != key && client.values().claim_copy(value) => {
+                    return client.copy(key, other, value).await.is_some();
+                }
+                _ => client.put(key, Condition::Always, length).await,
+            },
             0..3 => client.put(key, Condition::Always, length).await,
             3 => client.put(key, Condition::IfAbsent, length).await,
             4 | 5 => client.put(key, if_seen, length).await,
@@ -127,5 +135,27 @@ pub fn assert_has_teeth(history: &History) {
     assert!(
         counts.iter().all(|count| *count > 0),
         "conditions of one outcome alone: {counts:?}"
+    );
+}
+
+/// Asserts that a history of a versioned bucket has successful copies, and deletes by version id.
+pub fn assert_has_copies_and_version_deletes(history: &History) {
+    let operations = history.operations();
+    let is_copy = |pair: &[Operation]| {
+        let value = pair[1].writes().filter(|_| pair[1].reply() == Some(Reply::Done));
+        value.is_some_and(|value| pair[0].reply() == Some(Reply::Found(value)) && pair[0].key != pair[1].key)
+    };
+    assert!(operations.windows(2).any(is_copy), "no copy succeeded");
+    // A delete by id follows the same client's successful create of that value.
+    let created = |delete: &Operation, value| {
+        let mut creates = operations.iter().filter(|put| put.only_if == Condition::IfAbsent);
+        creates.any(|put| put.writes() == Some(value) && put.client == delete.client)
+    };
+    let mut deletes = operations
+        .iter()
+        .filter(|o| o.call == Call::Delete && o.reply().is_none());
+    assert!(
+        deletes.any(|delete| matches!(delete.only_if, Condition::IfIs(value) if created(delete, value))),
+        "no version was deleted by its id"
     );
 }

@@ -1,11 +1,11 @@
-//! An S3 client that writes down what it does.
+//! An S3 client that records its requests and their outcomes in a history.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
 
-use crate::history::{Call, Condition, Recorder, Reply, Value};
+use crate::history::{Call, Condition, Recorder, Reply, Value, Values};
 use crate::s3::{Answer, Client};
 
 /// An S3 client whose requests for objects of one bucket go into a history. Nobody else writes to the
@@ -38,6 +38,11 @@ impl RecordingClient {
             s3,
             ..self.clone()
         }
+    }
+
+    /// The values of its history.
+    pub fn values(&self) -> &Values {
+        self.recorder.values()
     }
 
     /// PUT of a new value with a body of about `length` bytes; with what was put, and the clear answer.
@@ -109,7 +114,91 @@ impl RecordingClient {
         true
     }
 
+    /// CopyObject of `value`, if `from` still holds it. Recorded as a read of `from` and a write of `to`, so each value
+    /// may be copied only once: see [`Values::claim_copy`](crate::history::Values::claim_copy).
+    ///
+    /// # Panics
+    /// The copy has another ETag than its source.
+    pub async fn copy(&self, from: &Arc<str>, to: &Arc<str>, value: Value) -> Option<Reply> {
+        let (source, etag) = (
+            format!("{}/{from}", self.bucket),
+            self.recorder.values().etag(value),
+        );
+        let headers = [
+            ("x-amz-copy-source", &*source),
+            ("x-amz-copy-source-if-match", &*etag),
+        ];
+        let asked = [
+            (from, Call::Head, Condition::IfIs(value)),
+            (to, Call::Put(value), Condition::Always),
+        ];
+        let invocation = self.recorder.invoke_each(&self.name, asked);
+        let path = format!("/{}/{to}", self.bucket);
+        let answer = self
+            .s3
+            .try_send(Method::PUT, &path, &[], &headers, "")
+            .await
+            .ok()?;
+        let replies = match answer.status {
+            // A slow copy reports its error in the body of a 200.
+            StatusCode::OK => {
+                assert_eq!(answer.element("ETag")?.replace("&quot;", "\""), etag);
+                [Reply::Found(value), Reply::Done]
+            }
+            // From a release without CopyObject.
+            StatusCode::NOT_IMPLEMENTED => [self.refused(&answer); 2],
+            _ => [self.understand(Call::Head, &answer)?, Reply::Refused],
+        };
+        invocation.replied_of_each(replies);
+        Some(replies[1])
+    }
+
+    /// Creates `key` if it is absent and, in a versioned bucket, deletes the new version by its id.
+    ///
+    /// Nothing but a delete marker is below that version, so the delete empties the key if the version is still
+    /// current, and changes nothing otherwise. The response does not say which, so a read follows.
+    ///
+    /// # Panics
+    /// The read still finds the version.
+    pub async fn create_and_undo(&self, key: &Arc<str>, length: usize) -> Option<Reply> {
+        let (value, body) = self.recorder.values().draw(length);
+        let (reply, created) = self
+            .exchange(key, Call::Put(value), Condition::IfAbsent, body)
+            .await?;
+        let (Reply::Done, Some(version)) = (reply, created.header("x-amz-version-id")) else {
+            return Some(reply);
+        };
+        let invocation = self
+            .recorder
+            .invoke(&self.name, key, Call::Delete, Condition::IfIs(value));
+        let path = format!("/{}/{key}", self.bucket);
+        let sent = self
+            .s3
+            .try_send(Method::DELETE, &path, &[("versionId", version)], &[], "")
+            .await;
+        let deleted = sent.ok().filter(|answer| is_clear(answer.status))?;
+        assert_eq!(deleted.expect(204).header("x-amz-version-id"), Some(version));
+        invocation.replied_inconclusively();
+        let after = self.head(key, Condition::Always).await?;
+        assert_ne!(
+            after,
+            Reply::Found(value),
+            "a deleted version of {key} is still current"
+        );
+        Some(after)
+    }
+
     async fn record(&self, key: &Arc<str>, call: Call, only_if: Condition, body: Bytes) -> Option<Reply> {
+        Some(self.exchange(key, call, only_if, body).await?.0)
+    }
+
+    async fn exchange(
+        &self,
+        key: &Arc<str>,
+        call: Call,
+        only_if: Condition,
+        body: Bytes,
+    ) -> Option<(Reply, Answer)> {
         let etag;
         let headers: &[(&str, &str)] = match only_if {
             Condition::Always => &[],
@@ -130,7 +219,7 @@ impl RecordingClient {
         let answer = self.s3.try_send(method, &path, &[], headers, body).await.ok()?;
         let reply = self.understand(call, &answer)?;
         invocation.replied(reply);
-        Some(reply)
+        Some((reply, answer))
     }
 
     /// What an answer says; `None` where it leaves the outcome open.

@@ -104,11 +104,20 @@ impl Recorder {
         call: Call,
         only_if: Condition,
     ) -> Invocation {
+        self.invoke_each(client, keys.iter().map(|key| (key, call, only_if)))
+    }
+
+    /// The same for one request that does something different to each key.
+    pub fn invoke_each<'k>(
+        &self,
+        client: &Arc<str>,
+        calls: impl IntoIterator<Item = (&'k Arc<str>, Call, Condition)>,
+    ) -> Invocation {
         let mut log = self.shared.log();
         let invoked = log.now(self.shared.begun);
         let first = log.operations.len();
         log.in_flight.insert(invoked);
-        for (number, key) in keys.iter().enumerate() {
+        for (number, (key, call, only_if)) in calls.into_iter().enumerate() {
             let invoked = if number == 0 {
                 invoked
             } else {
@@ -191,6 +200,11 @@ impl Invocation {
     /// Writes down a clear answer, which is there as a whole.
     pub fn replied(self, reply: Reply) {
         self.replied_of_each([reply]);
+    }
+
+    /// Records a response that does not say whether the condition held. The outcome stays unknown.
+    pub fn replied_inconclusively(self) {
+        self.replied_of_each([]);
     }
 
     /// The same of a request about several keys: what its answer says of each of them, in their order.

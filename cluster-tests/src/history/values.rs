@@ -1,6 +1,6 @@
 //! The bodies and ETags behind the values of a history.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Mutex, PoisonError};
 
@@ -23,6 +23,7 @@ pub struct Values {
 struct Made {
     by_etag: HashMap<String, Value>,
     etags: HashMap<Value, String>,
+    copied: HashSet<Value>,
 }
 
 impl Values {
@@ -45,6 +46,15 @@ impl Values {
         made.by_etag.insert(etag.clone(), value);
         made.etags.insert(value, etag);
         (value, body.into())
+    }
+
+    /// Whether the caller is the first to copy `value`. The checker needs each key to be given a value at most once.
+    pub fn claim_copy(&self, value: Value) -> bool {
+        self.made
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .copied
+            .insert(value)
     }
 
     /// The ETag of a value, with quotes; of one that nobody has made, an ETag that nothing has.

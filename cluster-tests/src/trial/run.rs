@@ -1,7 +1,8 @@
-//! A cluster with clients, from the first request to the verdict.
+//! One linearizability test: a cluster, its clients, and the final check of their history.
 
 use std::time::{Duration, Instant};
 
+use http::Method;
 use tokio::task::JoinSet;
 
 use crate::checker::Report;
@@ -49,6 +50,17 @@ impl Trial {
     /// A new cluster of three, with clients at work. Prints the seed.
     pub async fn start(test: &str) -> Self {
         Self::on(test, Cluster::start().await).await
+    }
+
+    /// The same with a versioned bucket, so that clients create delete markers and delete versions by id.
+    pub async fn versioned(test: &str) -> Self {
+        let trial = Self::start(test).await;
+        let enable = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+        let (s3, path) = (trial.cluster.client(0), format!("/{BUCKET}"));
+        s3.send(Method::PUT, &path, &[("versioning", "")], &[], enable)
+            .await
+            .expect(200);
+        trial
     }
 
     /// The same on a cluster that is ready.

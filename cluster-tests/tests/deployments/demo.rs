@@ -18,22 +18,24 @@ use tokio::process::{Child, ChildStderr, ChildStdout, Command};
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// A demo that runs.
-struct Demo {
+pub(crate) struct Demo {
     process: Child,
     out: Lines<BufReader<ChildStdout>>,
     words: Lines<BufReader<ChildStderr>>,
     /// What it has said until it was ready.
     welcome: String,
-    client: [Client; 3],
+    pub(crate) client: [Client; 3],
+    pub(crate) access_key: String,
+    pub(crate) secret_key: String,
     /// Its nodes inherit one folder, in which the last to start serves the inventory.
     hooks: Hooks,
     backends: [PathBuf; 2],
 }
 
 /// Three nodes have their listeners at these distances.
-type Ports = [Port; 9];
+pub(crate) type Ports = [Port; 9];
 
-fn ports() -> Ports {
+pub(crate) fn ports() -> Ports {
     Port::reserve_group([0, 1, 2, 100, 101, 102, 200, 201, 202])
 }
 
@@ -46,7 +48,7 @@ fn command(data: &Path, ports: &Ports) -> Command {
 }
 
 impl Demo {
-    async fn start(data: &Path, ports: &Ports) -> Self {
+    pub(crate) async fn start(data: &Path, ports: &Ports) -> Self {
         Self::run(&mut command(data, ports), data, ports).await
     }
 
@@ -90,6 +92,8 @@ impl Demo {
             words,
             welcome,
             client,
+            access_key,
+            secret_key,
             hooks,
             backends: ["backend-1", "backend-2"].map(|name| data.join(name)),
         }
@@ -124,7 +128,7 @@ impl Demo {
     }
 
     /// Audits the backends, sends a signal, waits for the end, and looks whether it has said more than it should.
-    async fn end(mut self, signal: &str) -> ExitStatus {
+    pub(crate) async fn end(mut self, signal: &str) -> ExitStatus {
         self.hooks
             .audit(&self.backends.each_ref().map(PathBuf::as_path))
             .await;

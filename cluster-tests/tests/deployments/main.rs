@@ -8,6 +8,7 @@
 )]
 
 mod demo;
+mod everyday;
 mod real_clients;
 mod rolling_restart;
 mod shipped;

@@ -1,0 +1,158 @@
+//! Everyday commands of third-party clients, with their default settings, against the demo cluster.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use cluster_tests::Rng;
+use cluster_tests::tools::{self, assert_same_tree, find_or_skip, succeed_within};
+use tempfile::TempDir;
+
+use crate::demo::{Demo, Ports, ports};
+
+const LIMIT: Duration = Duration::from_secs(240);
+
+/// A demo cluster with the buckets `one` and `two`, and a local folder `in`.
+struct Desk {
+    demo: Demo,
+    home: TempDir,
+    ports: Ports,
+}
+
+impl Desk {
+    /// `None` if the client is not installed.
+    async fn with(test: &str, client: &str) -> Option<Self> {
+        find_or_skip(test, client)?;
+        let (home, ports) = (tempfile::tempdir().unwrap(), ports());
+        let demo = Demo::start(&home.path().join("data"), &ports).await;
+        for bucket in ["/one", "/two"] {
+            demo.client[0].put(bucket, "").await.expect(200);
+        }
+        let mut rng = Rng::of_test(test);
+        fs::create_dir_all(home.path().join("in/dir")).unwrap();
+        // Clients copy the large file in parts.
+        for (name, size) in [
+            ("small", 1_000),
+            ("empty", 0),
+            ("dir/a+b ü%20", 10),
+            ("large", 17 << 20),
+        ] {
+            fs::write(home.path().join("in").join(name), rng.bytes(size)).unwrap();
+        }
+        Some(Self { demo, home, ports })
+    }
+
+    /// Runs a shell script in the home folder, with the credentials and `$ADDRESS` in its environment.
+    fn run(&self, script: &str) {
+        let mut shell = tools::command(Path::new("bash"), self.home.path());
+        let address = self.ports[0].address();
+        let path = [
+            std::env::var("HOLDFAST_VENV").unwrap_or_default(),
+            std::env::var("PATH").unwrap(),
+        ]
+        .join("/bin:");
+        shell
+            .env("AWS_ACCESS_KEY_ID", &self.demo.access_key)
+            .env("AWS_SECRET_ACCESS_KEY", &self.demo.secret_key)
+            .env("PATH", path)
+            .env("ADDRESS", address.to_string())
+            .env("AWS_ENDPOINT_URL", format!("http://{address}"))
+            .env(
+                "CLIENTS",
+                Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients"),
+            )
+            .current_dir(self.home.path())
+            .args(["-euxo", "pipefail", "-c", script]);
+        succeed_within(&mut shell, LIMIT);
+    }
+
+    /// Checks that `one` is empty, and that the folder `out` equals `in`.
+    async fn assert_moved(self) {
+        assert_eq!(self.demo.client[1].list("one").await, [""; 0]);
+        assert_same_tree(&self.home.path().join("in"), &self.home.path().join("out"));
+        self.end().await;
+    }
+
+    async fn end(self) {
+        assert!(self.demo.end("INT").await.success());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn aws_cli_moves_syncs_and_presigns() {
+    // The pinned aws-cli 1, and Debian's aws-cli 2.
+    for aws in ["aws", "/usr/bin/aws"] {
+        let Some(desk) = Desk::with("aws_cli_moves_syncs_and_presigns", aws).await else {
+            continue;
+        };
+        desk.run(&format!(
+            r#"s3() {{ {aws} --endpoint-url "$AWS_ENDPOINT_URL" s3 "$@"; }}
+            s3 sync in s3://one/first
+            s3 mv --recursive s3://one/first s3://one/second
+            s3 sync s3://one/second s3://two/synced
+            s3 mv --recursive s3://one/second s3://two/moved
+            s3 sync s3://two/moved out
+            s3 sync s3://two/synced synced
+            diff -r in synced
+            curl -fsS "$(s3 presign 's3://two/moved/dir/a+b ü%20')" | cmp - 'in/dir/a+b ü%20'"#
+        ));
+        desk.assert_moved().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rclone_syncs_after_a_touch_and_moves() {
+    let Some(desk) = Desk::with("rclone_syncs_after_a_touch_and_moves", "rclone").await else {
+        return;
+    };
+    let rclone = r#"export RCLONE_CONFIG=/dev/null RCLONE_RETRIES=1 RCLONE_CONFIG_S3_TYPE=s3 RCLONE_CONFIG_S3_PROVIDER=Other \
+        RCLONE_CONFIG_S3_ENV_AUTH=true RCLONE_CONFIG_S3_ENDPOINT=$AWS_ENDPOINT_URL;"#;
+    desk.run(&format!("{rclone} rclone sync in s3:one/first"));
+    let touched = SystemTime::UNIX_EPOCH + Duration::from_secs(1_600_000_000);
+    File::open(desk.home.path().join("in/small"))
+        .unwrap()
+        .set_modified(touched)
+        .unwrap();
+    desk.run(&format!(
+        "{rclone} rm in/empty
+        rclone sync in s3:one/first
+        rclone move s3:one/first s3:one/second
+        rclone move s3:one/second s3:two
+        rclone sync s3:two out"
+    ));
+    assert_eq!(
+        fs::metadata(desk.home.path().join("out/small"))
+            .unwrap()
+            .modified()
+            .unwrap(),
+        touched
+    );
+    desk.assert_moved().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn s3cmd_moves_and_signs_urls() {
+    let Some(desk) = Desk::with("s3cmd_moves_and_signs_urls", "s3cmd").await else {
+        return;
+    };
+    desk.run(
+        r#"s3() { s3cmd --no-ssl --host "$ADDRESS" --host-bucket "$ADDRESS" --no-progress "$@"; }
+        s3 sync in/ s3://one/first/
+        s3 mv --recursive s3://one/first/ s3://one/second/
+        s3 mv --recursive s3://one/second/ s3://two/
+        s3 info s3://two
+        s3 sync s3://two/ out/
+        curl -fsS "$(s3 signurl 's3://two/dir/a+b ü%20' +60)" | cmp - 'in/dir/a+b ü%20'"#,
+    );
+    desk.assert_moved().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pyarrow_s3fs_and_boto3_work_with_their_defaults() {
+    let test = "pyarrow_s3fs_and_boto3_work_with_their_defaults";
+    let Some(desk) = Desk::with(test, "python3").await else {
+        return;
+    };
+    desk.run(r#"python3 "$CLIENTS/everyday.py" pyarrow boto3; "$HOLDFAST_VENV-s3fs/bin/python" "$CLIENTS/everyday.py" s3fs"#);
+    desk.end().await;
+}
