@@ -1,0 +1,72 @@
+//! One short test of each main promise against real processes. `make test-all` has the thorough ones.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking"
+)]
+
+use std::fs;
+use std::time::Duration;
+
+use cluster_tests::history::chance::assert_has_copies_and_version_deletes;
+use cluster_tests::tools::{assert_same_tree, command, find_or_skip, succeed_within};
+use cluster_tests::trial::strike::{LEADER_KILLED, POWER_CUT};
+use cluster_tests::{Cluster, Disk, Node, NodeConfig, Rng, Trial, budget, cut};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_versioned_bucket_stays_linearizable_while_leaders_are_killed() {
+    let mut trial = Trial::versioned("a_versioned_bucket_stays_linearizable_while_leaders_are_killed").await;
+    while trial.faults.count(LEADER_KILLED) < budget("HOLDFAST_KILLS", 3) {
+        trial.until_answered(400).await;
+        trial.kill_leader().await;
+    }
+    let page = trial.crowd.page();
+    trial.finish().await;
+    assert_has_copies_and_version_deletes(&page.history());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn acknowledged_writes_survive_a_power_cut() {
+    let test = "acknowledged_writes_survive_a_power_cut";
+    let Some(disk) = Disk::mount(test) else { return };
+    let mut cluster = Cluster::prepare_in(3, "", &disk.places(3)).await;
+    cluster.run_all().await;
+    let mut trial = Trial::on(test, cluster).await;
+    while trial.faults.count(POWER_CUT) == 0 {
+        trial.until_busy().await;
+        let policy = cut::policy(&mut trial.rng);
+        trial.lose_power(&disk, policy).await;
+    }
+    trial.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn aws_cli_uploads_moves_and_downloads() {
+    let test = "aws_cli_uploads_moves_and_downloads";
+    let Some(aws) = find_or_skip(test, "aws") else {
+        return;
+    };
+    let node = Node::start(&NodeConfig::default()).await;
+    let (home, mut rng) = (node.folder(), Rng::of_test(test));
+    fs::create_dir(home.join("in")).unwrap();
+    for (name, size) in [("empty", 0), ("a b+ü", 1_000), ("multipart", 9 << 20)] {
+        fs::write(home.join("in").join(name), rng.bytes(size)).unwrap();
+    }
+    let endpoint = format!("http://{}", node.address());
+    for line in [
+        "mb s3://one",
+        "sync in s3://one/a",
+        "mv --recursive s3://one/a s3://one/b",
+        "sync s3://one/b out",
+    ] {
+        let mut run = command(&aws, home);
+        run.current_dir(home)
+            .args(["--endpoint-url", &endpoint, "s3"])
+            .args(line.split(' '));
+        succeed_within(&mut run, Duration::from_secs(50));
+    }
+    assert_same_tree(&home.join("in"), &home.join("out"));
+    node.assert_no_orphans().await;
+}
