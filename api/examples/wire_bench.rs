@@ -4,7 +4,13 @@
 #![expect(clippy::print_stdout, reason = "the table is the program's answer")]
 #![expect(clippy::unwrap_used, reason = "a benchmark ends where its input is wrong")]
 
-#[path = "../tests/auth_signer/mod.rs"]
+#[path = "../tests/integration/auth_signer/mod.rs"]
+#[allow(
+    dead_code,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "the benchmark uses a part of the tests' signer"
+)]
 mod signer;
 
 use std::collections::VecDeque;

@@ -37,10 +37,4 @@ mod objects;
 mod rebuild;
 mod replicas;
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod testing;

@@ -132,12 +132,6 @@ fn purge_to(limits: &CompactionLimits, facts: &Facts) -> Option<u64> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use proptest::prelude::*;
 

@@ -30,12 +30,6 @@ pub(crate) fn decode(algorithm: ChecksumAlgorithm, text: &str) -> Option<Checksu
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use super::{decode, encode, encode_object};
     use crate::port::{ChecksumAlgorithm, ChecksumType, ObjectChecksum};

@@ -72,12 +72,6 @@ impl fmt::Debug for TokenKey {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use proptest::prelude::*;
 

@@ -375,12 +375,6 @@ pub(crate) fn errno(error: FaultError) -> Errno {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use super::*;
     use crate::state::ROOT;

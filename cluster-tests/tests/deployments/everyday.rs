@@ -12,6 +12,9 @@ use crate::demo::{Demo, Ports, ports};
 
 const LIMIT: Duration = Duration::from_secs(240);
 
+/// A shell function that prints the body of a URL.
+const FETCH: &str = r#"fetch() { python3 -c 'import sys, urllib.request as r; sys.stdout.buffer.write(r.urlopen(sys.argv[1]).read())' "$1"; }"#;
+
 /// A demo cluster with the buckets `one` and `two`, and a local folder `in`.
 struct Desk {
     demo: Demo,
@@ -62,7 +65,7 @@ impl Desk {
                 Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients"),
             )
             .current_dir(self.home.path())
-            .args(["-euxo", "pipefail", "-c", script]);
+            .args(["-euxo", "pipefail", "-c", &format!("{FETCH}\n{script}")]);
         succeed_within(&mut shell, LIMIT);
     }
 
@@ -94,7 +97,7 @@ async fn aws_cli_moves_syncs_and_presigns() {
             s3 sync s3://two/moved out
             s3 sync s3://two/synced synced
             diff -r in synced
-            curl -fsS "$(s3 presign 's3://two/moved/dir/a+b ü%20')" | cmp - 'in/dir/a+b ü%20'"#
+            fetch "$(s3 presign 's3://two/moved/dir/a+b ü%20')" | cmp - 'in/dir/a+b ü%20'"#
         ));
         desk.assert_moved().await;
     }
@@ -142,7 +145,7 @@ async fn s3cmd_moves_and_signs_urls() {
         s3 mv --recursive s3://one/second/ s3://two/
         s3 info s3://two
         s3 sync s3://two/ out/
-        curl -fsS "$(s3 signurl 's3://two/dir/a+b ü%20' +60)" | cmp - 'in/dir/a+b ü%20'"#,
+        fetch "$(s3 signurl 's3://two/dir/a+b ü%20' +60)" | cmp - 'in/dir/a+b ü%20'"#,
     );
     desk.assert_moved().await;
 }
@@ -150,9 +153,15 @@ async fn s3cmd_moves_and_signs_urls() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pyarrow_s3fs_and_boto3_work_with_their_defaults() {
     let test = "pyarrow_s3fs_and_boto3_work_with_their_defaults";
-    let Some(desk) = Desk::with(test, "python3").await else {
+    let python = format!(
+        "{}-data/bin/python",
+        std::env::var("HOLDFAST_VENV").unwrap_or_default()
+    );
+    let Some(desk) = Desk::with(test, &python).await else {
         return;
     };
-    desk.run(r#"python3 "$CLIENTS/everyday.py" pyarrow boto3; "$HOLDFAST_VENV-s3fs/bin/python" "$CLIENTS/everyday.py" s3fs"#);
+    desk.run(&format!(
+        r#"'{python}' "$CLIENTS/everyday.py" pyarrow s3fs; python3 "$CLIENTS/everyday.py" boto3"#
+    ));
     desk.end().await;
 }

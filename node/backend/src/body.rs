@@ -295,12 +295,6 @@ impl fmt::Debug for Body {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use futures_util::stream;
 

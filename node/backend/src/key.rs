@@ -214,12 +214,6 @@ impl fmt::Debug for KeyPrefix {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use raft_types::{Attempt, BlobId, IncarnationCounter};
 

@@ -223,12 +223,6 @@ impl<B: Backend> Backend for Timeout<B> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use futures_util::FutureExt;
 

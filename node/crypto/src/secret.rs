@@ -121,12 +121,6 @@ pub(crate) fn fill_random(out: &mut [u8]) -> Result<(), NoEntropy> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use super::*;
 

@@ -183,12 +183,6 @@ pub fn held_releases(tables: &impl ReadTables, horizon: &Horizon<'_>) -> Result<
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use raft_machine::MemoryTables;
     use raft_types::keys::{BackupsKey, ReleaseKey};

@@ -23,7 +23,6 @@ pub fn reads_horizon(tables: &impl ReadTables, reported: &BTreeMap<SessionId, u6
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 mod tests {
     use raft_machine::MemoryTables;
     use raft_types::keys::SessionKey;

@@ -179,12 +179,6 @@ impl SealedEpoch {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use raft_machine::MemoryTables;
     use raft_types::keys::{BackendKey, EpochKey, IdentityKey, IncarnationKey, SessionKey};

@@ -32,12 +32,6 @@ mod service;
 mod settings;
 mod status;
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;
 mod upgrade;
 

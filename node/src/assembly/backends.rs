@@ -561,12 +561,6 @@ fn decorated(backend: impl Backend, limit: Duration) -> Arc<dyn Backend> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use super::*;
     use crate::config::Loader;

@@ -305,7 +305,6 @@ pub(super) fn beginning(local: &NodeConfig, newest: Option<&(BackendName, Incarn
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 mod tests {
     use super::*;
 

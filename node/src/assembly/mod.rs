@@ -23,12 +23,6 @@ mod settings;
 mod settings_validator;
 mod start;
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;
 mod used_backends;
 

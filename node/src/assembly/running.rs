@@ -109,10 +109,10 @@ impl RunningNode {
         {
             Ok(Some(())) => {}
             Ok(None) => {
-                tracing::info!("no quorum to close this node's session; it will be closed at the next start")
+                tracing::info!("no quorum to close this node's session; it will be closed at the next start");
             }
             Err(_) => {
-                tracing::warn!("timed out closing this node's session; it will be closed at the next start")
+                tracing::warn!("timed out closing this node's session; it will be closed at the next start");
             }
         }
         if let Err(error) = node.shutdown().await {

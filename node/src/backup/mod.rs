@@ -17,12 +17,6 @@ mod seal;
 mod stream;
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;
 
 pub use open::SealedReader;

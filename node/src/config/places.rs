@@ -126,12 +126,6 @@ fn ask(path: &Path) -> Receiver<io::Result<Metadata>> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 

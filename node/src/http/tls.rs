@@ -72,12 +72,6 @@ fn demanded(file: &Path, provider: &Arc<CryptoProvider>) -> Result<Arc<dyn Clien
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 

@@ -26,19 +26,12 @@ mod report;
 mod skip_unreachable;
 mod status_registry;
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 mod steps;
 mod stuck;
 mod suspect;
 mod sweep;
 mod sweep_range;
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;
 mod watch_backends;
 

@@ -48,7 +48,6 @@ impl PerBackend {
 }
 
 #[cfg(test)]
-#[allow(clippy::panic, reason = "a test panics as planned")]
 mod tests {
     use tokio::sync::{mpsc, oneshot};
 

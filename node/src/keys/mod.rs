@@ -12,12 +12,6 @@ mod make;
 mod stored;
 mod table;
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;
 
 pub(crate) use contents::read as read_contents;

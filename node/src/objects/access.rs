@@ -120,12 +120,6 @@ fn missing(policy: &dyn AccessPolicy, caller: &Caller, bucket: &BucketName) -> E
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use api::port::SecretKey;
     use bytes::Bytes;

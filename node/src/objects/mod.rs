@@ -27,12 +27,6 @@ mod read;
 mod read_only;
 mod sealed;
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;
 mod translate;
 mod upload_id;

@@ -29,12 +29,6 @@ pub(super) fn draw(now: SystemTime) -> Result<UploadId, getrandom::Error> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use std::collections::HashSet;
     use std::time::Duration;

@@ -29,12 +29,6 @@ mod socket;
 mod verifier;
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;
 
 pub use accepted::Accepted;

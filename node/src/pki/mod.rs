@@ -11,12 +11,6 @@ mod validity;
 mod write;
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;
 
 pub use authority::{Authority, Issued, Subject};

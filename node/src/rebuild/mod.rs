@@ -20,12 +20,6 @@ mod scan;
 mod source;
 mod survivors;
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;
 mod write;
 mod writes;

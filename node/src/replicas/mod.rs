@@ -27,12 +27,6 @@ mod reservation;
 mod reservations;
 mod route;
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;
 mod ticket;
 mod writer;

@@ -127,12 +127,6 @@ impl<'a> MakeWriter<'a> for Lines {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 

@@ -158,12 +158,6 @@ fn lost(format: LogFormat, dropped: u64) -> String {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use std::io::Write;
     use std::sync::Arc;

@@ -70,12 +70,6 @@ fn builder() -> Result<PrometheusBuilder, BuildError> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use super::*;
     use crate::telemetry::names;

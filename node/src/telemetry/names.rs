@@ -609,12 +609,6 @@ pub const CATALOGUE: &[Metric] = &[
 ];
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use std::collections::BTreeSet;
     use std::fmt::Write;

@@ -1,13 +1,6 @@
 //! Maps the metrics of s3-orchestrator to their Holdfast equivalents. The table on the reference page is
 //! generated from this list.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
-
 use std::fmt::Write as _;
 
 use super::names::CATALOGUE;

@@ -155,12 +155,6 @@ impl RequestObserver for RequestLog {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
 

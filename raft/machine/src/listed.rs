@@ -61,7 +61,6 @@ fn place(number: PartNumber) -> (usize, u8) {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 mod tests {
     use proptest::prelude::*;
 

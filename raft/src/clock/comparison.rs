@@ -169,7 +169,6 @@ fn is_near(ahead: i64, median: i64) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 mod tests {
     use super::*;
 

@@ -14,12 +14,6 @@ mod receive;
 mod send;
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;
 
 pub use header::CopyAbout;

@@ -46,10 +46,4 @@ pub(crate) use lock::DirectoryLock;
 pub(crate) use membership::{Founder, Membership};
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;

@@ -223,10 +223,4 @@ fn answer(readers: impl Iterator<Item = Reader>, answer: &Answer) {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;

@@ -369,10 +369,4 @@ fn refusal(error: &ClientWriteError<TypeConfig>) -> ProposeError {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;

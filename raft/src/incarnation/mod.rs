@@ -25,12 +25,6 @@ mod stage;
 mod survey;
 mod switch;
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;
 
 use std::io::Read;

@@ -126,12 +126,6 @@ fn cost(entry: &Entry) -> usize {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use super::*;
     use crate::consensus::{Proposal, log_id};

@@ -80,12 +80,6 @@ pub(crate) struct IdentityRow {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use proptest::prelude::*;
 

@@ -132,12 +132,6 @@ fn checksum(index: u64, format: u8, kind: u8, term: u64, payload: &[u8]) -> u32 
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 

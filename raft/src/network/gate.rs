@@ -240,12 +240,6 @@ impl Gate {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use raft_types::{ClusterId, DiskId, EncryptionDomain, Incarnation, IncarnationCounter};
 

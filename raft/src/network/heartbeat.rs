@@ -69,7 +69,6 @@ fn ended() -> CallFailed {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 mod tests {
     use std::cell::Cell;
 

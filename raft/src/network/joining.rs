@@ -136,7 +136,6 @@ fn words(name: &NodeName, rejection: &Rejection) -> String {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 mod tests {
     use raft_types::NodeId;
 

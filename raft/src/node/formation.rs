@@ -223,12 +223,6 @@ fn found(view: &View, introduced: &[(&NodeName, &Introduction)]) -> Decision {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use super::*;
 

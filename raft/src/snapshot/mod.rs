@@ -40,10 +40,4 @@ pub(crate) use manifest::{MAXIMUM_LENGTH as MANIFEST_BYTES, Manifest};
 pub(crate) use store::{FOLDER, SnapshotStore};
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;

@@ -278,12 +278,6 @@ fn parse_pointer(bytes: &[u8]) -> Option<u64> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod pointer_tests {
     use super::*;
 

@@ -1,12 +1,5 @@
 //! Shared test helpers.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
-
 mod coverage;
 pub(crate) mod history;
 mod intent;

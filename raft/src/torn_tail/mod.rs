@@ -98,10 +98,4 @@ fn newest_wal(path: &Path) -> io::Result<Option<PathBuf>> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests;

@@ -96,7 +96,6 @@ impl Value for ETag {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 mod tests {
     use bytes::Bytes;
     use proptest::prelude::*;

@@ -69,7 +69,6 @@ impl FromStr for JoinToken {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 mod tests {
     use super::*;
 

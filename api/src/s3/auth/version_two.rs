@@ -76,7 +76,7 @@ impl PresignedV2 {
         let signature = STANDARD
             .decode(self.signature.replace(' ', "+"))
             .unwrap_or_default();
-        let string_to_sign = |slash| [&self.head, slash, &self.parameters].concat();
+        let string_to_sign = |slash| [&*self.head, slash, &self.parameters].concat();
         let signed = |slash| hmac::verify(&key, string_to_sign(slash).as_bytes(), &signature).is_ok();
         if signed("") || self.is_bucket && signed("/") {
             return Ok(());

@@ -79,7 +79,7 @@ where
         Op::PutBucketAcl | Op::PutObjectAcl => return acl::put_acl(call, payload).await,
         // Some SDKs frame the empty body of a copy in chunks.
         Op::CopyObject | Op::UploadPartCopy => {
-            document::read_empty(call.service, call.parts, payload).await?
+            document::read_empty(call.service, call.parts, payload).await?;
         }
         _ => payload.expect_none()?,
     }

@@ -191,12 +191,6 @@ pub(super) async fn abort_upload<G: ObjectGateway>(call: Call<'_, G>) -> Result<
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use http::{HeaderMap, HeaderValue};
 

@@ -119,12 +119,6 @@ fn parse_tags(value: &str, comparison: Comparison) -> Option<ETagMatch> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use proptest::prelude::*;
 

@@ -200,12 +200,6 @@ impl Overrides {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use http::{HeaderMap, HeaderName, HeaderValue};
 

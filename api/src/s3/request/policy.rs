@@ -120,12 +120,6 @@ fn asks_for_feature(name: &str, value: &str, writes: bool) -> bool {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use http::{HeaderMap, HeaderValue};
 

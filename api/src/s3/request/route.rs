@@ -203,12 +203,6 @@ fn no_operation(method: &Method, level: Level, query: &Query<'_>) -> S3Error {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use http::Method;
     use proptest::prelude::*;

@@ -60,12 +60,6 @@ pub(crate) fn create_bucket_configuration(bytes: &[u8]) -> Result<Option<String>
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use super::{bucket_list, create_bucket_configuration, location};
     use crate::port::{BucketInfo, BucketList, BucketName, Owner, UnixMillis};

@@ -125,12 +125,6 @@ pub(crate) fn delete_result(
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use proptest::prelude::*;
 
@@ -147,7 +141,7 @@ mod tests {
     fn keys_are_read_literally() {
         let request = read(
             "<Quiet>true</Quiet><Object><Key> ../a//b%2F &amp;\u{202e}&#x1; </Key></Object>\
-             <Object><ETag>\"e\"</ETag><Key>c</Key></Object>",
+             <Object><ETag>\"e\"</ETag><Key>c</Key><VersionId>null</VersionId></Object>",
         )
         .unwrap();
         assert_eq!(request.verbosity, Verbosity::Quiet);
@@ -155,10 +149,12 @@ mod tests {
             DeleteTarget {
                 key: " ../a//b%2F &\u{202e}\u{1} ".to_owned(),
                 etag: None,
+                version: None,
             },
             DeleteTarget {
                 key: "c".to_owned(),
                 etag: Some(ETag::new("e")),
+                version: Some(VersionId::new("null")),
             },
         ];
         assert_eq!(request.targets, expected);
@@ -174,10 +170,6 @@ mod tests {
     #[test]
     fn what_would_change_the_meaning_is_never_skipped() {
         let with = |element: &str| read(&format!("<Object><Key>k</Key>{element}</Object>"));
-        assert_eq!(
-            with("<VersionId>v</VersionId>"),
-            Err(XmlError::NotImplemented("VersionId"))
-        );
         assert_eq!(with("<Size>1</Size>"), Err(XmlError::NotImplemented("Size")));
         assert_eq!(
             with("<LastModifiedTime/>"),
@@ -204,15 +196,20 @@ mod tests {
 
     #[test]
     fn every_key_has_its_outcome_unless_quiet() {
+        let [a, b, c] = ["a", "b", "c"].map(|key| DeleteTarget {
+            key: key.to_owned(),
+            etag: None,
+            version: None,
+        });
         let outcomes = [
-            ("a", Ok(DeletedObject { marker: None })),
+            (&a, Ok(DeletedObject { marker: None })),
             (
-                "b",
+                &b,
                 Ok(DeletedObject {
                     marker: Some(VersionId::new("v1")),
                 }),
             ),
-            ("c", Err(ErrorCode::AccessDenied.into())),
+            (&c, Err(ErrorCode::AccessDenied.into())),
         ];
         let head = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
                     <DeleteResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">";

@@ -54,12 +54,6 @@ const fn names_bucket(code: ErrorCode) -> bool {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use super::{ErrorContext, error};
     use crate::port::{BucketName, ObjectKey, RequestId};

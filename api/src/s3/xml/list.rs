@@ -116,7 +116,7 @@ fn common(xml: &mut XmlWriter, echo: &ListEcho<'_>, page: &ListPage, owners: Sho
                 entry,
                 encoding,
                 (owners == ShowOwner::Yes).then_some(&page.owner),
-            )
+            );
         });
     }
     for prefix in &page.common_prefixes {
@@ -145,12 +145,6 @@ fn capacity(page: &ListPage) -> usize {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use super::{KeyEncoding, ListEcho, ListV1, ListV2, ShowOwner, list_v1, list_v2};
     use crate::port::{

@@ -120,12 +120,6 @@ fn checksum_kind(xml: &mut XmlWriter, checksum: Option<(ChecksumAlgorithm, Check
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use super::{PartListEcho, UploadListEcho, initiate_result, part_list, upload_list};
     use crate::port::{

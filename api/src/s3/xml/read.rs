@@ -165,19 +165,13 @@ impl From<XmlError> for S3Error {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use proptest::prelude::*;
 
     use super::{XmlError, XmlReader};
 
     fn text_of(document: &str) -> Result<String, XmlError> {
-        let mut xml = XmlReader::document(document.as_bytes(), "Root")?;
+        let mut xml = XmlReader::document(document.as_bytes(), &["Root"])?;
         let text = xml.text()?;
         xml.end()?;
         Ok(text)
@@ -238,13 +232,13 @@ mod tests {
             );
         }
         let latin1 = b"<Root>\xE9</Root>";
-        assert!(XmlReader::document(latin1, "Root").is_err());
+        assert!(XmlReader::document(latin1, &["Root"]).is_err());
     }
 
     proptest! {
         #[test]
         fn no_bytes_make_the_reader_panic_or_loop(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            if let Ok(mut xml) = XmlReader::document(&bytes, "Root") {
+            if let Ok(mut xml) = XmlReader::document(&bytes, &["Root"]) {
                 while let Ok(Some(_)) = xml.child() {}
             }
         }

@@ -13,7 +13,7 @@ pub(crate) fn versioning(state: Option<Versioning>) -> String {
         Versioning::Suspended => "Suspended",
     });
     XmlWriter::document(128, "VersioningConfiguration", |xml| {
-        xml.optional("Status", status)
+        xml.optional("Status", status);
     })
 }
 

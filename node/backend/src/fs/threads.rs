@@ -382,12 +382,6 @@ impl std::fmt::Debug for Shared {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use std::sync::mpsc;
 

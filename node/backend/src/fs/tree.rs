@@ -319,12 +319,6 @@ fn make_root(path: &Path) -> Result<(), Failure> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use std::os::unix::fs::symlink;
 

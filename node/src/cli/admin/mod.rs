@@ -14,7 +14,6 @@ mod probe;
 mod quarantine;
 mod rebuild;
 #[cfg(test)]
-#[allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 mod reference;
 mod settings;
 mod show;

@@ -272,12 +272,6 @@ fn nodes_of(folder: &DemoFolder, asked: Option<u32>) -> Result<u32, DemoError> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use std::fs;
 

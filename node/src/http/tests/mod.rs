@@ -1,10 +1,4 @@
 //! Listeners over real sockets on loopback.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 
 mod abuse;
 mod early;

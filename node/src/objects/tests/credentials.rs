@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use node_crypto::ClusterSecret;
 use raft::View;
 
-use crate::assembly::{Agreement, SettingsValidator as HouseRules};
+use crate::assembly::{Agreement, SettingsValidator};
 use crate::config::{ClusterSettings, Loader};
 use crate::identity_access::Grants;
 use crate::objects::{Access, Granted, ReadGranted};
@@ -33,7 +33,7 @@ fn agreement(world: &World, secret: u64) -> Agreement {
         metadata: world.metadata.clone(),
         node: world.handle().identity().node,
         secret: Arc::new(ClusterSecret::new(bytes(secret, 32).as_ref().try_into().unwrap()).unwrap()),
-        rules: HouseRules::default(),
+        rules: SettingsValidator::default(),
     }
 }
 

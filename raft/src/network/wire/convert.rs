@@ -260,12 +260,6 @@ impl TryFrom<TransferLeaderReply> for Transferred {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 

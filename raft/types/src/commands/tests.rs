@@ -1,5 +1,4 @@
 //! The wire format of commands: round trips, completeness and pinned encodings.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
 use std::collections::BTreeSet;
 

@@ -1,12 +1,5 @@
 //! Tests of the durability model without a mount: examples, and comparison with a naive model.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
-
 mod files;
 mod model;
 mod names;

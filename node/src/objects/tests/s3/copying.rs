@@ -240,10 +240,12 @@ async fn a_slow_copy_larger_than_all_body_memory_keeps_its_connection_alive() {
     house.gateway.store("other", "large", body.clone());
     let gate = Arc::new(Notify::new());
     house.gateway.state().hold = Some(Arc::clone(&gate));
-    let begun = house
-        .service
-        .handle(copy("other/large", "/books/large").sign(ALICE).request)
-        .await;
+    let begun = Box::pin(
+        house
+            .service
+            .handle(copy("other/large", "/books/large").sign(ALICE).request),
+    )
+    .await;
     assert_eq!(begun.status(), 200);
     gate.notify_one();
     let text = begun.into_body().collect().await.unwrap().to_bytes();

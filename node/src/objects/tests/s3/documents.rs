@@ -73,7 +73,7 @@ fn house() -> House {
 }
 
 async fn answer(house: &House, request: Request<Sent>) -> (u16, String) {
-    let answer = house.service.handle(request).await;
+    let answer = Box::pin(house.service.handle(request)).await;
     let status = answer.status().as_u16();
     let body = answer.into_body().collect().await.unwrap().to_bytes();
     (status, String::from_utf8(body.to_vec()).unwrap())

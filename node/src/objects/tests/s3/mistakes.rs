@@ -53,7 +53,7 @@ async fn what_is_logged_of_a_broken_answer_names_nothing_of_the_user() {
     let request = Ask::get("/books/a%20key%20of%20the%20user%27s")
         .sign(ALICE)
         .request;
-    let answer = house.service.handle(request).await;
+    let answer = Box::pin(house.service.handle(request)).await;
     answer.into_body().collect().await.unwrap_err();
     let lines = log::lines();
     assert_eq!(lines.len(), 1, "{lines:?}");

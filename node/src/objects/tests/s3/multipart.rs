@@ -404,7 +404,7 @@ async fn a_long_completion_keeps_its_connection_alive() {
     let request = Ask::post(&format!("/books/k?uploadId={id}"), document(&[(1, &etag)]))
         .sign(ALICE)
         .request;
-    let answer = house.service.handle(request).await;
+    let answer = Box::pin(house.service.handle(request)).await;
     assert_eq!(
         (
             answer.status().as_u16(),
@@ -440,7 +440,7 @@ async fn a_completion_that_fails_late_says_so_in_its_body() {
     let request = Ask::post(&format!("/books/k?uploadId={id}"), document(&[(1, "x")]))
         .sign(ALICE)
         .request;
-    let answer = house.service.handle(request).await;
+    let answer = Box::pin(house.service.handle(request)).await;
     assert_eq!(answer.status(), 200);
     let request_id = answer.headers()["x-amz-request-id"].to_str().unwrap().to_owned();
     gate.notify_one();

@@ -1,6 +1,5 @@
 //! Objects written and read back.
 
-use api::port::Encryption;
 use api::s3::{Ending, ErrorCode, ServerSideEncryption};
 use http::StatusCode;
 
@@ -280,7 +279,6 @@ async fn encryption_is_granted_where_it_is_always_done_and_said_of_what_is_encry
     config.encryption = ServerSideEncryption::Always;
     let house = House::with(config);
     house.gateway.add_bucket("books", "alice");
-    house.gateway.state().encryption = Some(Encryption::ServerManaged);
     let put = ask().ask(&house).await.expect(200);
     assert_eq!(put.header("x-amz-server-side-encryption"), Some("AES256"));
     let head = Ask::head("/books/k").ask(&house).await.expect(200);
@@ -372,10 +370,7 @@ async fn every_request_is_told_to_the_observer_once_it_is_over() {
     house.gateway.store("books", "large", vec![1; 5000]);
     house.gateway.state().broken_reads =
         Some((2, crate::objects::tests::s3::support::faults::BrokenRead::Fails));
-    let answer = house
-        .service
-        .handle(Ask::get("/books/large").sign(ALICE).request)
-        .await;
+    let answer = Box::pin(house.service.handle(Ask::get("/books/large").sign(ALICE).request)).await;
     assert!(
         http_body_util::BodyExt::collect(answer.into_body())
             .await
@@ -383,12 +378,7 @@ async fn every_request_is_told_to_the_observer_once_it_is_over() {
     );
     let record = house.records.last();
     assert_eq!((record.ending, record.bytes_out), (Ending::Aborted, 2000));
-    drop(
-        house
-            .service
-            .handle(Ask::get("/books/large").sign(ALICE).request)
-            .await,
-    );
+    drop(Box::pin(house.service.handle(Ask::get("/books/large").sign(ALICE).request)).await);
     assert_eq!(
         (house.records.last().ending, house.records.count()),
         (Ending::Aborted, 7)

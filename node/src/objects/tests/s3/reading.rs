@@ -144,10 +144,7 @@ async fn a_body_that_breaks_off_breaks_the_connection_and_is_never_short() {
         (1, BrokenRead::GoesOn),
     ] {
         house.gateway.state().broken_reads = Some((after, how));
-        let answer = house
-            .service
-            .handle(Ask::get("/books/k").sign(ALICE).request)
-            .await;
+        let answer = Box::pin(house.service.handle(Ask::get("/books/k").sign(ALICE).request)).await;
         assert_eq!(answer.headers()["content-length"], "3000");
         let mut body = answer.into_body();
         let mut sent = 0;

@@ -1,10 +1,4 @@
 //! Scenario tests of the commands. All invariants are checked after every command.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 
 mod backends;
 mod backups;

@@ -1,5 +1,4 @@
 //! Violates each invariant in turn and verifies that its check detects the violation.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
 mod sound;
 

@@ -1,5 +1,4 @@
 //! Compares the state machine with the model on random and scripted histories.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
 mod action;
 mod answers;

@@ -1,5 +1,4 @@
 //! Compares listings with a naive full-scan implementation.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
 mod objects;
 mod reads;

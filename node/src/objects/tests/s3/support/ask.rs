@@ -234,7 +234,7 @@ impl Ask {
 
 /// Sends a request as it is.
 pub(crate) async fn send(service: &S3Service<TestGateway>, request: Request<Full<Bytes>>) -> Answer {
-    let (parts, body) = service.handle(request).await.into_parts();
+    let (parts, body) = Box::pin(service.handle(request)).await.into_parts();
     let body = body.collect().await.expect("a whole body").to_bytes();
     Answer {
         status: parts.status,

@@ -1,0 +1,16 @@
+//! Tests of the `holdfast` binary and of the documents that describe it.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking"
+)]
+
+mod certificates;
+mod command_line;
+mod demo;
+mod documents;
+mod pki;
+mod serving;
+mod support;

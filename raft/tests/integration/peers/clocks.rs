@@ -1,0 +1,80 @@
+//! Clock skew: cluster time follows the majority, and writes continue regardless of the clocks.
+
+use std::time::Duration;
+
+use raft::{ClockVerdict, MetadataHandle};
+use raft_machine::queries;
+
+use crate::peers::cluster::{Cluster, create, soon, system_time};
+
+const YEAR_MS: i64 = 365 * 24 * 60 * 60 * 1000;
+/// A replicated time this near to the machine's is right; debug builds on a busy machine are slow.
+const NEAR_MS: u64 = 60_000;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_clock_jumps_stamps_nothing_with_it_and_lets_another_lead() {
+    let cluster = Cluster::found().await;
+    until_clocks(&cluster, ClockVerdict::Agrees).await;
+    let leader = cluster.leader(0).await;
+    let other = (leader + 1) % 3;
+    let session = cluster.session(other).await;
+    create(&session, "before").await;
+    for (round, jump) in [YEAR_MS, -YEAR_MS].into_iter().enumerate() {
+        let wrong = cluster.leader(0).await;
+        cluster.shift_clock(wrong, jump);
+        // Also what is written before leadership has moved.
+        create(&session, &format!("at-once-{round}")).await;
+        assert_near(&cluster.handle(other));
+        soon("another leader", async {
+            while cluster.leader(0).await == wrong {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        })
+        .await;
+        create(&session, &format!("later-{round}")).await;
+        assert_near(&cluster.handle(other));
+        cluster.shift_clock(wrong, 0);
+    }
+    cluster.assert_equal_states().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn where_no_majority_of_clocks_agrees_writes_go_on_and_the_replicated_time_stands_still() {
+    let cluster = Cluster::found().await;
+    until_clocks(&cluster, ClockVerdict::Agrees).await;
+    let session = cluster.session(0).await;
+    create(&session, "before").await;
+    for number in 0..3 {
+        cluster.shift_clock(number, (i64::try_from(number).unwrap() + 1) * YEAR_MS);
+    }
+    until_clocks(&cluster, ClockVerdict::NoMajority).await;
+    // Written by then, it may still bear the time of before.
+    create(&session, "at-first").await;
+    let stands = replicated(&cluster.handle(0));
+    for number in 0..20 {
+        create(&session, &format!("written-{number}")).await;
+    }
+    assert_eq!(replicated(&cluster.handle(0)), stands);
+    assert_near(&cluster.handle(0));
+    cluster.assert_equal_states().await;
+}
+
+/// Waits until every node says this of its clock.
+async fn until_clocks(cluster: &Cluster, verdict: ClockVerdict) {
+    soon("what the nodes think of their clocks", async {
+        while (0..3).any(|number| cluster.handle(number).clock_verdict() != verdict) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+}
+
+fn replicated(handle: &MetadataHandle) -> u64 {
+    queries::clock(&handle.local_view()).unwrap().0
+}
+
+#[track_caller]
+fn assert_near(handle: &MetadataHandle) {
+    let (replicated, now) = (replicated(handle), system_time());
+    assert!(replicated.abs_diff(now) < NEAR_MS, "{replicated} at {now}");
+}
