@@ -3,35 +3,35 @@
 pub struct GetStatusRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterStatus {
-    /// Drawn when the cluster was founded, 32 hex digits.
+    /// Cluster id, generated at creation; 32 hex digits.
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
-    /// Raised by each restore and forced recovery.
+    /// Increased by each restore and forced recovery.
     #[prost(uint32, tag = "2")]
     pub incarnation: u32,
-    /// Which behaviour is switched on.
+    /// The active feature level.
     #[prost(uint32, tag = "3")]
     pub feature_level: u32,
-    /// The node that answers.
+    /// The node that served this request.
     #[prost(string, tag = "4")]
     pub answered_by: ::prost::alloc::string::String,
-    /// The node that leads, if one is known.
+    /// The leader, if known.
     #[prost(string, optional, tag = "5")]
     pub leader: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(uint64, tag = "6")]
     pub term: u64,
     #[prost(message, repeated, tag = "7")]
     pub nodes: ::prost::alloc::vec::Vec<NodeStatus>,
-    /// What is not as it should be; empty where all is well.
+    /// Open problems; empty if the cluster is healthy.
     #[prost(message, repeated, tag = "8")]
     pub problems: ::prost::alloc::vec::Vec<Problem>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Problem {
-    /// The node that has it; absent where it is the cluster's.
+    /// The affected node; absent for a cluster-wide problem.
     #[prost(string, optional, tag = "1")]
     pub node: ::core::option::Option<::prost::alloc::string::String>,
-    /// In words.
+    /// Human-readable description.
     #[prost(string, tag = "2")]
     pub what: ::prost::alloc::string::String,
 }
@@ -43,57 +43,57 @@ pub struct NodeStatus {
     pub id: u64,
     #[prost(enumeration = "Role", tag = "3")]
     pub role: i32,
-    /// Whether the leader hears of it.
+    /// Whether the leader can reach the node.
     #[prost(bool, tag = "4")]
     pub reachable: bool,
-    /// Whether it is to have a vote.
+    /// Whether the node should be a voter.
     #[prost(enumeration = "Vote", tag = "6")]
     pub vote: i32,
-    /// It is being taken out of the cluster.
+    /// Whether the node is being removed from the cluster.
     #[prost(bool, tag = "7")]
     pub leaving: bool,
-    /// Where its peers reach it; empty where nobody has said it.
+    /// Peer address; empty if unknown.
     #[prost(string, tag = "8")]
     pub address: ::prost::alloc::string::String,
-    /// What it said of itself last; absent where the leader never heard of it, or nobody leads.
+    /// The node's latest report; absent if the leader has received none, or there is no leader.
     #[prost(message, optional, tag = "5")]
     pub report: ::core::option::Option<NodeReport>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeReport {
-    /// How long ago it said so, in milliseconds.
+    /// Age of the report, in milliseconds.
     #[prost(uint64, tag = "1")]
     pub age_ms: u64,
-    /// Log entries that it has not applied and the node that answers, or the leader, has.
+    /// Log entries that the responding node or the leader has applied and this node has not.
     #[prost(uint64, tag = "2")]
     pub lag: u64,
-    /// Release that it runs.
+    /// Holdfast version of the node.
     #[prost(string, tag = "3")]
     pub version: ::prost::alloc::string::String,
-    /// Since its process began, in milliseconds.
+    /// Process uptime, in milliseconds.
     #[prost(uint64, tag = "4")]
     pub uptime_ms: u64,
-    /// Of the file system of its data directory, in bytes.
+    /// Free and total bytes of the file system that holds the data directory.
     #[prost(uint64, tag = "5")]
     pub disk_free: u64,
     #[prost(uint64, tag = "6")]
     pub disk_total: u64,
-    /// How far its clock is ahead of the leader's, in milliseconds; the way of the report is in it.
+    /// How far the node's clock is ahead of the leader's, in milliseconds. Includes the report's transit time.
     #[prost(sint64, tag = "7")]
     pub clock_offset_ms: i64,
-    /// Where it serves S3.
+    /// S3 listen address.
     #[prost(string, tag = "8")]
     pub s3_address: ::prost::alloc::string::String,
-    /// Revision of the settings that it goes by.
+    /// Revision of the settings in effect on the node.
     #[prost(uint64, tag = "9")]
     pub settings_revision: u64,
-    /// Where its file says otherwise than the settings of the cluster.
+    /// Keys whose value in the node's configuration file differs from the cluster settings.
     #[prost(message, repeated, tag = "10")]
     pub drift: ::prost::alloc::vec::Vec<Difference>,
-    /// Keys of the settings that it takes over at its next start.
+    /// Settings keys that take effect at the node's next restart.
     #[prost(string, repeated, tag = "11")]
     pub awaiting_restart: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Keys of buckets that are in use and that it cannot open.
+    /// Number of bucket keys in use that the node cannot unwrap.
     #[prost(uint64, tag = "12")]
     pub keys_locked: u64,
 }
@@ -106,7 +106,7 @@ pub struct SetVoteRequest {
     pub node: ::prost::alloc::string::String,
     #[prost(enumeration = "Vote", tag = "2")]
     pub vote: i32,
-    /// How long to wait until it is so, in milliseconds.
+    /// How long to wait for the change to take effect, in milliseconds.
     #[prost(uint64, tag = "3")]
     pub wait_ms: u64,
 }
@@ -119,10 +119,10 @@ pub struct RemoveNodeRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplaceNodeRequest {
-    /// Who leaves, dead or alive.
+    /// The node to remove; it need not be running.
     #[prost(string, tag = "1")]
     pub old: ::prost::alloc::string::String,
-    /// Who has joined.
+    /// The replacement, which must already have joined.
     #[prost(string, tag = "2")]
     pub new: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
@@ -130,7 +130,7 @@ pub struct ReplaceNodeRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeadershipRequest {
-    /// Whoever has the most of the log where absent.
+    /// The new leader. Defaults to the node with the most up-to-date log.
     #[prost(string, optional, tag = "1")]
     pub to: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(uint64, tag = "2")]
@@ -143,10 +143,10 @@ pub struct Leader {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IssueTokenRequest {
-    /// The only name that may join with it.
+    /// If set, only a node with this name can use the token.
     #[prost(string, optional, tag = "1")]
     pub name: ::core::option::Option<::prost::alloc::string::String>,
-    /// How many nodes may.
+    /// Number of nodes that can join with the token.
     #[prost(uint32, tag = "2")]
     pub uses: u32,
     #[prost(uint64, tag = "3")]
@@ -155,10 +155,10 @@ pub struct IssueTokenRequest {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct IssuedToken {
-    /// What a node shows. A secret: nobody can be told it again.
+    /// The secret that a joining node presents. It cannot be retrieved again.
     #[prost(string, tag = "1")]
     pub token: ::prost::alloc::string::String,
-    /// By what it is known to the cluster.
+    /// Token id, used to list and revoke it.
     #[prost(string, tag = "2")]
     pub id: ::prost::alloc::string::String,
     /// In milliseconds since 1970.
@@ -178,7 +178,7 @@ pub struct Token {
     pub id: ::prost::alloc::string::String,
     #[prost(string, optional, tag = "2")]
     pub name: ::core::option::Option<::prost::alloc::string::String>,
-    /// How many nodes still may join with it.
+    /// Remaining uses.
     #[prost(uint32, tag = "3")]
     pub uses: u32,
     #[prost(uint64, tag = "4")]
@@ -191,7 +191,7 @@ pub struct RevokeTokenRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Difference {
-    /// Dotted path; items of lists by their names.
+    /// Dotted path; list items are identified by name.
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
     /// Absent where it is not set. Never a secret.
@@ -200,30 +200,30 @@ pub struct Difference {
     #[prost(string, optional, tag = "3")]
     pub after: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// Pauses, resumes or wakes a job.
+/// Pauses, resumes or triggers a job.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ControlJobRequest {
     /// Its name.
     #[prost(string, tag = "1")]
     pub job: ::prost::alloc::string::String,
-    /// What it is to do.
+    /// The operation.
     #[prost(enumeration = "JobAction", tag = "2")]
     pub action: i32,
 }
-/// Work that is held back, or that has failed and is tried again.
+/// Work that is deferred, or that failed and will be retried.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hold {
-    /// The backend that it is about.
+    /// The affected backend.
     #[prost(string, optional, tag = "1")]
     pub backend: ::core::option::Option<::prost::alloc::string::String>,
-    /// Why, for people.
+    /// Human-readable reason.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
-    /// How many items at least; 0 where they were not counted.
+    /// Lower bound on the number of items; 0 if not counted.
     #[prost(uint64, tag = "3")]
     pub items: u64,
 }
-/// A background job. What it has done is counted by the leader, from its election.
+/// A background job. The leader keeps the counters, starting from its election.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Job {
     /// Its name.
@@ -238,60 +238,60 @@ pub struct Job {
     /// Whether it is in the middle of a pass.
     #[prost(bool, tag = "4")]
     pub running: bool,
-    /// Passes that have ended.
+    /// Completed passes.
     #[prost(uint64, tag = "5")]
     pub passes: u64,
-    /// When the last one did, in milliseconds since 1970.
+    /// When the last pass completed, in milliseconds since 1970.
     #[prost(uint64, optional, tag = "6")]
     pub last_pass_ms: ::core::option::Option<u64>,
-    /// Items that it has dealt with.
+    /// Items processed.
     #[prost(uint64, tag = "7")]
     pub items: u64,
-    /// Bytes that it has moved or freed.
+    /// Bytes moved or freed.
     #[prost(uint64, tag = "8")]
     pub bytes: u64,
-    /// Items that are left, where it knows.
+    /// Items remaining, if known.
     #[prost(uint64, optional, tag = "9")]
     pub remaining: ::core::option::Option<u64>,
-    /// What it holds back.
+    /// Deferred work.
     #[prost(message, repeated, tag = "10")]
     pub held: ::prost::alloc::vec::Vec<Hold>,
 }
-/// What waits to be deleted or swept.
+/// Pending deletions and sweeps.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Garbage {
-    /// By backend, removed ones left out.
+    /// One entry per backend, excluding removed ones.
     #[prost(message, repeated, tag = "1")]
     pub backends: ::prost::alloc::vec::Vec<BackendGarbage>,
-    /// Dead contents that are still to be taken apart; counted up to 10,000.
+    /// Deleted objects and uploads whose rows are yet to be reclaimed; counted up to 10,000.
     #[prost(uint64, tag = "2")]
     pub releases: u64,
-    /// Sessions that are open, or of which something is left.
+    /// Sessions that are open or still need cleanup.
     #[prost(message, repeated, tag = "3")]
     pub sessions: ::prost::alloc::vec::Vec<Session>,
-    /// What collection, release and sweeps hold back.
+    /// Work deferred by the collect, release and sweep jobs.
     #[prost(message, repeated, tag = "4")]
     pub held: ::prost::alloc::vec::Vec<Hold>,
 }
-/// What waits on one backend.
+/// Pending deletions and sweeps on one backend.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackendGarbage {
     /// Its name.
     #[prost(string, tag = "1")]
     pub backend: ::prost::alloc::string::String,
-    /// Attempts that wait for their deletion.
+    /// Attempts waiting to be deleted.
     #[prost(uint64, tag = "2")]
     pub attempts: u64,
-    /// Bytes that these may occupy.
+    /// Upper bound on their size in bytes.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
-    /// When the oldest died, in milliseconds since 1970.
+    /// When the oldest became garbage, in milliseconds since 1970.
     #[prost(uint64, optional, tag = "4")]
     pub oldest_ms: ::core::option::Option<u64>,
-    /// Sealed epochs that were not swept there yet.
+    /// Fenced epochs waiting for their first sweep on this backend.
     #[prost(uint64, tag = "5")]
     pub first_sweeps: u64,
-    /// Those that wait for their second sweep.
+    /// Fenced epochs waiting for their second sweep.
     #[prost(uint64, tag = "6")]
     pub second_sweeps: u64,
 }
@@ -304,36 +304,36 @@ pub struct Session {
     /// Its node.
     #[prost(string, tag = "2")]
     pub node: ::prost::alloc::string::String,
-    /// Whether it has ended.
+    /// Whether the session is fenced, that is, has ended.
     #[prost(bool, tag = "3")]
     pub sealed: bool,
-    /// Of an open one: what died after this log index is kept for its reads.
+    /// For an open session: data deleted after this log index is retained for its reads.
     #[prost(uint64, optional, tag = "4")]
     pub horizon: ::core::option::Option<u64>,
-    /// Epochs that take new attempts.
+    /// Epochs that accept new attempts.
     #[prost(uint64, tag = "5")]
     pub open_epochs: u64,
-    /// Epochs that wait for attempts under way.
+    /// Epochs waiting for in-flight attempts.
     #[prost(uint64, tag = "6")]
     pub closing_epochs: u64,
-    /// Epochs that wait for a sweep.
+    /// Fenced epochs waiting for a sweep.
     #[prost(uint64, tag = "7")]
     pub sealed_epochs: u64,
-    /// Epochs of an earlier life, which wait for an admin.
+    /// Epochs of an earlier incarnation, retained until an admin ends the quarantine.
     #[prost(uint64, tag = "8")]
     pub quarantined_epochs: u64,
 }
-/// Begins a step in a backend's life.
+/// Starts a backend lifecycle action.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeBackendRequest {
     /// Its name.
     #[prost(string, tag = "1")]
     pub backend: ::prost::alloc::string::String,
-    /// The step.
+    /// The action.
     #[prost(enumeration = "BackendAction", tag = "2")]
     pub action: i32,
 }
-/// How far the drain of a backend has come.
+/// Progress of a backend drain.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Drain {
     /// Its name.
@@ -342,39 +342,39 @@ pub struct Drain {
     /// Whether it is removed at the end.
     #[prost(bool, tag = "2")]
     pub removes: bool,
-    /// Whether its copies are forgotten instead of moved.
+    /// Whether its replicas are abandoned instead of moved.
     #[prost(bool, tag = "3")]
     pub abandons: bool,
-    /// Copies that lay there at the beginning.
+    /// Replicas on the backend when the drain started.
     #[prost(uint64, tag = "4")]
     pub replicas: u64,
-    /// Copies that lie there now.
+    /// Replicas on the backend now.
     #[prost(uint64, tag = "5")]
     pub replicas_left: u64,
-    /// Their bytes at the beginning.
+    /// Bytes on the backend when the drain started.
     #[prost(uint64, tag = "6")]
     pub bytes: u64,
-    /// Their bytes now.
+    /// Bytes on the backend now.
     #[prost(uint64, tag = "7")]
     pub bytes_left: u64,
-    /// Time until the last copy has left, at the mean pace so far.
+    /// Estimated time until the last replica has moved, at the average rate so far.
     #[prost(uint64, optional, tag = "8")]
     pub remaining_ms: ::core::option::Option<u64>,
-    /// What stands between it and its end, for people.
+    /// Human-readable reasons why the drain is waiting.
     #[prost(string, repeated, tag = "9")]
     pub waits_for: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// Asks for a page of what is lost.
+/// Requests a page of lost objects and uploads.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListLossesRequest {
-    /// A backend that is taken for gone.
+    /// A backend to treat as lost.
     #[prost(string, optional, tag = "1")]
     pub without: ::core::option::Option<::prost::alloc::string::String>,
     /// Empty, or `next` of the page before.
     #[prost(string, tag = "2")]
     pub from: ::prost::alloc::string::String,
 }
-/// A page of what is lost.
+/// A page of lost objects and uploads.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LossPage {
     /// May be empty although more follows.
@@ -384,7 +384,7 @@ pub struct LossPage {
     #[prost(string, optional, tag = "2")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// A version or an upload that cannot be read whole.
+/// An object version or upload that cannot be read completely.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Loss {
     /// Its bucket.
@@ -393,7 +393,7 @@ pub struct Loss {
     /// Its key.
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
-    /// The version, as S3 names it; none of an upload that is not complete.
+    /// S3 version id; absent for an incomplete upload.
     #[prost(string, optional, tag = "3")]
     pub version: ::core::option::Option<::prost::alloc::string::String>,
     /// Bytes of it that are missing.
@@ -407,31 +407,31 @@ pub struct ProbeBackendRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Probe {
-    /// The node that has asked, and goes by this from now on.
+    /// The node that ran the probe. It uses this result from now on.
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
     /// Whether `If-None-Match: *` is honoured.
     #[prost(bool, tag = "2")]
     pub conditions: bool,
-    /// How a CRC64-NVME is taken: `none`, `header`, `header and trailer`.
+    /// How a CRC64-NVME checksum is accepted: `none`, `header`, `header and trailer`.
     #[prost(string, tag = "3")]
     pub checksums: ::prost::alloc::string::String,
     /// Whether the ETag of a PUT is the MD5 of its body.
     #[prost(bool, tag = "4")]
     pub etag_is_md5: bool,
-    /// Whether the provider copies objects by itself.
+    /// Whether the provider supports server-side copy.
     #[prost(bool, tag = "5")]
     pub server_side_copy: bool,
-    /// Whether it lists by the bytes of keys.
+    /// Whether listings are in bytewise key order.
     #[prost(bool, tag = "6")]
     pub ordered_listing: bool,
-    /// The longest body that it was ready to take, where it says.
+    /// Largest PUT body that the provider was ready to accept, if it reports that.
     #[prost(uint64, optional, tag = "7")]
     pub largest_put: ::core::option::Option<u64>,
     /// `on`, `off`, `unsupported`, `undisclosed`.
     #[prost(string, tag = "8")]
     pub versioning: ::prost::alloc::string::String,
-    /// Seconds that its clock is ahead of the node's, where it tells its time.
+    /// Seconds that the provider's clock is ahead of the node's, if it reports its time.
     #[prost(int64, optional, tag = "9")]
     pub clock_offset_s: ::core::option::Option<i64>,
 }
@@ -469,27 +469,27 @@ pub struct Backend {
     pub kind: ::prost::alloc::string::String,
     #[prost(enumeration = "BackendState", tag = "4")]
     pub state: i32,
-    /// Copies that lie there.
+    /// Number of replicas on the backend.
     #[prost(uint64, tag = "5")]
     pub replicas: u64,
     /// Their bytes as stored.
     #[prost(uint64, tag = "6")]
     pub stored_bytes: u64,
-    /// Attempts that wait for their deletion.
+    /// Attempts waiting to be deleted.
     #[prost(uint64, tag = "7")]
     pub garbage: u64,
     #[prost(uint64, tag = "8")]
     pub garbage_bytes: u64,
-    /// Bytes that are held for writes under its quota.
+    /// Bytes reserved for writes under its quota.
     #[prost(uint64, tag = "100")]
     pub reserved_bytes: u64,
-    /// Most that stored, garbage and reserved bytes may add up to; 0 without a quota.
+    /// Limit on the sum of stored, garbage and reserved bytes; 0 if there is no quota.
     #[prost(uint64, tag = "101")]
     pub quota_bytes: u64,
     /// Nodes that can write to it.
     #[prost(string, repeated, tag = "9")]
     pub usable_from: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Nodes that are heard of and cannot.
+    /// Reachable nodes that cannot write to it.
     #[prost(string, repeated, tag = "10")]
     pub unusable_from: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -497,13 +497,13 @@ pub struct Backend {
 pub struct GetSettingsRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Settings {
-    /// Index of the log entry that took them.
+    /// Index of the log entry that committed these settings.
     #[prost(uint64, tag = "1")]
     pub revision: u64,
-    /// When that was, in milliseconds since 1970.
+    /// When they were committed, in milliseconds since 1970.
     #[prost(uint64, tag = "2")]
     pub taken_ms: u64,
-    /// The node whose file they were, or through which an admin gave them.
+    /// The node whose configuration file they came from, or through which an admin applied them.
     #[prost(string, tag = "3")]
     pub taken_by: ::prost::alloc::string::String,
     /// What differs from the defaults, as YAML, with secrets left out.
@@ -513,30 +513,30 @@ pub struct Settings {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct ApplySettingsRequest {
-    /// YAML of the cluster-wide part of a configuration, secrets included, variables filled in.
+    /// The cluster-wide part of a configuration as YAML, including secrets, with variables expanded.
     #[prost(string, tag = "1")]
     pub yaml: ::prost::alloc::string::String,
-    /// The revision that the admin has seen: refused where the settings are others by now.
+    /// Expected current revision. The request is refused if it does not match.
     #[prost(uint64, tag = "2")]
     pub seen: u64,
     #[prost(enumeration = "ApplyMode", tag = "3")]
     pub mode: i32,
-    /// How long to wait until the nodes go by them, in milliseconds.
+    /// How long to wait for the nodes to apply the settings, in milliseconds.
     #[prost(uint64, tag = "4")]
     pub wait_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettingsApplied {
-    /// The revision of the settings that hold now.
+    /// Revision of the current settings.
     #[prost(uint64, tag = "1")]
     pub revision: u64,
     /// What was changed, or would be.
     #[prost(message, repeated, tag = "2")]
     pub changes: ::prost::alloc::vec::Vec<Difference>,
-    /// Those of the keys that a node takes over at its next start.
+    /// Changed keys that take effect at a node's next restart.
     #[prost(string, repeated, tag = "3")]
     pub at_restart: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Nodes that do not go by them yet.
+    /// Nodes that have not applied the settings yet.
     #[prost(string, repeated, tag = "4")]
     pub waiting_for: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -559,10 +559,10 @@ pub mod backup_piece {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupEnd {
-    /// Of all content together, in bytes.
+    /// Total length of the content, in bytes.
     #[prost(uint64, tag = "1")]
     pub length: u64,
-    /// Of the last log entry whose effect the backup holds: by it the backup is confirmed.
+    /// Index of the last log entry included in the backup. Pass it to `ConfirmBackup`.
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }
@@ -577,10 +577,10 @@ pub struct StatObjectRequest {
     pub bucket: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
-    /// As clients name it, `null` included; the current one where absent.
+    /// S3 version id, which may be `null`. Defaults to the current version.
     #[prost(string, optional, tag = "3")]
     pub version: ::core::option::Option<::prost::alloc::string::String>,
-    /// Blobs that hold the bytes from this offset on, since long objects have many.
+    /// Object offset from which to list blobs; used to page through large objects.
     #[prost(uint64, tag = "4")]
     pub from: u64,
 }
@@ -607,7 +607,7 @@ pub struct ObjectStat {
     pub content_type: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "9")]
     pub blobs: ::prost::alloc::vec::Vec<StoredBlob>,
-    /// Where to go on; absent after the last blob.
+    /// Offset of the next page; absent after the last blob.
     #[prost(uint64, optional, tag = "10")]
     pub next: ::core::option::Option<u64>,
 }
@@ -615,13 +615,13 @@ pub struct ObjectStat {
 pub struct StoredBlob {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// Place of its first byte in the object.
+    /// Offset of its first byte in the object.
     #[prost(uint64, tag = "2")]
     pub offset: u64,
-    /// In bytes of the object.
+    /// Plaintext length in bytes.
     #[prost(uint64, tag = "3")]
     pub length: u64,
-    /// In bytes as stored.
+    /// Stored length in bytes.
     #[prost(uint64, tag = "4")]
     pub stored: u64,
     /// CRC64-NVME of the bytes as stored, 16 hex digits.
@@ -630,13 +630,13 @@ pub struct StoredBlob {
     /// `clear` or `aes-256-gcm`.
     #[prost(string, tag = "6")]
     pub suite: ::prost::alloc::string::String,
-    /// Bytes that are sealed together.
+    /// Encryption chunk size in bytes.
     #[prost(uint64, tag = "7")]
     pub chunk_size: u64,
-    /// Version of the bucket's key that wraps its data key; absent where it is clear.
+    /// Version of the bucket key that wraps its data key; absent if unencrypted.
     #[prost(uint32, optional, tag = "8")]
     pub key_version: ::core::option::Option<u32>,
-    /// Whether copies are missing.
+    /// Whether the blob is under-replicated.
     #[prost(bool, tag = "9")]
     pub short: bool,
     #[prost(message, repeated, tag = "10")]
@@ -648,7 +648,7 @@ pub struct StoredReplica {
     pub backend: ::prost::alloc::string::String,
     #[prost(enumeration = "ReplicaState", tag = "2")]
     pub state: i32,
-    /// Where it lies on the backend.
+    /// Key on the backend.
     #[prost(string, tag = "3")]
     pub physical_key: ::prost::alloc::string::String,
 }
@@ -658,15 +658,15 @@ pub struct GetUpgradeRequest {}
 pub struct FinalizeUpgradeRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Upgrade {
-    /// What is switched on.
+    /// The active feature level.
     #[prost(uint32, tag = "1")]
     pub feature_level: u32,
-    /// The newest level that any node knows, and that `FinalizeUpgrade` raises it to.
+    /// The newest level that any node supports; `FinalizeUpgrade` raises the cluster to it.
     #[prost(uint32, tag = "2")]
     pub newest_level: u32,
     #[prost(message, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<NodeLevels>,
-    /// What the levels above the present one switch on, as far as the node that answers knows them.
+    /// Features of the levels above the active one, as far as the responding node knows them.
     #[prost(message, repeated, tag = "4")]
     pub features: ::prost::alloc::vec::Vec<LevelFeature>,
 }
@@ -674,15 +674,15 @@ pub struct Upgrade {
 pub struct NodeLevels {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Release that it runs; empty where that is not known.
+    /// Holdfast version of the node; empty if unknown.
     #[prost(string, tag = "2")]
     pub version: ::prost::alloc::string::String,
-    /// The levels with which it works; both 0 where it does not say.
+    /// Range of supported levels; both 0 if the node does not report it.
     #[prost(uint32, tag = "3")]
     pub oldest_level: u32,
     #[prost(uint32, tag = "4")]
     pub newest_level: u32,
-    /// Why the level cannot be raised because of it; absent where it does not stand in the way.
+    /// Why this node blocks raising the level; absent if it does not.
     #[prost(string, optional, tag = "5")]
     pub holds_back: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -690,7 +690,7 @@ pub struct NodeLevels {
 pub struct LevelFeature {
     #[prost(uint32, tag = "1")]
     pub level: u32,
-    /// In words.
+    /// Human-readable description.
     #[prost(string, tag = "2")]
     pub what: ::prost::alloc::string::String,
 }
@@ -703,25 +703,25 @@ pub struct QuarantineList {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quarantine {
-    /// The earlier life.
+    /// The quarantined incarnation.
     #[prost(uint32, tag = "1")]
     pub incarnation: u32,
-    /// The one that a restore or a recovery has begun after it.
+    /// The incarnation that a restore or recovery started after it.
     #[prost(uint32, tag = "2")]
     pub followed_by: u32,
-    /// Until when the cluster knows what happened in the earlier life, in milliseconds since 1970.
+    /// Time up to which the metadata covers the quarantined incarnation, in milliseconds since 1970.
     #[prost(uint64, tag = "3")]
     pub known_until_ms: u64,
-    /// Its epochs that the cluster knows and has not swept. There may be others.
+    /// Its known epochs that have not been swept. There may be others.
     #[prost(uint64, tag = "4")]
     pub epochs: u64,
-    /// When an admin has ended it, in milliseconds since 1970; absent while it stands.
+    /// When an admin ended the quarantine, in milliseconds since 1970; absent while it is active.
     #[prost(uint64, optional, tag = "5")]
     pub ended_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EndQuarantineRequest {
-    /// The earlier life.
+    /// The quarantined incarnation.
     #[prost(uint32, tag = "1")]
     pub incarnation: u32,
 }
@@ -732,13 +732,13 @@ pub struct Rebuild {
     /// When it was made, in milliseconds since 1970.
     #[prost(uint64, tag = "1")]
     pub began_ms: u64,
-    /// The last entry of the backup that it began with, if it did.
+    /// Last log index of the backup that the rebuild started from, if any.
     #[prost(uint64, optional, tag = "2")]
     pub backup_index: ::core::option::Option<u64>,
     /// When an admin accepted it, in milliseconds since 1970. Until then the cluster is read-only.
     #[prost(uint64, optional, tag = "3")]
     pub accepted_ms: ::core::option::Option<u64>,
-    /// What it has found, by kind.
+    /// Number of report entries of each kind.
     #[prost(message, repeated, tag = "4")]
     pub findings: ::prost::alloc::vec::Vec<FindingCount>,
 }
@@ -750,7 +750,7 @@ pub struct FindingCount {
     /// How many.
     #[prost(uint64, tag = "2")]
     pub count: u64,
-    /// What the kind means, for people.
+    /// Human-readable description of the kind.
     #[prost(string, tag = "3")]
     pub meaning: ::prost::alloc::string::String,
 }
@@ -759,7 +759,7 @@ pub struct ListFindingsRequest {
     /// Name of their kind.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
-    /// The number of the last one that is known.
+    /// Number of the last entry already received.
     #[prost(uint64, optional, tag = "2")]
     pub after: ::core::option::Option<u64>,
 }
@@ -768,7 +768,7 @@ pub struct Finding {
     /// Name of its kind.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
-    /// Its place among those of the kind.
+    /// Sequence number within the kind.
     #[prost(uint64, tag = "2")]
     pub number: u64,
     /// Name of the bucket.
@@ -777,13 +777,13 @@ pub struct Finding {
     /// The object's key.
     #[prost(string, optional, tag = "4")]
     pub key: ::core::option::Option<::prost::alloc::string::String>,
-    /// Of a part: the upload, as S3 names it.
+    /// For a part: the S3 upload id.
     #[prost(string, optional, tag = "5")]
     pub upload: ::core::option::Option<::prost::alloc::string::String>,
-    /// Of a part: its number.
+    /// For a part: the part number.
     #[prost(uint32, optional, tag = "6")]
     pub part: ::core::option::Option<u32>,
-    /// Names the write: the id of its first blob.
+    /// Identifies the write: the id of its first blob.
     #[prost(string, optional, tag = "7")]
     pub write: ::core::option::Option<::prost::alloc::string::String>,
     /// Length in bytes.
@@ -792,7 +792,7 @@ pub struct Finding {
     /// When it was written, in milliseconds since 1970.
     #[prost(uint64, optional, tag = "9")]
     pub written_ms: ::core::option::Option<u64>,
-    /// What else there is to say, for people.
+    /// Human-readable details.
     #[prost(string, tag = "10")]
     pub detail: ::prost::alloc::string::String,
 }
@@ -819,7 +819,7 @@ pub struct Incident {
     /// Which invariant, in one word.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
-    /// What was found, with the ids concerned.
+    /// Details of the violation, with the ids involved.
     #[prost(string, tag = "3")]
     pub detail: ::prost::alloc::string::String,
     /// In milliseconds since 1970.
@@ -835,13 +835,13 @@ pub struct DismissIncidentRequest {
 #[repr(i32)]
 pub enum Role {
     Unknown = 0,
-    /// It leads.
+    /// The current leader.
     Leader = 1,
-    /// It has a vote and follows.
+    /// A voter that is not the leader.
     Follower = 2,
-    /// It has no vote.
+    /// A non-voter.
     Learner = 3,
-    /// It is getting a vote. Until it has it, no node that votes or is to vote should be switched off.
+    /// Being promoted to voter. Until that completes, no current or future voter should be shut down.
     Promoting = 4,
 }
 impl Role {
@@ -874,11 +874,11 @@ impl Role {
 #[repr(i32)]
 pub enum Vote {
     Unknown = 0,
-    /// As the leader finds it good.
+    /// The leader decides.
     Automatic = 1,
-    /// As soon as it has caught up.
+    /// Voter, as soon as it has caught up.
     Voter = 2,
-    /// It serves clients without one.
+    /// Non-voter; still serves clients.
     Learner = 3,
 }
 impl Vote {
@@ -905,16 +905,16 @@ impl Vote {
         }
     }
 }
-/// What an admin asks of a job.
+/// An operation on a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum JobAction {
     Unknown = 0,
-    /// It begins no more work, whoever leads.
+    /// Start no new work, even after a leader change.
     Pause = 1,
-    /// It goes on.
+    /// Resume a paused job.
     Resume = 2,
-    /// It does not wait for its next turn.
+    /// Run now instead of waiting for the schedule.
     Run = 3,
 }
 impl JobAction {
@@ -941,24 +941,24 @@ impl JobAction {
         }
     }
 }
-/// A step in a backend's life.
+/// A backend lifecycle action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum BackendAction {
     Unknown = 0,
-    /// Enters it again after its removal, or writes an identity that is missing.
+    /// Reattach the backend after its removal, or rewrite its missing identity.
     Attach = 1,
-    /// Moves its copies elsewhere.
+    /// Move its replicas to other backends.
     Drain = 2,
-    /// The same, and removes it then.
+    /// Drain the backend, then remove it.
     DrainAndRemove = 3,
-    /// Ends a drain: it takes new objects again.
+    /// Cancel a drain, so that the backend accepts new objects again.
     Cancel = 4,
-    /// Removes it; refused while it holds copies.
+    /// Remove the backend. Refused while it holds replicas.
     Remove = 5,
-    /// Removes it with all that lies there, last copies too. Refused unless it is fenced.
+    /// Remove the backend with all its data, including last replicas. Refused unless it is fenced.
     Abandon = 6,
-    /// Drains a dead one and refuses writes under way too, so that none adds to its losses. Can be cancelled.
+    /// Drain a failed backend and also reject in-flight writes to it, so that losses cannot grow. Can be cancelled.
     Fence = 7,
 }
 impl BackendAction {
@@ -1033,7 +1033,7 @@ impl BackendState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ApplyMode {
-    /// Says what would change.
+    /// Report the changes without applying them.
     Preview = 0,
     Replace = 1,
 }
@@ -1062,7 +1062,7 @@ impl ApplyMode {
 pub enum ReplicaState {
     Unknown = 0,
     Present = 1,
-    /// Something speaks against it.
+    /// Suspected to be missing or damaged.
     Suspect = 2,
     /// Its bytes are being deleted.
     Removing = 3,
@@ -1171,7 +1171,7 @@ pub mod admin_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// How the cluster and its nodes are. Answered without a leader, too.
+        /// Returns cluster and node status. Works without a leader.
         pub async fn get_status(
             &mut self,
             request: impl tonic::IntoRequest<super::GetStatusRequest>,
@@ -1193,7 +1193,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "GetStatus"));
             self.inner.unary(req, path, codec).await
         }
-        /// Gives a node a vote, or takes it. This and the next three return once it has happened.
+        /// Promotes or demotes a node. This RPC and the next three return once the change has taken effect.
         pub async fn set_vote(
             &mut self,
             request: impl tonic::IntoRequest<super::SetVoteRequest>,
@@ -1215,7 +1215,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "SetVote"));
             self.inner.unary(req, path, codec).await
         }
-        /// Takes a node out of the cluster.
+        /// Removes a node from the cluster.
         pub async fn remove_node(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveNodeRequest>,
@@ -1237,7 +1237,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "RemoveNode"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lets a node that has joined take the place of another, which leaves.
+        /// Replaces a node with one that has already joined.
         pub async fn replace_node(
             &mut self,
             request: impl tonic::IntoRequest<super::ReplaceNodeRequest>,
@@ -1259,7 +1259,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ReplaceNode"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lets another node lead.
+        /// Transfers leadership to another node.
         pub async fn transfer_leadership(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeadershipRequest>,
@@ -1283,7 +1283,7 @@ pub mod admin_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Makes a token with which nodes may join.
+        /// Creates a join token.
         pub async fn issue_token(
             &mut self,
             request: impl tonic::IntoRequest<super::IssueTokenRequest>,
@@ -1347,7 +1347,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "RevokeToken"));
             self.inner.unary(req, path, codec).await
         }
-        /// What is stored where.
+        /// Lists the backends and their usage.
         pub async fn list_backends(
             &mut self,
             request: impl tonic::IntoRequest<super::ListBackendsRequest>,
@@ -1369,7 +1369,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ListBackends"));
             self.inner.unary(req, path, codec).await
         }
-        /// Begins a step in a backend's life. Returns once the cluster has taken it up; the leader carries it out.
+        /// Starts a backend lifecycle action. Returns once it is committed; the leader carries it out.
         pub async fn change_backend(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeBackendRequest>,
@@ -1391,7 +1391,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ChangeBackend"));
             self.inner.unary(req, path, codec).await
         }
-        /// How far the drains have come.
+        /// Returns the progress of each drain.
         pub async fn list_drains(
             &mut self,
             request: impl tonic::IntoRequest<super::ListDrainsRequest>,
@@ -1413,7 +1413,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ListDrains"));
             self.inner.unary(req, path, codec).await
         }
-        /// What cannot be read any more, or could not without a backend.
+        /// Lists objects and uploads that are unreadable, or would be without a given backend.
         pub async fn list_losses(
             &mut self,
             request: impl tonic::IntoRequest<super::ListLossesRequest>,
@@ -1435,7 +1435,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ListLosses"));
             self.inner.unary(req, path, codec).await
         }
-        /// Tries out, from the node that is asked, what the provider of a backend can do.
+        /// Detects the capabilities of a backend's provider, from the queried node.
         pub async fn probe_backend(
             &mut self,
             request: impl tonic::IntoRequest<super::ProbeBackendRequest>,
@@ -1457,7 +1457,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ProbeBackend"));
             self.inner.unary(req, path, codec).await
         }
-        /// What the background jobs do, and what they hold back.
+        /// Lists the background jobs and their deferred work.
         pub async fn list_jobs(
             &mut self,
             request: impl tonic::IntoRequest<super::ListJobsRequest>,
@@ -1479,7 +1479,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ListJobs"));
             self.inner.unary(req, path, codec).await
         }
-        /// Pauses, resumes or wakes a job.
+        /// Pauses, resumes or triggers a job.
         pub async fn control_job(
             &mut self,
             request: impl tonic::IntoRequest<super::ControlJobRequest>,
@@ -1501,7 +1501,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ControlJob"));
             self.inner.unary(req, path, codec).await
         }
-        /// What waits to be deleted or swept, and why.
+        /// Returns pending deletions and sweeps, and what blocks them.
         pub async fn get_garbage(
             &mut self,
             request: impl tonic::IntoRequest<super::GetGarbageRequest>,
@@ -1545,7 +1545,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "GetSettings"));
             self.inner.unary(req, path, codec).await
         }
-        /// Puts others in their place.
+        /// Replaces the cluster-wide settings.
         pub async fn apply_settings(
             &mut self,
             request: impl tonic::IntoRequest<super::ApplySettingsRequest>,
@@ -1570,7 +1570,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ApplySettings"));
             self.inner.unary(req, path, codec).await
         }
-        /// What is known of one version of an object, and where its bytes are.
+        /// Returns the metadata and replica locations of one object version.
         pub async fn stat_object(
             &mut self,
             request: impl tonic::IntoRequest<super::StatObjectRequest>,
@@ -1592,7 +1592,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "StatObject"));
             self.inner.unary(req, path, codec).await
         }
-        /// The metadata as they are now, sealed under the secret of the cluster. What does not end in `end` is not whole.
+        /// Streams the current metadata, encrypted with the cluster secret. A stream without a final `end` is incomplete.
         pub async fn backup(
             &mut self,
             request: impl tonic::IntoRequest<super::BackupRequest>,
@@ -1617,7 +1617,8 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "Backup"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Says that a backup is kept where it is to be. Until then it does not count, and what an earlier one needs stays.
+        /// Confirms that a backup is safely stored. Until then it does not count, and data that an earlier backup refers to is
+        /// retained.
         pub async fn confirm_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::ConfirmBackupRequest>,
@@ -1639,7 +1640,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ConfirmBackup"));
             self.inner.unary(req, path, codec).await
         }
-        /// What the nodes know, and what of it is switched on.
+        /// Returns the active feature level and the levels that each node supports.
         pub async fn get_upgrade(
             &mut self,
             request: impl tonic::IntoRequest<super::GetUpgradeRequest>,
@@ -1661,7 +1662,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "GetUpgrade"));
             self.inner.unary(req, path, codec).await
         }
-        /// Switches on what all nodes know. From then on no node can go back to a release that does not know it.
+        /// Activates the newest level that all nodes support. Afterwards, no node can be downgraded to a release without it.
         pub async fn finalize_upgrade(
             &mut self,
             request: impl tonic::IntoRequest<super::FinalizeUpgradeRequest>,
@@ -1683,7 +1684,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "FinalizeUpgrade"));
             self.inner.unary(req, path, codec).await
         }
-        /// Earlier lives of the cluster of which everything is kept, also what no object refers to.
+        /// Lists earlier incarnations whose data is retained even if no object refers to it.
         pub async fn list_quarantines(
             &mut self,
             request: impl tonic::IntoRequest<super::ListQuarantinesRequest>,
@@ -1705,7 +1706,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ListQuarantines"));
             self.inner.unary(req, path, codec).await
         }
-        /// From now on what no object refers to is deleted of one of them, for ever.
+        /// Ends a quarantine, permanently deleting the unreferenced data of that incarnation.
         pub async fn end_quarantine(
             &mut self,
             request: impl tonic::IntoRequest<super::EndQuarantineRequest>,
@@ -1749,7 +1750,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "GetRebuild"));
             self.inner.unary(req, path, codec).await
         }
-        /// A page of what it has found; empty after the last.
+        /// Returns a page of the rebuild report. An empty page marks the end.
         pub async fn list_findings(
             &mut self,
             request: impl tonic::IntoRequest<super::ListFindingsRequest>,
@@ -1771,7 +1772,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ListFindings"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lets the rebuilt cluster take writes and delete garbage.
+        /// Accepts the rebuild, enabling writes and garbage collection.
         pub async fn accept_rebuild(
             &mut self,
             request: impl tonic::IntoRequest<super::AcceptRebuildRequest>,
@@ -1793,7 +1794,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "AcceptRebuild"));
             self.inner.unary(req, path, codec).await
         }
-        /// Removes an accepted rebuild and its findings from the metadata. Returns it once more.
+        /// Deletes an accepted rebuild and its report from the metadata. Returns the deleted record.
         pub async fn forget_rebuild(
             &mut self,
             request: impl tonic::IntoRequest<super::ForgetRebuildRequest>,
@@ -1815,7 +1816,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ForgetRebuild"));
             self.inner.unary(req, path, codec).await
         }
-        /// Broken invariants that were recorded, oldest first: each is a defect of Holdfast.
+        /// Lists recorded invariant violations, oldest first. Each one is a bug in Holdfast.
         pub async fn list_incidents(
             &mut self,
             request: impl tonic::IntoRequest<super::ListIncidentsRequest>,
@@ -1837,7 +1838,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Admin", "ListIncidents"));
             self.inner.unary(req, path, codec).await
         }
-        /// Removes the record of one that was looked into. Returns it once more.
+        /// Deletes an incident record and returns it.
         pub async fn dismiss_incident(
             &mut self,
             request: impl tonic::IntoRequest<super::DismissIncidentRequest>,
@@ -1874,32 +1875,32 @@ pub mod admin_server {
     /// Generated trait containing gRPC methods that should be implemented for use with AdminServer.
     #[async_trait]
     pub trait Admin: std::marker::Send + std::marker::Sync + 'static {
-        /// How the cluster and its nodes are. Answered without a leader, too.
+        /// Returns cluster and node status. Works without a leader.
         async fn get_status(
             &self,
             request: tonic::Request<super::GetStatusRequest>,
         ) -> std::result::Result<tonic::Response<super::ClusterStatus>, tonic::Status>;
-        /// Gives a node a vote, or takes it. This and the next three return once it has happened.
+        /// Promotes or demotes a node. This RPC and the next three return once the change has taken effect.
         async fn set_vote(
             &self,
             request: tonic::Request<super::SetVoteRequest>,
         ) -> std::result::Result<tonic::Response<super::Done>, tonic::Status>;
-        /// Takes a node out of the cluster.
+        /// Removes a node from the cluster.
         async fn remove_node(
             &self,
             request: tonic::Request<super::RemoveNodeRequest>,
         ) -> std::result::Result<tonic::Response<super::Done>, tonic::Status>;
-        /// Lets a node that has joined take the place of another, which leaves.
+        /// Replaces a node with one that has already joined.
         async fn replace_node(
             &self,
             request: tonic::Request<super::ReplaceNodeRequest>,
         ) -> std::result::Result<tonic::Response<super::Done>, tonic::Status>;
-        /// Lets another node lead.
+        /// Transfers leadership to another node.
         async fn transfer_leadership(
             &self,
             request: tonic::Request<super::TransferLeadershipRequest>,
         ) -> std::result::Result<tonic::Response<super::Leader>, tonic::Status>;
-        /// Makes a token with which nodes may join.
+        /// Creates a join token.
         async fn issue_token(
             &self,
             request: tonic::Request<super::IssueTokenRequest>,
@@ -1912,42 +1913,42 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::RevokeTokenRequest>,
         ) -> std::result::Result<tonic::Response<super::Done>, tonic::Status>;
-        /// What is stored where.
+        /// Lists the backends and their usage.
         async fn list_backends(
             &self,
             request: tonic::Request<super::ListBackendsRequest>,
         ) -> std::result::Result<tonic::Response<super::BackendList>, tonic::Status>;
-        /// Begins a step in a backend's life. Returns once the cluster has taken it up; the leader carries it out.
+        /// Starts a backend lifecycle action. Returns once it is committed; the leader carries it out.
         async fn change_backend(
             &self,
             request: tonic::Request<super::ChangeBackendRequest>,
         ) -> std::result::Result<tonic::Response<super::Done>, tonic::Status>;
-        /// How far the drains have come.
+        /// Returns the progress of each drain.
         async fn list_drains(
             &self,
             request: tonic::Request<super::ListDrainsRequest>,
         ) -> std::result::Result<tonic::Response<super::DrainList>, tonic::Status>;
-        /// What cannot be read any more, or could not without a backend.
+        /// Lists objects and uploads that are unreadable, or would be without a given backend.
         async fn list_losses(
             &self,
             request: tonic::Request<super::ListLossesRequest>,
         ) -> std::result::Result<tonic::Response<super::LossPage>, tonic::Status>;
-        /// Tries out, from the node that is asked, what the provider of a backend can do.
+        /// Detects the capabilities of a backend's provider, from the queried node.
         async fn probe_backend(
             &self,
             request: tonic::Request<super::ProbeBackendRequest>,
         ) -> std::result::Result<tonic::Response<super::Probe>, tonic::Status>;
-        /// What the background jobs do, and what they hold back.
+        /// Lists the background jobs and their deferred work.
         async fn list_jobs(
             &self,
             request: tonic::Request<super::ListJobsRequest>,
         ) -> std::result::Result<tonic::Response<super::JobList>, tonic::Status>;
-        /// Pauses, resumes or wakes a job.
+        /// Pauses, resumes or triggers a job.
         async fn control_job(
             &self,
             request: tonic::Request<super::ControlJobRequest>,
         ) -> std::result::Result<tonic::Response<super::Done>, tonic::Status>;
-        /// What waits to be deleted or swept, and why.
+        /// Returns pending deletions and sweeps, and what blocks them.
         async fn get_garbage(
             &self,
             request: tonic::Request<super::GetGarbageRequest>,
@@ -1957,12 +1958,12 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::GetSettingsRequest>,
         ) -> std::result::Result<tonic::Response<super::Settings>, tonic::Status>;
-        /// Puts others in their place.
+        /// Replaces the cluster-wide settings.
         async fn apply_settings(
             &self,
             request: tonic::Request<super::ApplySettingsRequest>,
         ) -> std::result::Result<tonic::Response<super::SettingsApplied>, tonic::Status>;
-        /// What is known of one version of an object, and where its bytes are.
+        /// Returns the metadata and replica locations of one object version.
         async fn stat_object(
             &self,
             request: tonic::Request<super::StatObjectRequest>,
@@ -1973,32 +1974,33 @@ pub mod admin_server {
             >
             + std::marker::Send
             + 'static;
-        /// The metadata as they are now, sealed under the secret of the cluster. What does not end in `end` is not whole.
+        /// Streams the current metadata, encrypted with the cluster secret. A stream without a final `end` is incomplete.
         async fn backup(
             &self,
             request: tonic::Request<super::BackupRequest>,
         ) -> std::result::Result<tonic::Response<Self::BackupStream>, tonic::Status>;
-        /// Says that a backup is kept where it is to be. Until then it does not count, and what an earlier one needs stays.
+        /// Confirms that a backup is safely stored. Until then it does not count, and data that an earlier backup refers to is
+        /// retained.
         async fn confirm_backup(
             &self,
             request: tonic::Request<super::ConfirmBackupRequest>,
         ) -> std::result::Result<tonic::Response<super::Done>, tonic::Status>;
-        /// What the nodes know, and what of it is switched on.
+        /// Returns the active feature level and the levels that each node supports.
         async fn get_upgrade(
             &self,
             request: tonic::Request<super::GetUpgradeRequest>,
         ) -> std::result::Result<tonic::Response<super::Upgrade>, tonic::Status>;
-        /// Switches on what all nodes know. From then on no node can go back to a release that does not know it.
+        /// Activates the newest level that all nodes support. Afterwards, no node can be downgraded to a release without it.
         async fn finalize_upgrade(
             &self,
             request: tonic::Request<super::FinalizeUpgradeRequest>,
         ) -> std::result::Result<tonic::Response<super::Upgrade>, tonic::Status>;
-        /// Earlier lives of the cluster of which everything is kept, also what no object refers to.
+        /// Lists earlier incarnations whose data is retained even if no object refers to it.
         async fn list_quarantines(
             &self,
             request: tonic::Request<super::ListQuarantinesRequest>,
         ) -> std::result::Result<tonic::Response<super::QuarantineList>, tonic::Status>;
-        /// From now on what no object refers to is deleted of one of them, for ever.
+        /// Ends a quarantine, permanently deleting the unreferenced data of that incarnation.
         async fn end_quarantine(
             &self,
             request: tonic::Request<super::EndQuarantineRequest>,
@@ -2008,27 +2010,27 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::GetRebuildRequest>,
         ) -> std::result::Result<tonic::Response<super::Rebuild>, tonic::Status>;
-        /// A page of what it has found; empty after the last.
+        /// Returns a page of the rebuild report. An empty page marks the end.
         async fn list_findings(
             &self,
             request: tonic::Request<super::ListFindingsRequest>,
         ) -> std::result::Result<tonic::Response<super::FindingList>, tonic::Status>;
-        /// Lets the rebuilt cluster take writes and delete garbage.
+        /// Accepts the rebuild, enabling writes and garbage collection.
         async fn accept_rebuild(
             &self,
             request: tonic::Request<super::AcceptRebuildRequest>,
         ) -> std::result::Result<tonic::Response<super::Rebuild>, tonic::Status>;
-        /// Removes an accepted rebuild and its findings from the metadata. Returns it once more.
+        /// Deletes an accepted rebuild and its report from the metadata. Returns the deleted record.
         async fn forget_rebuild(
             &self,
             request: tonic::Request<super::ForgetRebuildRequest>,
         ) -> std::result::Result<tonic::Response<super::Rebuild>, tonic::Status>;
-        /// Broken invariants that were recorded, oldest first: each is a defect of Holdfast.
+        /// Lists recorded invariant violations, oldest first. Each one is a bug in Holdfast.
         async fn list_incidents(
             &self,
             request: tonic::Request<super::ListIncidentsRequest>,
         ) -> std::result::Result<tonic::Response<super::IncidentList>, tonic::Status>;
-        /// Removes the record of one that was looked into. Returns it once more.
+        /// Deletes an incident record and returns it.
         async fn dismiss_incident(
             &self,
             request: tonic::Request<super::DismissIncidentRequest>,
