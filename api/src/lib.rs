@@ -1,15 +1,13 @@
-//! What is said to the outside.
+//! The external interfaces of a node.
 //!
-//! This crate translates: bytes of a client's request into a typed call on the node, the node's typed
-//! answer into bytes. It holds the S3 front end ([`s3`]), the interface of admins ([`admin`]) and the traits
-//! through which every surface reaches the node ([`port`]).
+//! This crate turns client requests into typed calls on the node, and their results into responses. It holds the S3
+//! front end ([`s3`]), the admin API ([`admin`]) and the traits through which both call the node ([`port`]).
 //!
-//! What may not live here: policy (who may do what, which name belongs to whom), storage, metadata,
-//! listeners, TLS, configuration files, a clock that decides anything but a signature's age.
+//! Authorization, name ownership, storage, metadata, listeners, TLS and configuration files belong elsewhere. The clock
+//! decides nothing here except whether a signature has expired.
 //!
-//! Entry points: [`s3::S3Service`] serves one connection's requests for any
-//! [`port::ObjectGateway`], [`admin::serve`] the calls of admins for any [`port::admin::AdminGateway`]; the
-//! node implements these traits.
+//! Entry points: [`s3::S3Service`] serves S3 requests for any [`port::ObjectGateway`], and [`admin::serve`] serves
+//! admin calls for any [`port::admin::AdminGateway`]. The node implements both traits.
 //!
 //! ```text
 //!  hyper ──▶ s3::S3Service ──▶ s3::route (one parse) ──▶ s3::auth ──▶ s3::ops ──▶ port::ObjectGateway

@@ -1,22 +1,19 @@
-//! What the surfaces need from the node.
+//! The interface between the front ends and the node.
 //!
-//! One trait, [`ObjectGateway`], with the types of its calls and one closed error, [`Error`]. Types
-//! here are those of the S3 vocabulary, parsed and bounded: the node never sees a header, a query
-//! string or XML. The node decides everything that depends on state: who a key belongs to, what it
-//! may do, whether a condition holds.
+//! It consists of the trait [`ObjectGateway`], its request and result types, and one exhaustive error enum, [`Error`].
+//! The types are parsed and bounded, so the node never sees a header, a query string or XML. The node decides
+//! everything that depends on state: who owns an access key, what it may do, and whether a condition holds.
 //!
-//! # The life of one request
+//! # Request flow
 //!
-//! 1. [`ObjectGateway::begin`] starts the read barrier and returns at once.
-//! 2. While it runs, the signature is computed with [`ObjectGateway::candidate`]'s secret, whatever
-//!    this node believed before the barrier.
-//! 3. [`ObjectGateway::identify`] waits for the barrier and looks the access key up in the snapshot
-//!    after it. Only now is an unknown key answered, and only now does the arithmetic count: when the
-//!    secret differs from the candidate, it is done again.
-//! 4. One call of an operation, with the [`View`](ObjectGateway::View) and the [`Caller`]. The node
-//!    authorizes on that view, then acts.
+//! 1. [`ObjectGateway::begin`] starts the read barrier and returns immediately.
+//! 2. Meanwhile the signature is verified with the secret from [`ObjectGateway::candidate`], which may be stale.
+//! 3. [`ObjectGateway::identify`] waits for the barrier and looks up the access key in the snapshot after it. Only
+//!    then is an unknown key rejected. If the secret differs from the candidate, the signature is verified again.
+//! 4. The operation is called with the [`View`](ObjectGateway::View) and the [`Caller`]. The node authorizes on that
+//!    view, then acts.
 //!
-//! What admins need stands apart, in [`admin`].
+//! The admin interface is separate, in [`admin`].
 
 pub mod admin;
 

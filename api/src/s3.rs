@@ -1,17 +1,17 @@
 //! The S3 front end.
 //!
-//! [`S3Service`] takes a request and answers it. On the way, in this order:
+//! [`S3Service`] handles a request in these steps:
 //!
-//! 1. `request`: what is ambiguous or too large is refused; host, path, query and method become one
-//!    target and one operation; what is not built is 501.
-//! 2. [`auth`]: the signature is verified beside the node's read barrier, and counts on the snapshot
-//!    after it.
-//! 3. `ops`: headers, query and XML become one call on [`ObjectGateway`](crate::port::ObjectGateway);
-//!    bodies prove themselves through [`body`] while they stream.
-//! 4. `reply`: the answer streams out, watched to its last byte by a [`RequestObserver`].
+//! 1. `request` rejects ambiguous or oversized requests and maps host, path, query and method to a target and an
+//!    operation. Unimplemented features get 501.
+//! 2. [`auth`] verifies the signature while the node's read barrier runs. The snapshot after the barrier decides
+//!    which secret is valid.
+//! 3. `ops` turns headers, query and XML into a call on [`ObjectGateway`](crate::port::ObjectGateway). [`body`]
+//!    verifies bodies while they stream.
+//! 4. `reply` streams the response, and a [`RequestObserver`] records the outcome.
 //!
-//! What a request means is decided once, and nothing is passed over: a parameter, header or element
-//! that is not understood and would change the meaning is refused by name.
+//! A parameter, header or element that asks for unimplemented behavior is rejected with an error that names it.
+//! Parameters and headers that ask for nothing are ignored, as on AWS.
 
 pub mod auth;
 pub mod body;

@@ -7,10 +7,9 @@
 //!                                         /health, /metrics   S3 service             lifecycle::Lifecycle
 //! ```
 //!
-//! Lives here: what one process does. May not: a decision that is a function of an immutable view
-//! (`node-planner`), bytes of a frame (`node-crypto`), a provider's dialect (`node-backend`), a raft
-//! or RocksDB type. No port is bound before the configuration is whole, and no task is without an
-//! owner that ends it.
+//! Pure planning decisions belong in `node-planner`, the frame format in `node-crypto`, provider differences in
+//! `node-backend`, and Raft and RocksDB types in `raft`. No port is bound until the whole configuration is valid, and
+//! every task has an owner that stops it.
 //!
 //! Entry points: [`cli::run`] is the whole program; [`config::Loader`] reads a configuration;
 //! [`supervisor::run`] runs a process around anything that implements [`lifecycle::Assemble`].

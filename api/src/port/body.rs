@@ -1,4 +1,4 @@
-//! A request body that proves itself while it streams.
+//! A request body that is verified while it streams.
 
 use std::future::Future;
 

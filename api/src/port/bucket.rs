@@ -1,4 +1,4 @@
-//! Calls on buckets.
+//! Requests and results of bucket operations.
 
 use super::identity::Owner;
 use super::name::BucketName;

@@ -1,4 +1,4 @@
-//! Why the node did not do what a client asked.
+//! The errors that the node returns to a front end.
 
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ pub enum Error {
     /// Another operation on the same thing is under way; to be tried again.
     #[error("a conflicting operation is under way")]
     OperationAborted,
-    /// A quota of the bucket, the user or all backends leaves no room.
+    /// The quota of the bucket, the user or all backends is exhausted.
     #[error("the quota is exhausted")]
     QuotaExceeded,
     /// The body was refused; nothing of it is kept.

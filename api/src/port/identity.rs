@@ -1,4 +1,4 @@
-//! Who asks, and for what.
+//! Credentials, the authenticated caller and request ids.
 
 use std::fmt;
 use std::sync::Arc;

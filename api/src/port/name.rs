@@ -1,4 +1,4 @@
-//! Names, checked when they are made.
+//! Names and identifiers, validated on construction.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Calls on objects.
+//! Requests and results of object operations.
 
 use super::checksum::ObjectChecksum;
 use super::conditions::WriteConditions;
@@ -79,7 +79,7 @@ pub struct FindObject {
     pub bucket: BucketName,
     /// The key.
     pub key: ObjectKey,
-    /// Where this part lies, too. An object that was not uploaded in parts has one, number 1.
+    /// Also return this part's byte range. An object that was not uploaded in parts has a single part, number 1.
     pub part: Option<PartNumber>,
 }
 
@@ -116,7 +116,7 @@ pub struct ObjectInfo {
 /// A part of a complete object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartSpan {
-    /// Where it lies.
+    /// Its byte range in the object.
     pub range: ByteRange,
     /// How many parts the object has; `None` when it was not uploaded in parts.
     pub parts: Option<u32>,

@@ -1,4 +1,4 @@
-//! Checksums as S3 writes them: Base64, a composite with the number of its parts.
+//! S3's checksum encoding: Base64, followed by the part count for a composite checksum.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

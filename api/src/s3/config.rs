@@ -1,4 +1,4 @@
-//! What the front end is told.
+//! Configuration and limits of the S3 front end.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! An error on its way to a client.
+//! S3 errors, with their code, message, details and headers.
 
 use std::borrow::Cow;
 
@@ -233,7 +233,7 @@ impl From<SpecError> for S3Error {
 
 impl From<BodyError> for S3Error {
     fn from(error: BodyError) -> Self {
-        // After a body that was not read as announced nobody knows where the next request begins.
+        // After a body that did not match its framing, the start of the next request is unknown.
         match error {
             BodyError::Disconnected | BodyError::Incomplete => Self::new(ErrorCode::IncompleteBody).close(),
             BodyError::TimedOut => Self::new(ErrorCode::RequestTimeout).close(),

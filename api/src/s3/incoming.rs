@@ -1,4 +1,4 @@
-//! Request bodies on their way in.
+//! Tracks how far a request body has been read.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use super::auth::PayloadMode;
 use super::code::ErrorCode;
 use super::error::S3Error;
 
-/// A request body that says how far it was read, wherever it went: when it was not read to its end,
-/// nobody knows where the next request begins.
+/// A request body that reports how far it was read, even after it was moved. If it was not read to the end, the start
+/// of the next request on the connection is unknown.
 pub(crate) struct Tracked<B> {
     body: B,
     /// None when there is nothing to read, as with most requests.

@@ -1,4 +1,4 @@
-//! What became of each request, for logs and metrics.
+//! Records the outcome of each request, for logs and metrics.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use super::code::ErrorCode;
 use super::incoming::Progress;
 use crate::port::{BucketName, ObjectKey, Operation, RequestId};
 
-/// Told of every request once it is over. The node makes log lines and metrics of it.
+/// Notified when a request ends. The node turns the record into log lines and metrics.
 ///
 /// Called on the connection's task: must not block.
 pub trait RequestObserver: Send + Sync + 'static {

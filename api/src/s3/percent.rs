@@ -1,4 +1,4 @@
-//! Percent-encoding, strictly read.
+//! Percent-encoding and strict decoding.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! Answers on their way out.
+//! Responses and their bodies.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -219,7 +219,7 @@ where
 /// long is an error: the length was promised.
 fn take(next: Option<Result<Bytes, port::Error>>, remaining: &mut u64) -> Result<Bytes, port::Error> {
     let Some(next) = next else {
-        tracing::error!(remaining, "the body of an answer ended before its length");
+        tracing::error!(remaining, "response body is shorter than its declared length");
         return Err(port::Error::Internal);
     };
     let bytes = next?;
@@ -227,7 +227,7 @@ fn take(next: Option<Result<Bytes, port::Error>>, remaining: &mut u64) -> Result
         tracing::error!(
             remaining,
             piece = bytes.len(),
-            "the body of an answer is longer than its length"
+            "response body is longer than its declared length"
         );
         return Err(port::Error::Internal);
     };

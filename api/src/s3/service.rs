@@ -1,4 +1,4 @@
-//! One request from its head to its answer.
+//! The HTTP service: routes, authenticates and dispatches each request.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -114,7 +114,7 @@ impl<G: ObjectGateway> S3Service<G> {
     {
         let (parts, body) = request.into_parts();
         let (body, progress) = Tracked::new(body);
-        // Whoever took the request in may have named it already, so that its own lines say the same.
+        // The listener may have assigned an id already, which its own log lines use.
         let named = parts.extensions.get::<RequestId>().copied();
         let id = named.unwrap_or_else(|| self.inner.ids.next());
         let mut watch = Watch::new(
@@ -123,7 +123,7 @@ impl<G: ObjectGateway> S3Service<G> {
             parts.method.clone(),
             progress,
         );
-        // A mistake of ours ends one request. Its state is thrown away, and so is its connection.
+        // A panic fails only this request. Its state is discarded and its connection closed.
         let answering = AssertUnwindSafe(self.inner.answer(&parts, body, watch.record())).catch_unwind();
         let outcome = match answering.await {
             Ok(outcome) => outcome,
@@ -224,7 +224,7 @@ impl<G: ObjectGateway> Inner<G> {
         info: &RequestInfo,
         record: &mut RequestRecord,
     ) -> Result<(G::View, Caller, VerifiedAuth), S3Error> {
-        // Nobody may do anything anonymously, so there is nothing to ask the node.
+        // Anonymous access is never allowed, so reject it without a read barrier.
         let Some(access_key) = auth.access_key() else {
             record.unauthenticated = Some("missing_credentials");
             return Err(ErrorCode::AccessDenied.into());

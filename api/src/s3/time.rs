@@ -1,4 +1,4 @@
-//! Times as HTTP and XML write them.
+//! Date formats of HTTP headers and XML.
 
 use std::time::{Duration, UNIX_EPOCH};
 

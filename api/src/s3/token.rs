@@ -1,4 +1,4 @@
-//! Where a listing goes on, as clients carry it: opaque, and nobody's but ours.
+//! Opaque continuation tokens for listings.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! A bucket of keys whose history is judged as one.
+//! A bucket whose keys share one recorded history, which is checked as a unit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use crate::history::{Condition, History, Recorder, RecordingClient};
 use crate::s3::Client;
 use crate::wait;
 
-/// How long a request may be repeated until it is answered: a cluster under faults is back sooner.
+/// How long a request is retried. A cluster under faults recovers sooner.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Some keys in a bucket of their own, and all that was ever asked for them.
+/// Keys in their own bucket, with the history of all requests on them.
 #[derive(Debug, Clone)]
 pub struct Page {
     bucket: Arc<str>,
@@ -23,7 +23,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// Makes the bucket, however long a cluster under faults takes for it.
+    /// Creates the bucket, retrying while the cluster is under faults.
     pub async fn open(bucket: &str, keys: u64, s3: &Client) -> Self {
         let page = Self {
             bucket: Arc::from(bucket),
@@ -59,12 +59,12 @@ impl Page {
         reads.join_all().await;
     }
 
-    /// What was written down.
+    /// The recorded history.
     pub fn history(&self) -> History {
         self.recorder.history()
     }
 
-    /// Judges what was written down. Takes a processor for a while.
+    /// Checks the recorded history. CPU-intensive.
     pub fn judge(&self) -> Report {
         check(&self.history(), &Limits::default())
     }
@@ -73,13 +73,13 @@ impl Page {
     pub async fn remove(&self, s3: &Client) {
         let bucket = format!("/{}", self.bucket);
         wait::until("the end of a bucket", PATIENCE, || async {
-            // Again each time: what never got an answer may have happened since.
+            // Repeated every round: a request without a response may have taken effect since.
             for key in self.keys.iter() {
                 self.insist(s3, Method::DELETE, &format!("{bucket}/{key}"), &[204])
                     .await;
             }
             match s3.try_send(Method::DELETE, &bucket, &[], &[], "").await {
-                // A repetition finds nothing where the first try has happened.
+                // A retry finds nothing if the first attempt took effect.
                 Ok(answer) if matches!(answer.status.as_u16(), 204 | 404) => Ok(()),
                 Ok(answer) => Err(format!("{} {}", answer.status, answer.text())),
                 Err(error) => Err(format!("{error:?}")),

@@ -1,4 +1,4 @@
-//! Clusters over several backends, directories and providers: one file per property.
+//! Clusters with several backends (directories and providers), one file per property.
 
 #![allow(
     clippy::unwrap_used,

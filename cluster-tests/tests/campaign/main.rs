@@ -1,6 +1,6 @@
-//! A campaign: several clusters side by side, struck by faults of all kinds under clients whose every answer is
-//! judged, until what it is to come to is reached. The ordinary run takes seconds and shows that a campaign can be
-//! run; `make campaign` runs a long one.
+//! A fault campaign: several clusters run in parallel under all kinds of faults, and every client response is checked,
+//! until the campaign reaches its goal. The default run is a smoke test of a few seconds; `make campaign` runs a long
+//! one.
 
 #![allow(
     clippy::unwrap_used,
@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use crate::lane::Nemesis;
 use crate::ledger::{Goal, Ledger};
 
-/// What the ordinary run comes to, in at most so many seconds.
+/// The goal of the default run, and its time limit in seconds.
 const KILLS: u64 = 4;
 const CUTS: u64 = 2;
 const REQUESTS: u64 = 2_000;

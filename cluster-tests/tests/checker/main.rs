@@ -1,5 +1,5 @@
-//! The checker under test: it accepts what is right by making, finds every violation that is planted,
-//! agrees with two judges that try all orders, gives up loudly, and shows little.
+//! Tests of the history checker: it accepts histories that are correct by construction, finds every injected violation,
+//! agrees with two brute-force checkers, reports when it cannot decide, and gives small counterexamples.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,10 +1,10 @@
-//! Every crash point of `docs/reference/crash-points.md`, struck in five ways, on real processes.
+//! Tests every crash point of `docs/reference/crash-points.md` in five failure modes, on real processes.
 //!
-//! A scenario brings a task of a node to its point, where it is held. Then the mode strikes, the task is let go, and the
-//! cluster heals. What clients may see afterwards is the scenario's to say; the audit of the backends is the same for all.
+//! A scenario drives a node's task to the crash point and pauses it there. The mode then injects its fault, the task is
+//! released, and the cluster heals. Each scenario checks what clients may see afterwards; all share one backend audit.
 //!
-//! `HOLDFAST_CRASH_POINTS` chooses the cells: `all`, or a list such as `p5,r1:partition`. Without it each mode strikes at one
-//! point that the seed draws.
+//! `HOLDFAST_CRASH_POINTS` selects the cells: `all`, or a list such as `p5,r1:partition`. By default each mode runs at
+//! one point, chosen by the random seed.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,5 +1,5 @@
-//! The demo as its user meets it: three nodes, words on standard error, `ready` on standard output, and
-//! nothing left behind.
+//! The demo, end to end: it starts three nodes, prints messages to standard error and `ready` to standard output, and
+//! leaves nothing behind.
 
 use std::fs;
 use std::net::TcpListener;
@@ -22,7 +22,7 @@ pub(crate) struct Demo {
     process: Child,
     out: Lines<BufReader<ChildStdout>>,
     words: Lines<BufReader<ChildStderr>>,
-    /// What it has said until it was ready.
+    /// Its output up to `ready`.
     welcome: String,
     pub(crate) client: [Client; 3],
     pub(crate) access_key: String,
@@ -127,7 +127,7 @@ impl Demo {
         .await
     }
 
-    /// Audits the backends, sends a signal, waits for the end, and looks whether it has said more than it should.
+    /// Audits the backends, sends a signal, waits for the exit and checks for unexpected output.
     pub(crate) async fn end(mut self, signal: &str) -> ExitStatus {
         self.hooks
             .audit(&self.backends.each_ref().map(PathBuf::as_path))
@@ -153,8 +153,8 @@ fn send(signal: &str, pid: u32) {
     );
 }
 
-/// Waits until no process runs on this data folder any more. One that ends has no command line any more before it has
-/// closed its ports.
+/// Waits until no process uses this data directory. An exiting process loses its command line before it closes its
+/// ports.
 async fn alone(data: &Path, ports: &Ports) {
     wait::until("the end of every node", PATIENCE, || async {
         let left = processes_on(data);

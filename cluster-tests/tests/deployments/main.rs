@@ -1,4 +1,4 @@
-//! Holdfast as it is run: as the demo, from the shipped files, behind balancers, under clients that others wrote.
+//! Holdfast as deployed: the demo, the shipped deployment files, load balancers and third-party clients.
 
 #![allow(
     clippy::unwrap_used,

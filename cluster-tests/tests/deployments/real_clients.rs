@@ -1,5 +1,5 @@
-//! Clients that others wrote carry a tree in and out: byte for byte, although the node is killed while
-//! they write, and without waiting for anything that never comes.
+//! Third-party clients upload and download a directory tree. The bytes must match even if the node is killed during the
+//! upload, and no client may hang.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,8 +26,7 @@ fn files() -> usize {
     })
 }
 
-/// How long a client may take for the tree. Many times what it needs: one that waits for something that
-/// never comes fails the test instead of stopping it.
+/// Generous time limit for transferring the tree, so that a hung client fails the test instead of blocking it.
 fn limit() -> Duration {
     Duration::from_secs(240) + Duration::from_millis(200) * files() as u32
 }
@@ -62,23 +61,23 @@ fn tree(root: &Path, rng: &mut Rng) {
     }
 }
 
-/// A client, as the commands that carry a tree in and out.
+/// A client's upload and download commands.
 trait Carrier {
-    /// Carries the folder into the bucket.
+    /// Uploads the directory to the bucket.
     fn carry_in(&self, at: &Place, from: &Path) -> Command;
-    /// Carries the bucket into a folder that exists.
+    /// Downloads the bucket into an existing directory.
     fn carry_out(&self, at: &Place, to: &Path) -> Command;
 }
 
-/// Where a client carries to and from.
+/// The endpoint and bucket that a client uses.
 struct Place {
     endpoint: String,
     bucket: String,
     home: PathBuf,
 }
 
-/// In, with the node killed in between; in again, which completes it; out. What comes out is what went
-/// in, and rclone, where it is installed, finds no difference either.
+/// Uploads the tree while the node is killed, uploads again to complete it, and downloads it. The download must match
+/// the source, also according to rclone if it is installed.
 async fn carries_a_tree(test: &str, carrier: &impl Carrier) {
     let mut rng = Rng::of_test(test);
     let mut node = Node::start(&NodeConfig::default()).await;
@@ -98,7 +97,7 @@ async fn carries_a_tree(test: &str, carrier: &impl Carrier) {
     assert!(there < files(), "the client was done before the node was killed");
     node.run();
     node.ready().await;
-    // It tries again or gives up: both is its own business, but it must come to an end.
+    // The client may retry or fail, but it must terminate.
     let status = end_within(&mut cut_off, limit());
 
     succeed_within(&mut carrier.carry_in(&at, &source), limit());
@@ -121,7 +120,7 @@ async fn until_begun(s3: &Client) -> usize {
     .await
 }
 
-/// Carries the tree out and compares it with its source, and has rclone do so too where it is installed.
+/// Downloads the tree and compares it with the source, also with rclone if it is installed.
 fn assert_comes_out(carrier: &impl Carrier, at: &Place, source: &Path) {
     let copy = at.home.join("copy");
     fs::create_dir(&copy).expect("a folder");
@@ -139,7 +138,7 @@ struct AwsCli(PathBuf);
 impl AwsCli {
     fn sync(&self, at: &Place) -> Command {
         let mut sync = command(&self.0, &at.home);
-        // No read timeout: whoever waits for an answer that never comes is to wait for ever, and be found.
+        // No read timeout, so that a missing response hangs the client and fails the test.
         sync.args(["--endpoint-url", &at.endpoint, "--cli-read-timeout", "0"])
             .args(["s3", "sync", "--only-show-errors"]);
         sync
@@ -169,7 +168,7 @@ async fn aws_cli_carries_a_tree_in_and_out_although_the_node_is_killed() {
     carries_a_tree(test, &AwsCli(aws)).await;
 }
 
-/// Its own few retries are all that it needs: whoever syncs does not notice that a leader has died.
+/// The client's own few retries are enough for a sync to survive the leader's death.
 #[tokio::test(flavor = "multi_thread")]
 async fn aws_cli_syncs_a_tree_through_a_follower_while_the_leader_is_killed() {
     let test = "aws_cli_syncs_a_tree_through_a_follower_while_the_leader_is_killed";

@@ -1,4 +1,4 @@
-//! A node on disks that fill up, fail, hang and lose power: one file per fault.
+//! A node whose disks fill up, fail, hang or lose power, one file per fault.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,8 +1,7 @@
-//! Three nodes under faults: whatever strikes, what clients of all nodes see fits one order, nothing that was
-//! acknowledged is lost, and in the end all nodes have the same state and the backend holds what it says.
+//! Three nodes under injected faults. The history of all clients must be linearizable, no acknowledged write may be
+//! lost, and in the end all nodes must have the same state and the backend must match it.
 //!
-//! One file per kind of fault, each with the properties that it threatens. They share a binary so that they run beside each other: most
-//! of their time is spent waiting for elections.
+//! One file per kind of fault. They share a binary so that they run concurrently, since they mostly wait for elections.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! What a node promises by itself: one file per property.
+//! The guarantees of a single node, one file per property.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,5 +1,5 @@
-//! The links of the cluster tests over real sockets: what passes, passes whole and in order; each fault
-//! acts on connections that are open, is counted when it does, and ends when the link is healed.
+//! Tests of the fault-injecting links, over real sockets: data passes intact and in order, and each fault affects open
+//! connections, is counted when it does, and ends when the link is healed.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! The life of a cluster, and what its operator does to it: one file per property.
+//! Cluster lifecycle and operator actions, one file per property.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Users and credentials of the configuration: who an access key is, and what it may use. Pure.
+//! Maps access keys to the configured users and their permissions. No IO.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

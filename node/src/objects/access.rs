@@ -1,4 +1,4 @@
-//! Who may do what. Everything that is not granted is denied.
+//! Authorization. Anything that is not granted is denied.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The body of a GET: verified plaintext, piece of a blob after piece of a blob.
+//! The body of a GET: verified plaintext, streamed blob by blob.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -201,8 +201,8 @@ impl Reading {
         Ok(())
     }
 
-    /// Whether the blob has replicas by now that were not tried: a read that lasted may come too late
-    /// for those that it knew (H5).
+    /// Looks for replicas of the blob that have not been tried. During a long read, the replicas known at the start may
+    /// have been moved and deleted.
     async fn find_again(&mut self, error: &ReadError) -> Result<bool, Error> {
         let ReadError::Replicas { blob, .. } = error else {
             return Ok(false);

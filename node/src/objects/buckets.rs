@@ -1,4 +1,4 @@
-//! Buckets.
+//! Bucket operations.
 
 use api::port::{
     BucketInfo, BucketList, BucketName, Caller, CreateBucket, Error, ListBuckets, Owner, WriteConditions,
@@ -163,7 +163,7 @@ pub(super) fn principal(caller: &Caller) -> Result<PrincipalName, Error> {
     PrincipalName::new(&**caller.user()).map_err(|error| {
         tracing::error!(
             error = &error as &dyn std::error::Error,
-            "a configured user has an impossible name"
+            "a configured user has an invalid name"
         );
         Error::Internal
     })

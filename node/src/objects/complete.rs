@@ -1,4 +1,4 @@
-//! What a client lists when it completes an upload, held against the parts that are there.
+//! Validates the part list of CompleteMultipartUpload against the stored parts.
 
 use std::collections::VecDeque;
 

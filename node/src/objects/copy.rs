@@ -1,7 +1,8 @@
 //! CopyObject and UploadPartCopy.
 //!
-//! A copy within a bucket shares the source's blobs. Any other copy streams through the normal write path, because a
-//! blob's key and footer bind it to one bucket.
+//! A CopyObject within a bucket shares the source's blobs, unless it has to encrypt them or compute a new checksum. Any
+//! other copy streams through the normal write path. Buckets cannot share a blob, because its key and footer bind it to
+//! one bucket.
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,4 +1,4 @@
-//! From what went wrong inside to what a client is told.
+//! Logs internal errors and maps them to client errors.
 
 use std::time::Duration;
 
@@ -12,11 +12,10 @@ use crate::keys::KeysError;
 use crate::replicas::{BeginError, EpochsError, PlaceError, ReadError, WriteError};
 use crate::telemetry::names;
 
-/// When a client is to try again after something that passes: longer than an election, short enough
-/// that a client does not give up.
+/// Retry delay after a transient failure: longer than an election, but short enough that clients keep trying.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Something passes; to be tried again.
+/// A transient failure; the client should retry.
 pub(crate) fn unavailable() -> Error {
     Error::Unavailable {
         retry_after: RETRY_AFTER,
@@ -28,7 +27,7 @@ pub(crate) fn state_fault(fault: Fault) -> Error {
     if let Fault::Storage(storage) = &fault
         && storage.source.is::<NotInMemory>()
     {
-        // Nobody hears of it: the query is run again where it may wait for the disk.
+        // The client never sees this error: the query is retried on a thread that may block on the disk.
         return Error::Internal;
     }
     tracing::error!(
@@ -42,18 +41,14 @@ pub(crate) fn state_fault(fault: Fault) -> Error {
 pub(crate) fn execute_failed(error: ExecuteError) -> Error {
     tracing::warn!(
         error = &error as &dyn std::error::Error,
-        "a command did not get through"
+        "command failed or its outcome is unknown"
     );
     unavailable()
 }
 
 /// An answer that the command cannot have.
 pub(crate) fn unexpected(command: &'static str, outcome: &Outcome) -> Error {
-    tracing::error!(
-        command,
-        ?outcome,
-        "a command was answered with an outcome that it cannot have"
-    );
+    tracing::error!(command, ?outcome, "command returned an unexpected outcome");
     Error::Internal
 }
 
@@ -76,7 +71,7 @@ pub(crate) fn place_failed(error: PlaceError) -> Error {
         PlaceError::Fault(fault) => state_fault(fault),
         PlaceError::NoRoom { .. } => no_room(&error),
         PlaceError::TooFew { .. } => {
-            tracing::warn!(%error, "a write is refused");
+            tracing::warn!(%error, "write rejected");
             unavailable()
         }
     }
@@ -84,7 +79,7 @@ pub(crate) fn place_failed(error: PlaceError) -> Error {
 
 fn no_room(error: &dyn std::error::Error) -> Error {
     metrics::counter!(names::EARLY_REJECTIONS).increment(1);
-    tracing::info!(%error, "a write is refused");
+    tracing::info!(%error, "write rejected");
     Error::QuotaExceeded
 }
 
@@ -96,7 +91,7 @@ pub(crate) fn write_failed(error: WriteError) -> Error {
         WriteError::Begin(error) => {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
-                "no attempt could be begun"
+                "failed to start a write attempt"
             );
             unavailable()
         }
@@ -138,7 +133,7 @@ pub(crate) fn rejected(command: &'static str, rejection: Rejection, conditions: 
         Rejection::PreconditionFailed => Error::PreconditionFailed(failed_condition(conditions)),
         Rejection::NoSuchUpload => Error::NoSuchUpload,
         Rejection::PartTooSmall(number) => match PartNumber::new(u64::from(number.get())) {
-            // The size is not known here; whoever knows it answers before the command is sent.
+            // The size is unknown here. The check before the command is sent reports the real size.
             Some(number) => Error::PartTooSmall {
                 number,
                 size: 0,
@@ -146,9 +141,9 @@ pub(crate) fn rejected(command: &'static str, rejection: Rejection, conditions: 
             },
             None => Error::Internal,
         },
-        // What the proposer has seen changed under it: sent again it may succeed.
+        // The state changed after the proposer read it, so a retry may succeed.
         Rejection::PartsChanged | Rejection::SourceChanged | Rejection::Changed => Error::OperationAborted,
-        // The epoch, the backend or the key ended while the body was on its way.
+        // The epoch, the backend or the key was retired while the body was being written.
         Rejection::EpochNotOpen(_)
         | Rejection::BackendClosed(_)
         | Rejection::NoSuchKeyVersion
@@ -156,7 +151,7 @@ pub(crate) fn rejected(command: &'static str, rejection: Rejection, conditions: 
             tracing::warn!(
                 command,
                 ?rejection,
-                "a write came too late and is to be tried again"
+                "write rejected at commit because its epoch, backend or key changed; the client must retry"
             );
             unavailable()
         }

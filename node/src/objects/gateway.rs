@@ -1,4 +1,4 @@
-//! The surface's view of this node: one method per use case, each in the file of its subject.
+//! The node's `ObjectGateway`. Each method delegates to the module of its operation.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

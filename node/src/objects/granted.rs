@@ -1,8 +1,7 @@
-//! What users are granted, by settings that are no older than the view of the request that asks (H11).
+//! Keeps the access policy at least as new as each request's view.
 //!
-//! Every node takes new settings over by itself, a moment after they were changed. A request that comes in that
-//! moment is not answered by what held before: a key that was revoked through another node is revoked here, and
-//! a new one is known.
+//! Each node applies changed settings shortly after they are committed. A request that arrives in between must not use
+//! the old policy: a key revoked through another node is rejected here, and a new key is accepted.
 
 use std::fmt;
 use std::sync::Arc;
@@ -110,8 +109,8 @@ impl Access {
     /// Takes over what the settings in `view` grant.
     async fn read(&self, view: &RequestView, revision: u64) -> Result<Arc<dyn AccessPolicy>, Error> {
         let mut unusable = self.unusable.lock().await;
-        // Whoever held the lock has read them, or found that they cannot be used. Then it is for the node to try
-        // again, and not for every request.
+        // The previous lock holder may have loaded the settings or found them unusable. In the second case the node
+        // retries in the background, so requests do not.
         if let Some(policy) = self.since(revision) {
             return Ok(policy);
         }
@@ -131,7 +130,7 @@ impl Access {
                 tracing::error!(
                     revision,
                     error = chain(&*error),
-                    "requests are refused: the settings of the cluster cannot be used here"
+                    "rejecting requests: this node cannot apply the cluster settings"
                 );
                 Err(unavailable())
             }

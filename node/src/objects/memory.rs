@@ -1,4 +1,4 @@
-//! The memory of bodies: what a request takes of it before it reads or sends a byte.
+//! The memory budget for bodies. A request reserves its share before it reads or sends any data.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,11 +10,11 @@ use node_backend::{BodyMemory, Taken};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-/// How long a request waits for memory before its client is told to come back: long enough for a crowd of
-/// short requests to pass, short enough that a client which holds nothing does not wait in vain.
+/// How long a request waits for memory before it gets SlowDown: long enough for a burst of short requests to finish,
+/// short enough not to keep a client waiting in vain.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
-/// When it is to come back.
+/// The retry delay sent with SlowDown.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// A piece up to this many bytes that is on its way to its client is not counted any more: the connection
@@ -82,8 +82,8 @@ impl BodyRoom {
     }
 }
 
-/// What one user may have at most: three quarters. A user who is alone loses little by that, and one whose
-/// uploads crawl or whose answers nobody takes leaves room for the others.
+/// One user's limit: three quarters of the budget. A lone user loses little, and a user with stalled uploads or
+/// downloads cannot starve the others.
 fn share_of(all: u64) -> u64 {
     all - all / 4
 }
@@ -98,7 +98,7 @@ impl UserRoom {
             return Ok(taken);
         }
         timeout(self.wait, self.memory.take(bytes)).await.map_err(|_| {
-            tracing::debug!(bytes, "a request is refused: bodies under way hold all memory");
+            tracing::debug!(bytes, "request rejected: the body memory budget is exhausted");
             Error::SlowDown {
                 retry_after: RETRY_AFTER,
             }

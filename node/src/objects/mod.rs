@@ -1,14 +1,14 @@
-//! The use cases of the S3 surface: authorize, decide on one view, move bytes, commit.
+//! S3 use cases: authorize, decide on one view, transfer data, commit.
 //!
-//! Lives here: the implementation of [`api::port::ObjectGateway`]. May not: HTTP, XML, a query string
-//! (that is `api`), a RocksDB or openraft type (that is `raft`), the order of replicas or the choice of
-//! backends (that is `node-planner`).
+//! This module implements [`api::port::ObjectGateway`]. HTTP, XML and query strings belong in `api`, RocksDB and
+//! openraft types in `raft`, and replica order and backend choice in `node-planner`.
 //!
-//! Rules that every use case keeps:
-//! - it authorizes on the view after the barrier before it does or reveals anything else;
-//! - nothing is committed before the body was verified to its last byte;
-//! - a commit runs to its end although the client has gone, so that its outcome is always known to
-//!   this node before the bytes' tickets are let go.
+//! Every use case follows these rules:
+//!
+//! - It authorizes on the view after the read barrier, before it does or reveals anything else.
+//! - It commits nothing until the whole body is verified.
+//! - A commit runs to completion even if the client disconnects, so that the node knows the outcome before it releases
+//!   the tickets of the written data.
 
 mod access;
 mod body;

@@ -63,7 +63,7 @@ impl Gateway {
         let UsableBucket { id, record } = bucket;
         drop(view);
         let upload = upload_id::draw(SystemTime::now()).map_err(|error| {
-            tracing::error!(%error, "no randomness for an upload id");
+            tracing::error!(%error, "failed to generate a random upload id");
             Error::Internal
         })?;
         let (algorithm, scope) = match request.checksum {

@@ -159,17 +159,16 @@ impl Gateway {
             bucket: of.bucket,
             computed: of.computed,
         };
-        // Not a byte is asked for before there is room for what the body may hold.
+        // Reserve the body's memory before reading any of it.
         let (writer, length) = (&self.parts.writer, body.length());
         let needed = writer.memory_for(length, route.width()) + writer.replay_memory(length, &route);
         let memory = self.parts.room.of(caller).take(needed).await?;
         let session = self.parts.metadata.session();
         let written = tokio::select! {
             biased;
-            // Its attempts lie in epochs that are sealed now, and may be swept while the body still
-            // comes: nothing more of it may arrive.
+            // The attempts belong to epochs that are now fenced and may be swept at any time, so the write must stop.
             () = session.sealed() => {
-                tracing::warn!("a write is given up: the session of this node is sealed");
+                tracing::warn!("write aborted: this node's session is fenced");
                 return Err(unavailable());
             }
             written = writer.write(facts, body, &encryption, route, memory) => written,

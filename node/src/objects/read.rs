@@ -1,4 +1,4 @@
-//! GET and HEAD: find one version, then open a range of exactly that one.
+//! GET and HEAD: find a version, then open a range of that same version.
 
 use std::sync::Arc;
 
@@ -122,7 +122,7 @@ impl Gateway {
     }
 }
 
-/// Where a part of an object lies. What was not uploaded in parts is its own part 1.
+/// The byte range of a part. An object that was not uploaded in parts is its own part 1.
 fn part_span(view: &RequestView, object: &ObjectRecord, number: PartNumber) -> Result<PartSpan, Error> {
     let Content::Manifest(upload) = &object.content else {
         if number.get() != 1 {

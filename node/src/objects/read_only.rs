@@ -1,4 +1,4 @@
-//! A rebuilt cluster takes no write until an operator has accepted it.
+//! A rebuilt cluster rejects writes until an operator accepts the rebuild.
 
 use std::sync::atomic::Ordering;
 

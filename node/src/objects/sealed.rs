@@ -1,7 +1,7 @@
-//! Whether the bytes of an object are encrypted.
+//! Determines whether an object is encrypted.
 //!
-//! Its blobs say so, not its bucket: what was written before the bucket had a key lies there in clear. All
-//! blobs of one object are of one form, since an upload of both is not completed.
+//! This depends on its blobs, not its bucket: data written before the bucket had a key stays unencrypted. An object's
+//! blobs are all encrypted or all unencrypted, because an upload that mixes both cannot be completed.
 
 use api::port::{Encryption, Error, PartNumber};
 use raft_machine::{ReadTables, queries};
@@ -95,7 +95,7 @@ pub(super) fn check_one_form(
             tracing::warn!(
                 %upload,
                 part = clear.get(),
-                "an upload is not completed: this part was stored before its bucket was encrypted, others after"
+                "cannot complete upload: this part is unencrypted, but other parts are encrypted"
             );
             return Err(Error::InvalidPart(clear));
         }

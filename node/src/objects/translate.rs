@@ -1,4 +1,4 @@
-//! Between the vocabulary of the surface and that of the state. Pure.
+//! Conversions between the types of `api::port` and those of the replicated state. No IO.
 
 use api::port::{
     Checksum, ChecksumAlgorithm, ChecksumType, ETag, ETagMatch, Encryption, Error, ObjectChecksum,

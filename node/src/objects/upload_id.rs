@@ -1,4 +1,4 @@
-//! The ids of uploads.
+//! Upload ids.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

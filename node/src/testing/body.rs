@@ -1,4 +1,4 @@
-//! Request bodies that do as they are told.
+//! Scripted request bodies.
 
 use std::collections::VecDeque;
 

@@ -1,12 +1,11 @@
-//! A node without a process around it, for white-box tests: a real cluster of one in a folder of its
-//! own, memory as backends, use cases called as the surface calls them, jobs taken step by step.
+//! An in-process node for white-box tests: a real single-node cluster in its own directory, in-memory backends, use
+//! cases called directly, and jobs run step by step.
 //!
-//! [`World`] is put together as `assembly` does it. What can go wrong is scripted: at the backends by
-//! [`node_backend::fault`], on the way of commands by [`Wire`], in bodies by [`TestBody`]. Nothing here
-//! waits for time: a test waits for what it scripted to happen, and says what happens then.
+//! [`World`] is wired like `assembly`. Faults are scripted: for backends with [`node_backend::fault`], for commands
+//! with [`Wire`], and for bodies with [`TestBody`]. Tests wait for scripted events, never for time to pass.
 //!
-//! Every test ends with [`World::finish`]: the backends hold exactly what the rows refer to, byte for
-//! byte, and every invariant of the state holds.
+//! Every test ends with [`World::finish`], which checks that the backends hold exactly the data that the metadata
+//! references, and that all state invariants hold.
 
 mod body;
 mod matrix;

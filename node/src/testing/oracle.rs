@@ -1,4 +1,4 @@
-//! What must be true of the backends and the state, seen from outside of the code that made them.
+//! Independent consistency checks of the backends and the state.
 
 use std::collections::{BTreeMap, BTreeSet};
 

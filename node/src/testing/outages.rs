@@ -1,4 +1,4 @@
-//! Backends that go away and come back, and the policy that a world goes by.
+//! Backend outages and recoveries, and a world's policy.
 
 use std::time::Duration;
 

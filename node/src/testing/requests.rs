@@ -1,4 +1,4 @@
-//! Requests, as the surface makes them.
+//! Helpers that call the gateway as the S3 front end does.
 
 use api::port::{
     BucketName, ByteRange, ChecksumAlgorithm, ChecksumType, CompleteUpload, CompletedObject, CompletedPart,

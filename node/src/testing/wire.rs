@@ -1,4 +1,4 @@
-//! A session whose commands meet what a test wants: lost answers, refusals, delays.
+//! A session that injects command faults: lost responses, rejections and delays.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

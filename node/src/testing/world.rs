@@ -1,4 +1,4 @@
-//! A node of one, its backends, its use cases and its jobs.
+//! A single-node cluster with its backends, use cases and jobs.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, LazyLock};

@@ -1,4 +1,4 @@
-//! The canonical request, written once for hashing and once, when it did not match, for reading.
+//! Builds the canonical request: for hashing, and again as text for the error if the signature does not match.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! The chain of signatures of a body in signed chunks.
+//! The signature chain of a body sent in signed chunks.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Signing keys, derived once a day and kept.
+//! Derives and caches the daily signing keys.
 
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
@@ -88,7 +88,7 @@ impl SigningKeys {
         Self {
             sets: (0..SETS).map(|_| RwLock::default()).collect(),
             hasher: RandomState::new(),
-            // Whoever asks with an unknown key is refused whatever this signs, so it need not be secret.
+            // Requests with an unknown key are always rejected, so this value need not be secret.
             decoy: SecretKey::new("0000000000000000000000000000000000000000".to_owned()),
         }
     }

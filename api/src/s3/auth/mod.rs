@@ -1,18 +1,15 @@
-//! Who signed a request: AWS Signature Version 4, by header and by presigned query.
+//! Request authentication: AWS Signature Version 4 (header or presigned URL) and presigned Version 2 URLs.
 //!
-//! Parse, then verify. [`parse`] turns the head of a request into an [`AuthRequest`]: everything that
-//! can be refused without a secret is refused there, and everything of the arithmetic that does not
-//! depend on one (the hash of the canonical request) is done there. [`AuthRequest::verify`] is then one
-//! lookup of a signing key and one HMAC, so both fit beside the read barrier, and verifying again with
-//! another secret costs next to nothing.
+//! [`parse`] turns a request head into an [`AuthRequest`]. It does every check and computation that needs no secret,
+//! including hashing the canonical request. [`AuthRequest::verify`] then needs only a signing key lookup and one HMAC,
+//! so both steps overlap with the read barrier and verifying again with another secret is cheap.
 //!
-//! What may not live here: who a key belongs to, whether it is active, what it may do. An unknown key
-//! is answered by the caller, on the snapshot after the barrier, with [`AuthRequest::verify`] given no
-//! secret.
+//! This module does not know who owns a key, whether it is active or what it may do. The caller looks the key up after
+//! the barrier, and rejects an unknown key by calling [`AuthRequest::verify`] without a secret.
 //!
 //! # What is accepted
 //!
-//! | mechanism | answer |
+//! | mechanism | result |
 //! |---|---|
 //! | `Authorization: AWS4-HMAC-SHA256 …` | verified |
 //! | `X-Amz-Algorithm=AWS4-HMAC-SHA256&…` | verified |
@@ -22,18 +19,16 @@
 //! | Version 2 in the header, other schemes | 400 |
 //! | SigV4A (ECDSA), session tokens | refused by name |
 //!
-//! Signed must be `host` and every `x-amz-*` header of the request; a header that is declared as signed
-//! and not there is refused. `Content-Type` and `Content-MD5` need not be signed: S3 does not demand it,
-//! browsers uploading to presigned URLs do not do it, and neither decides what a request does or whom it
-//! concerns.
+//! `host` and every `x-amz-*` header must be signed, and every signed header must be present. `Content-Type` and
+//! `Content-MD5` need not be signed: S3 does not require it, browsers that upload to presigned URLs do not sign them,
+//! and neither selects the operation or its target.
 //!
-//! # Which canonical form
+//! # Canonical form
 //!
-//! Path and query are canonical when they are percent-encoded the one way that S3 prescribes. Clients
-//! sign that form and may send another (`$` for `%24`), or sign what they send. Both are accepted; this
-//! is safe because decoding the string that was signed yields, in either case, exactly the path and the
-//! parameters that the request is routed by. In a query `+` is a space, in a path it is a plus. `%2F`
-//! stays `%2F`, and dots and repeated slashes stay where they are: they are part of a key.
+//! S3 prescribes one percent-encoding for path and query. Some clients sign that form and send another (`$` for `%24`);
+//! others sign what they send. Accepting both is safe, because the signed string decodes to the same path and
+//! parameters that the request is routed by. `+` is a space in a query and a plus in a path. `%2F`, dots and repeated
+//! slashes are not normalized, because they are part of the key.
 
 mod canonical;
 mod chunk;

@@ -1,4 +1,4 @@
-//! What a request says about its payload in `x-amz-content-sha256`.
+//! Parses `x-amz-content-sha256`.
 
 use super::chunk::ChunkSigner;
 use super::error::AuthError;
@@ -57,7 +57,7 @@ pub(super) enum WholePayload {
     Sha256([u8; 32]),
 }
 
-/// The value that stands for a payload nobody hashed.
+/// The placeholder for a payload that is not hashed.
 pub(super) const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 
 impl DeclaredPayload {

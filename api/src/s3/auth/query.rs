@@ -1,4 +1,4 @@
-//! The query of a request, as signatures see it.
+//! The query string, normalized for signing.
 
 use std::borrow::Cow;
 

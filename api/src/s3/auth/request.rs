@@ -1,4 +1,4 @@
-//! Parse, then verify.
+//! Parses a request's authentication and verifies its signature.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -37,7 +37,7 @@ pub(super) const ALLOWED_SKEW: i64 = 15 * 60;
 #[derive(Debug)]
 pub struct AuthRequest<'r>(Scheme<'r>);
 
-/// How a request says who sends it. Closed: whoever decides by it names every case.
+/// How a request is authenticated. Exhaustive, so that callers handle every case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AuthScheme {
     /// Signature Version 4 in the Authorization header.

@@ -1,4 +1,4 @@
-//! The memory in which signed chunks wait for the rest of themselves.
+//! The memory budget for buffering signed chunks until they are complete.
 
 use std::fmt;
 use std::future::Future;

@@ -1,4 +1,4 @@
-//! The `aws-chunked` framing, undone without IO.
+//! A sans-IO decoder for `aws-chunked` framing.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! What the head of a request says about its body.
+//! The length, digests and framing that a request's headers declare for its body.
 
 use http::request::Parts;
 

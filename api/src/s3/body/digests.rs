@@ -1,4 +1,4 @@
-//! Everything that is computed of a payload while it passes.
+//! The digests and checksums computed while a payload streams.
 
 use std::task::{Context, Poll, ready};
 

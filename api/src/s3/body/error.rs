@@ -19,7 +19,7 @@ pub enum SpecError {
     /// A length that is not a number of bytes.
     #[error("The header {0} must be a number of bytes")]
     InvalidLength(&'static str),
-    /// Framing that `x-amz-content-sha256` does not announce: nobody could say where it ends.
+    /// Chunked framing that `x-amz-content-sha256` does not declare, so the end of the body is ambiguous.
     #[error("aws-chunked framing requires a STREAMING value of x-amz-content-sha256")]
     UnannouncedChunks,
     /// More bytes than this kind of body may have.

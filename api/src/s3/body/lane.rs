@@ -1,4 +1,4 @@
-//! One hash of one body, computed beside everything else.
+//! Computes one hash of one body on the hash pool, concurrently with reading.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};

@@ -1,10 +1,9 @@
 //! Request bodies, verified while they stream.
 //!
-//! [`BodySpec::parse`] reads what the head of a request says about its body and refuses what is wrong
-//! before the first byte is asked for (so that a client which waits for `100 Continue` never sends it).
-//! [`BodyResources::open`] makes the reader, which undoes `aws-chunked` framing, yields the payload
-//! piece by piece without copying it, and hashes it beside; [`VerifiedBody::finish`](crate::port::VerifiedBody::finish) succeeds only when
-//! everything that was declared holds.
+//! [`BodySpec::parse`] validates the headers that describe the body before any of it is read, so a client that waits
+//! for `100 Continue` never sends a body that would be rejected. [`BodyResources::open`] creates the reader, which
+//! decodes `aws-chunked` framing, yields the payload without copying and hashes it concurrently.
+//! [`VerifiedBody::finish`](crate::port::VerifiedBody::finish) succeeds only if the body matches everything declared.
 //!
 //! ```text
 //!  http body ──▶ source ──▶ decoder ──┬──▶ consumer (encrypts, sends on)
@@ -12,14 +11,14 @@
 //!               length      chunk signatures
 //! ```
 //!
-//! What is yielded: any byte of an unsigned or whole payload as it comes, because nothing is committed
-//! before `finish`; a byte of a signed chunk only after the signature of its chunk was verified.
+//! Bytes of an unsigned or unchunked payload are yielded as they arrive, because nothing is committed before `finish`.
+//! Bytes of a signed chunk are yielded only after the chunk's signature is verified.
 //!
-//! Memory per body is bounded by [`MAX_SIGNED_CHUNK`] for signed chunks, of which all bodies together
-//! hold [`BodyConfig::chunk_memory`], and by 512 KiB of pieces that wait to be hashed. No length that a
-//! client announces is ever allocated in advance.
+//! A body holds at most [`MAX_SIGNED_CHUNK`] for a signed chunk, plus 512 KiB waiting to be hashed. Signed chunks of
+//! all bodies share [`BodyConfig::chunk_memory`]. Memory is never allocated in advance for a length that a client
+//! declares.
 //!
-//! What may not live here: storage, metadata, the decision what an ETag is.
+//! Storage, metadata and the choice of an object's ETag belong elsewhere.
 
 mod budget;
 mod chunked;

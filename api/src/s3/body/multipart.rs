@@ -1,4 +1,4 @@
-//! What a completed upload is known by, computed from its parts.
+//! Computes the ETag and checksum of a completed upload from its parts.
 
 use crc_fast::{CrcAlgorithm, checksum_combine};
 use md5::{Digest as _, Md5};

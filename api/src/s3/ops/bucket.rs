@@ -1,4 +1,4 @@
-//! Buckets.
+//! Bucket operations.
 
 use bytes::Bytes;
 use http::StatusCode;

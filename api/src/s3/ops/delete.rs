@@ -119,7 +119,7 @@ where
         tracing::error!(
             asked,
             answered = outcomes.len(),
-            "a delete of several keys was not answered key by key"
+            "DeleteObjects returned the wrong number of results"
         );
         return Err(ErrorCode::InternalError.into());
     }

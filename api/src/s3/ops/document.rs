@@ -1,4 +1,4 @@
-//! XML documents of requests, read whole.
+//! Reads XML request bodies into memory.
 
 use std::time::Duration;
 
@@ -36,12 +36,12 @@ pub(super) enum Integrity {
 /// What a document grows from: what a client announces is not believed before it comes.
 const FIRST_ALLOCATION: usize = 16 * 1024;
 
-/// Documents up to this many bytes are not counted: the buffer of a connection holds as much anyway, and
-/// a completion or a delete of the usual size then waits for nobody.
+/// Documents up to this size bypass the memory budget: a connection buffers as much anyway, and a typical completion or
+/// delete then never waits.
 const UNCOUNTED: u64 = 64 * 1024;
 
-/// How long a document may take. A body may take for ever as long as it comes, but what it holds then is
-/// its own connection; a large document holds room that others wait for.
+/// Time limit for reading a large document, which holds memory that other requests wait for. An object body has no such
+/// limit while it makes progress.
 const LONGEST: Duration = Duration::from_secs(120);
 
 /// The memory that all documents together may take.
@@ -62,7 +62,7 @@ impl DocumentMemory {
         }
     }
 
-    /// Waits for room for a document, first come, first served.
+    /// Reserves memory for a document, in FIFO order.
     async fn reserve(&self, bytes: u64) -> Result<Option<SemaphorePermit<'_>>, S3Error> {
         if bytes <= UNCOUNTED {
             return Ok(None);
@@ -93,7 +93,7 @@ where
     } else {
         Integrity::None
     };
-    // Whoever comes when there is no room waits here, before its first byte.
+    // Wait for memory before reading the first byte.
     let _room = service.documents.reserve(spec.length()).await?;
     let length = spec.length();
     let mut body = service.bodies.open(spec, body);

@@ -1,4 +1,4 @@
-//! ListObjects, in its two versions.
+//! ListObjects and ListObjectsV2.
 
 use super::parameter::{self, MAX_PAGE};
 use super::{Call, bucket};

@@ -1,4 +1,4 @@
-//! The operations: a request's parts into a call on the node, what the node says into an answer.
+//! S3 operations: each turns a request into a gateway call, and the result into a response.
 
 mod acl;
 mod bucket;

@@ -1,4 +1,4 @@
-//! Uploads begun, listed and given up.
+//! Creating, listing and aborting multipart uploads.
 
 use bytes::Bytes;
 use http::StatusCode;

@@ -1,4 +1,4 @@
-//! Parameters of queries that several operations share.
+//! Query parameters shared by several operations.
 
 use crate::port::{PartNumber, UploadId, VersionId};
 use crate::s3::code::ErrorCode;

@@ -118,7 +118,7 @@ impl Selection {
                 Some(mode) if mode.eq_ignore_ascii_case("ENABLED") => ShowChecksums::Yes,
                 _ => ShowChecksums::No,
             },
-            // Nobody gets here unsigned, so whoever overrides has signed that.
+            // Anonymous requests never get here, so the overrides are always signed.
             overrides: Overrides::parse(call.query)?,
         })
     }

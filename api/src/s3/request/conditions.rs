@@ -1,4 +1,4 @@
-//! Conditional headers, read. What they decide stands in [`crate::port`].
+//! Parses conditional headers. [`crate::port`] evaluates them.
 
 use http::HeaderName;
 use http::header::{IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};

@@ -1,4 +1,4 @@
-//! What is refused before it is looked at more closely.
+//! Rejects oversized or ambiguous requests before they are parsed.
 
 use http::header;
 use http::request::Parts;
@@ -19,8 +19,8 @@ const MAX_HEADER: usize = 8 * 1024;
 /// Longest header section in bytes.
 const MAX_HEADER_SECTION: usize = 16 * 1024;
 
-/// Headers that decide what a request means, who sends it or where its body ends. One of them twice
-/// would mean one thing to us and another to whoever looked before us.
+/// Headers that determine a request's meaning, sender or body length. Duplicates are rejected, because a proxy might
+/// interpret them differently.
 const SINGLE: &[HeaderName] = &[
     header::AUTHORIZATION,
     header::CONTENT_DISPOSITION,

@@ -1,4 +1,4 @@
-//! The headers of a request that change what it means.
+//! Access to a request's headers, including those carried in its query.
 
 use http::{HeaderMap, HeaderName};
 

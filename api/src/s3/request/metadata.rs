@@ -1,4 +1,4 @@
-//! What is stored beside the bytes: system headers and user metadata.
+//! Object metadata: system headers and user metadata.
 
 use http::header::{
     CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_TYPE, EXPIRES,
@@ -20,7 +20,7 @@ const MAX_METADATA: usize = 2048;
 /// Prefix of user metadata.
 const USER: &str = "x-amz-meta-";
 
-/// What S3 calls bytes of which nobody said what they are.
+/// The content type that S3 reports for an object stored without one.
 const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("binary/octet-stream");
 
 /// Reads the metadata of a PUT or of an upload begun.
@@ -110,8 +110,8 @@ fn system_headers(metadata: &ObjectMetadata) -> [Option<(HeaderName, &String)>; 
     ]
 }
 
-/// Writes the metadata of an object into the headers of an answer. What cannot stand in a header (it
-/// came through another door) is told by number, as S3 does, and does not fail the read.
+/// Writes an object's metadata as response headers. An entry that is not a valid header (it was stored through another
+/// interface) is counted in `x-amz-missing-meta`, as on AWS, and does not fail the read.
 pub(crate) fn write_metadata(headers: &mut HeaderMap, metadata: ObjectMetadata) {
     let ObjectMetadata {
         content_type,

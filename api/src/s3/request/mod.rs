@@ -1,8 +1,8 @@
-//! What a request asks for, read once and strictly.
+//! Strict request parsing.
 //!
-//! [`guard`] refuses what is ambiguous or too large, [`Target`] is the one parse of host and path into
-//! bucket and key, [`route`] the one decision which operation is meant, [`Headers`] the one view of the
-//! headers that change meaning. Operations see nothing else of a request.
+//! [`guard`] rejects ambiguous or oversized requests, [`Target`] parses host and path into bucket and key, [`route`]
+//! selects the operation, and [`Headers`] gives access to the headers. Each is decided once, and operations use only
+//! the results.
 
 mod conditions;
 mod guard;

@@ -1,4 +1,4 @@
-//! Text in headers that is not ASCII: encoded-words of RFC 2047, as S3 takes and gives them.
+//! RFC 2047 encoded words, which S3 uses for non-ASCII header values.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! Documents about buckets.
+//! XML documents of bucket operations.
 
 use super::read::{XmlError, XmlReader, once};
 use super::write::XmlWriter;

@@ -1,4 +1,4 @@
-//! `CompleteMultipartUpload`, asked and answered.
+//! The `CompleteMultipartUpload` request and its result.
 
 use super::read::{XmlError, XmlReader, once};
 use super::write::XmlWriter;

@@ -1,4 +1,4 @@
-//! `Delete`, asked and answered.
+//! The `Delete` request and its result.
 
 use super::complete::read_etag;
 use super::read::{XmlError, XmlReader, once};
@@ -12,13 +12,13 @@ const MAX_KEYS: usize = 1000;
 /// What a client wants deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DeleteRequest {
-    /// Whether only failures are told.
+    /// Whether only failures are reported.
     pub(crate) verbosity: Verbosity,
     /// 1 to 1,000 keys, in order.
     pub(crate) targets: Vec<DeleteTarget>,
 }
 
-/// How much a client wants to be told.
+/// Which outcomes the response lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verbosity {
     /// Every key.

@@ -1,4 +1,4 @@
-//! `ListBucketResult`, in its two versions.
+//! `ListBucketResult`, for ListObjects and ListObjectsV2.
 
 use std::borrow::Cow;
 

@@ -1,7 +1,7 @@
-//! XML as S3 speaks it: documents of answers written, documents of requests read.
+//! Reads S3 request documents and writes response documents.
 //!
-//! Reading is strict and bounded: no document type, no entity but the five that XML predefines, no
-//! element that the operation does not know. What is not understood is refused, never skipped.
+//! Parsing is strict and bounded. It rejects document types, entities other than the five that XML predefines, and
+//! elements that the operation does not know.
 
 mod acl;
 mod bucket;

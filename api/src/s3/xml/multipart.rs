@@ -1,4 +1,4 @@
-//! Documents about uploads: begun, listed, and their parts.
+//! Results of CreateMultipartUpload, ListMultipartUploads and ListParts.
 
 use super::bucket::owner;
 use super::list::KeyEncoding;

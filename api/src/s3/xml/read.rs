@@ -1,4 +1,4 @@
-//! Reading.
+//! A strict XML reader.
 
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};

@@ -1,4 +1,4 @@
-//! Writing.
+//! The XML writer.
 
 use std::fmt::{Display, Write as _};
 

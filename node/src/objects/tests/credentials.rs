@@ -1,4 +1,4 @@
-//! Whoever asks is judged by the settings in the view of the request, whatever the node went by before (H11).
+//! A request is authorized with the settings in its own view, even if the node still has older ones.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

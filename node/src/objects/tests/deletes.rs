@@ -1,4 +1,4 @@
-//! Deletes: at once for clients, later and surely for bytes.
+//! Deletes take effect at once for clients; the data is removed later.
 
 use api::port::{DeleteObject, Error, ObjectGateway, WriteConditions};
 

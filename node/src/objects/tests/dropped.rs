@@ -1,4 +1,4 @@
-//! Clients that go away: at every point at which a request waits, and many at once.
+//! Clients that disconnect, at every point where a request waits, and many at once.
 
 use api::port::{CreateUpload, ObjectGateway, ObjectMetadata, WriteConditions};
 use bytes::Bytes;

@@ -1,5 +1,4 @@
-//! Clients that send or take nothing any more: what they hold is counted, and whoever finds no room is
-//! told to come back.
+//! Stalled clients count against the memory budget, and requests that do not fit get SlowDown.
 
 use std::time::Duration;
 

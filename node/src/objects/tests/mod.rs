@@ -1,4 +1,4 @@
-//! The use cases on a real state and backends that fail as told.
+//! Tests of the use cases, with a real state machine and scripted backend faults.
 
 mod copies;
 mod credentials;

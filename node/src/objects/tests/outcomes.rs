@@ -1,5 +1,4 @@
-//! Commands that do not get through, or whose outcome nobody knows: what a client hears, and who
-//! touches the bytes when.
+//! Commands that fail or have an unknown outcome: the client's response, and what happens to the written data.
 
 use api::port::{Error, WriteConditions};
 use node_backend::fault::{Fault, When};

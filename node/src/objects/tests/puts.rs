@@ -1,4 +1,4 @@
-//! Writes: what is stored when, and what stays of what is refused.
+//! Writes: when data is stored, and what a rejected write leaves behind.
 
 use api::port::{BodyError, Condition, Error, WriteConditions};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Multipart uploads: parts, completions and aborts that meet each other.
+//! Multipart uploads: races between parts, completions and aborts.
 
 use std::time::Duration;
 

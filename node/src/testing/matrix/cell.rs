@@ -1,4 +1,4 @@
-//! One run of one cell: a world with an object, the fault of the row, and what must hold when that has ended.
+//! One run of a matrix cell: a world with an object, the row's fault, and the checks after the fault ends.
 
 use bytes::Bytes;
 use node_backend::Operation;

@@ -1,5 +1,5 @@
-//! The rows of the matrix, as the port shows them. Which status or broken connection becomes which error is tested with
-//! the adapter.
+//! The rows of the matrix: faults at the level of the backend trait. The adapter's own tests cover how HTTP statuses
+//! and broken connections map to these errors.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;

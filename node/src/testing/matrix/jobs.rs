@@ -1,4 +1,4 @@
-//! The columns of what the cluster does by itself.
+//! The matrix columns for background jobs.
 
 use std::collections::BTreeSet;
 

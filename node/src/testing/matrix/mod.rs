@@ -1,8 +1,7 @@
-//! The fault matrix: every way in which a backend misbehaves, against everything that uses backends
-//! (`docs/reference/crash-points.md`).
+//! The fault matrix: every backend fault against every operation that uses backends (`docs/reference/crash-points.md`).
 //!
-//! Each test is a column. Each of its cells runs twice, once per [`Reach`]. A world costs more than a cell, so
-//! one that a cell leaves whole serves the next.
+//! Each test is a column, and each cell runs once per [`Reach`]. Creating a world costs more than running a cell, so a
+//! world that a cell leaves intact is reused.
 
 mod cell;
 mod faults;

@@ -1,4 +1,4 @@
-//! The columns of what clients ask for.
+//! The matrix columns for client requests.
 
 use std::ops::Range;
 

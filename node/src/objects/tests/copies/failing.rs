@@ -1,4 +1,4 @@
-//! Backends that fail: replaced within a write, avoided by the next ones, probed.
+//! Failing backends are replaced during a write, avoided by later writes, and probed.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

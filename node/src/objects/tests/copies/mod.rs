@@ -1,4 +1,4 @@
-//! Several backends: where copies go, what a write waits for, and what happens when backends fail.
+//! Writes to several backends: replica placement, when a write is acknowledged, and backend failures.
 
 mod failing;
 mod placing;

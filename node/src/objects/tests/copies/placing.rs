@@ -1,4 +1,4 @@
-//! Where copies go.
+//! Replica placement.
 
 use raft_types::commands::DrainBackend;
 use raft_types::records::DrainGoal;

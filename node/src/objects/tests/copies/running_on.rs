@@ -1,4 +1,4 @@
-//! Commits at `write_copies`, and what becomes of the attempts that they do not wait for.
+//! Commits at `write_copies`, and the attempts that are still running at that point.
 
 use super::*;
 use crate::testing::{Fate, TestBody, conditions, until};

@@ -1,4 +1,4 @@
-//! Replicas that refuse, break off or lie, and which of them are suspected for it.
+//! Replicas that fail, truncate or corrupt a read, and which of them are marked suspect.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Reads that outlast a move, their object or their bucket, and what they keep from being deleted.
+//! Reads that outlast a move or the deletion of their object or bucket, and the data that they protect.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Reads: from replica to replica at any byte, too late, and while everything around them dies.
+//! Reads: failover between replicas at any offset, slow reads, and concurrent deletion.
 
 mod failover;
 mod late;

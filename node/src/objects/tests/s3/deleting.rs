@@ -1,4 +1,4 @@
-//! Objects deleted, one by one and many at once.
+//! DeleteObject and DeleteObjects.
 
 use crate::objects::tests::s3::support::House;
 use crate::objects::tests::s3::support::ask::{Answer, Ask, BOB};

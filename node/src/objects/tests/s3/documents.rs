@@ -1,4 +1,4 @@
-//! The memory that documents take, and how long they may take it.
+//! Memory and time limits for XML request bodies.
 
 use std::pin::Pin;
 use std::sync::Arc;

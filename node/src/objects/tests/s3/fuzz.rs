@@ -1,4 +1,4 @@
-//! Anything at all, thrown at the front end: it answers, and nothing stays.
+//! Random requests: each gets a response and leaves nothing behind.
 
 use http::{HeaderName, HeaderValue, Method, Request};
 use http_body_util::Full;

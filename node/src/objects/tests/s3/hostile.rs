@@ -1,6 +1,6 @@
-//! Bad input, by the rows of the security regression table.
+//! Security regression tests with bad input.
 //!
-//! Every test asserts the answer and that nothing of the request stayed.
+//! Every test checks the response, and that the request left nothing behind.
 
 mod names;
 mod shapes;

@@ -1,4 +1,4 @@
-//! HTTP/2: the authority stands for the host, and no header of a connection is sent.
+//! HTTP/2: `:authority` replaces `Host`, and no connection-specific header is sent.
 
 use bytes::Bytes;
 use http::{Request, Response, Version};

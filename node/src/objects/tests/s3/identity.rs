@@ -1,4 +1,4 @@
-//! Who asks is decided on the snapshot after the barrier (H11).
+//! Credentials are checked against the snapshot after the read barrier.
 
 use api::port::Error;
 

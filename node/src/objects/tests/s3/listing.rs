@@ -1,4 +1,4 @@
-//! Listings, page by page, against the definition of a listing.
+//! Paginated listings, compared with a reference model.
 
 use std::collections::BTreeSet;
 

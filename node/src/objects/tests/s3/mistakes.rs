@@ -1,4 +1,4 @@
-//! Mistakes of ours: what a client is told, and what stands in the log.
+//! Internal errors: the response and the log.
 
 use api::s3::{Ending, ErrorCode};
 use http::StatusCode;

@@ -1,4 +1,4 @@
-//! What happens on a real HTTP/1.1 connection.
+//! Behavior on a real HTTP/1.1 connection.
 
 use api::s3::Ending;
 

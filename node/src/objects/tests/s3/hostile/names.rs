@@ -1,4 +1,4 @@
-//! Keys and buckets that have been mistaken for something else.
+//! Keys and bucket names that are easy to misinterpret.
 
 use super::{house, untouched};
 use crate::objects::tests::s3::support::House;

@@ -1,4 +1,4 @@
-//! Lengths, headers and documents that are not what they should be.
+//! Malformed lengths, headers and documents.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Requests that are not signed as they should be, and bodies that are not what was signed.
+//! Invalid signatures, and bodies that differ from what was signed.
 
 use http::{Method, Request};
 use http_body_util::Full;

@@ -1,4 +1,4 @@
-//! What is not built is never carried out as something less.
+//! A request for an unimplemented feature never runs as a simpler operation.
 
 use http::Method;
 

@@ -1,4 +1,4 @@
-//! What is logged while a test runs.
+//! Captures log output during a test.
 
 use std::cell::RefCell;
 use std::io::Write;

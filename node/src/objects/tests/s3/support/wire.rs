@@ -1,4 +1,4 @@
-//! The front end behind a real HTTP/1.1 connection, spoken to in bytes.
+//! A raw HTTP/1.1 connection to the front end.
 
 use std::time::Duration;
 

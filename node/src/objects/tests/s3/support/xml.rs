@@ -1,4 +1,4 @@
-//! The answers' XML, read by another reader than that under test.
+//! Parses response XML independently of the reader under test.
 
 use quick_xml::Reader;
 use quick_xml::events::Event;
