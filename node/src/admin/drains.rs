@@ -6,12 +6,12 @@ use raft::{Clock, SystemClock};
 use raft_machine::{Fault, ReadTables, queries};
 
 use super::service::{AdminService, fault};
-use crate::jobs::Job;
+use crate::jobs::JobId;
 
 impl AdminService {
     pub(super) async fn drains(&self) -> Result<Vec<Drain>, Error> {
-        let moving = self.held_by(&[Job::Replicate]).await?;
-        let ending = self.held_by(&[Job::Drain, Job::Collect]).await?;
+        let moving = self.held_by(&[JobId::Replicate]).await?;
+        let ending = self.held_by(&[JobId::Drain, JobId::Collect]).await?;
         self.ask(move |tables| drains(tables, &moving, &ending).map_err(fault))
             .await
     }
@@ -19,7 +19,7 @@ impl AdminService {
 
 /// `moving` lists what blocks moving replicas; `ending` lists what blocks removing an empty backend.
 fn drains(tables: &impl ReadTables, moving: &[Hold], ending: &[Hold]) -> Result<Vec<Drain>, Fault> {
-    let is_paused = queries::job(tables, Job::Replicate.name())?.paused;
+    let is_paused = queries::job(tables, JobId::Replicate.name())?.paused;
     let mut found = Vec::new();
     for (id, row) in queries::backends(tables)? {
         let Some(drain) = row.drain else { continue };

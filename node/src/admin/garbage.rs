@@ -10,14 +10,16 @@ use raft_types::NodeId;
 use raft_types::records::{BackendState, SweepPass};
 
 use super::service::{AdminService, ReceivedReport, fault, name_of};
-use crate::jobs::Job;
+use crate::jobs::JobId;
 
 /// Limit for counting pending reclaims: there is no counter, so each one costs a row read.
 const RELEASES_COUNTED: usize = 10_000;
 
 impl AdminService {
     pub(super) async fn garbage(&self) -> Result<Garbage, Error> {
-        let held = self.held_by(&[Job::Collect, Job::Release, Job::Sweep]).await?;
+        let held = self
+            .held_by(&[JobId::Collect, JobId::Release, JobId::Sweep])
+            .await?;
         let heard = self.heard().await?;
         self.ask(move |tables| {
             let releases = queries::release(tables, u64::MAX, RELEASES_COUNTED).map_err(fault)?;

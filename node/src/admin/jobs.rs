@@ -7,16 +7,16 @@ use raft_types::records::BackendState;
 use raft_types::{BackendId, Feature, NodeId, Outcome};
 
 use super::service::{AdminService, by_node, fault, name_of, no_outcome, require};
-use crate::jobs::Job;
+use crate::jobs::JobId;
 use crate::node_report::JobReport;
 
 impl AdminService {
     pub(super) async fn jobs(&self) -> Result<Vec<admin::Job>, Error> {
-        self.some_jobs(&Job::ALL).await
+        self.some_jobs(&JobId::ALL).await
     }
 
     /// The work that these jobs have deferred, each reason prefixed with the job name.
-    pub(super) async fn held_by(&self, jobs: &'static [Job]) -> Result<Vec<Hold>, Error> {
+    pub(super) async fn held_by(&self, jobs: &'static [JobId]) -> Result<Vec<Hold>, Error> {
         let mut all = Vec::new();
         for job in self.some_jobs(jobs).await? {
             let paused = job.paused.map(|why| Hold {
@@ -31,7 +31,7 @@ impl AdminService {
         Ok(all)
     }
 
-    async fn some_jobs(&self, jobs: &'static [Job]) -> Result<Vec<admin::Job>, Error> {
+    async fn some_jobs(&self, jobs: &'static [JobId]) -> Result<Vec<admin::Job>, Error> {
         let overview = self.overview().await?;
         let leader = overview.leader;
         let reports = if leader == self.agreement.node {
@@ -51,11 +51,11 @@ impl AdminService {
 
     pub(super) async fn control_job(&self, admin: &Admin, request: ControlJob) -> Result<(), Error> {
         let ControlJob { job: name, action } = request;
-        let job = Job::ALL
+        let job = JobId::ALL
             .into_iter()
             .find(|job| job.name() == name)
             .ok_or_else(|| {
-                let known = Job::ALL.map(Job::name).join(", ");
+                let known = JobId::ALL.map(JobId::name).join(", ");
                 Error::NotFound(format!("unknown job {name}; valid jobs are {known}"))
             })?;
         let record = self.ask(move |tables| {
@@ -93,7 +93,7 @@ impl AdminService {
 /// A forgotten pause fills backends or leaves blobs under-replicated, so `status` reports every paused job.
 pub(super) fn problems(tables: &impl ReadTables) -> Result<Vec<Problem>, Error> {
     let mut found = Vec::new();
-    for name in Job::ALL.map(Job::name) {
+    for name in JobId::ALL.map(JobId::name) {
         let record = queries::job(tables, name).map_err(fault)?;
         found.extend(record.paused.then(|| Problem {
             node: None,
@@ -105,7 +105,7 @@ pub(super) fn problems(tables: &impl ReadTables) -> Result<Vec<Problem>, Error> 
 
 fn describe(
     tables: &impl ReadTables,
-    job: Job,
+    job: JobId,
     leader: NodeId,
     reports: &[JobReport],
 ) -> Result<admin::Job, Error> {
@@ -133,7 +133,7 @@ fn describe(
         let row = row.transpose().map_err(fault)?.flatten();
         // After a removal or a cancelled drain no further pass runs, so the last report is stale.
         if row.as_ref().is_some_and(|row| {
-            row.state == BackendState::Removed || (job == Job::Drain && !row.is_to_be_removed())
+            row.state == BackendState::Removed || (job == JobId::Drain && !row.is_to_be_removed())
         }) {
             continue;
         }

@@ -9,7 +9,7 @@ use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::{BackendState, WorkKind};
 use tokio::task::JoinHandle;
 
-use crate::jobs::Job;
+use crate::jobs::JobId;
 use crate::keys::BucketKeys;
 use crate::metadata::Metadata;
 use crate::replicas::Backends;
@@ -97,7 +97,7 @@ fn set(metadata: &Metadata, backends: &Backends) -> Result<(), Fault> {
         waiting += counters.garbage;
     }
     metrics::gauge!(names::DRAIN_ACTIVE).set(draining);
-    for job in Job::ALL.map(Job::name) {
+    for job in JobId::ALL.map(JobId::name) {
         metrics::gauge!(names::JOB_PAUSED, "job" => job).set(u8::from(queries::job(&view, job)?.paused));
     }
     metrics::gauge!(names::BLOBS_LOST)

@@ -6,7 +6,7 @@ use raft_types::limits::{ABANDONED_BLOBS, CONFIRM_ROWS};
 use raft_types::{BackendId, BlobId, Command};
 use tokio::sync::watch;
 
-use super::{Job, JobError, Pass, Shared, collect};
+use super::{JobError, JobId, Pass, Shared, collect};
 
 impl Shared {
     /// Forgets copies and garbage in batches; ends early when the job is to stop. The walk keeps no cursor: what an
@@ -18,7 +18,7 @@ impl Shared {
         stopped: &watch::Receiver<bool>,
     ) -> Result<(), JobError> {
         let mut after = None;
-        while !*stopped.borrow() && self.may_run(Job::Drain) {
+        while !*stopped.borrow() && self.may_run(JobId::Drain) {
             let left = queries::backend_counters(&self.metadata.local(), backend)?;
             pass.set_remaining(left.replicas + left.garbage);
             let goes_on = if left.replicas > 0 {

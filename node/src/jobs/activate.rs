@@ -6,21 +6,24 @@ use raft_machine::queries;
 use raft_types::commands::ActivateBackend;
 use raft_types::records::BackendState;
 use raft_types::{BackendId, Command, Outcome, Rejection, SessionId};
-use tokio::sync::watch;
 
-use super::{JobError, Shared, next_turn};
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, Shared};
 
 /// How often the leader looks for a backend that waits.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
-    while next_turn(&mut stopped, INTERVAL).await {
-        if !shared.metadata.leads() {
-            continue;
-        }
-        if let Err(error) = shared.activate_identified().await {
-            error.report("activate");
-        }
+pub(super) struct ActivateBackends;
+
+impl Job for ActivateBackends {
+    const SCOPE: Scope = Scope::Leader("activate");
+
+    async fn wait(&mut self, _: &Shared) {
+        tokio::time::sleep(INTERVAL).await;
+    }
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        turn.shared.activate_identified().await
     }
 }
 

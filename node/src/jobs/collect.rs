@@ -5,14 +5,14 @@ use node_planner::{CollectPlan, Held, Horizon, Sighting, held_releases, plan_gar
 use raft_machine::queries;
 use raft_types::commands::{ConfirmDeleted, ExpireCompletions, GarbageRow, Release};
 use raft_types::keys::GarbageKey;
-use raft_types::records::{BackendState, GarbageRecord};
+use raft_types::records::{BackendRecord, BackendState, GarbageRecord};
 use raft_types::{BackendId, Command, Incarnation, Outcome, PhysicalKey, Rejection};
 use tokio::sync::watch;
 
 use super::deletion::delete_attempts;
-use super::per_backend::PerBackend;
+use super::runner::{Job, Scope, Turn};
 use super::stuck::{Halves, met_broken_row};
-use super::{Job, JobError, Pass, Shared, millis, now};
+use super::{JobError, JobId, Pass, Shared, millis, now};
 use crate::replicas::AttachedBackend;
 use crate::telemetry::names;
 
@@ -28,36 +28,40 @@ pub(super) enum Step {
     Idle,
 }
 
-pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
-    let mut backends = PerBackend::default();
-    while shared
-        .next_turn_of(&[Job::Collect, Job::Release], &mut stopped)
-        .await
-    {
-        if shared.may_run(Job::Release) && shared.may_go_by_clock(Job::Release, None) {
-            shared.release_due(&stopped).await;
-            shared.expire_due(&stopped).await;
+/// Reclaims the rows of unreferenced contents, and expires the results of completed uploads.
+pub(super) struct Reclaim;
+
+impl Job for Reclaim {
+    const SCOPE: Scope = Scope::Controlled(JobId::Release);
+
+    async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
+        if shared.may_go_by_clock(JobId::Release, None) {
+            shared.release_due(stopped).await;
+            shared.expire_due(stopped).await;
         }
-        if !shared.may_run(Job::Collect) {
-            continue;
-        }
-        for backend in shared.backends_where(Job::Collect, |row| {
-            row.state != BackendState::Removed && !row.is_abandoned()
-        }) {
-            if !shared.itself.board.take_turn(Job::Collect, backend) {
-                continue;
-            }
-            let (shared, stopped) = (shared.clone(), stopped.clone());
-            backends.start(backend, async move {
-                if shared.may_go_by_clock(Job::Collect, Some(backend))
-                    && let Some(attached) = shared.usable_for(Job::Collect, backend)
+        Ok(())
+    }
+}
+
+/// Deletes garbage from the backends.
+pub(super) struct Collect;
+
+impl Job for Collect {
+    const SCOPE: Scope = Scope::Controlled(JobId::Collect);
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        let holds_garbage = |row: &BackendRecord| row.state != BackendState::Removed && !row.is_abandoned();
+        for backend in turn.shared.backends_where(JobId::Collect, holds_garbage) {
+            turn.on_backend(JobId::Collect, backend, |shared, stopped| async move {
+                if shared.may_go_by_clock(JobId::Collect, Some(backend))
+                    && let Some(attached) = shared.usable_for(JobId::Collect, backend)
                 {
                     shared.collect_from(&attached, &stopped).await;
                 }
             });
         }
+        Ok(())
     }
-    backends.finish().await;
 }
 
 impl Shared {
@@ -78,8 +82,8 @@ impl Shared {
 
     /// Every release that is due, in steps; ends early when the node stops.
     pub(super) async fn release_due(&self, stopped: &watch::Receiver<bool>) {
-        let pass = self.begin_pass(Job::Release, None);
-        while !*stopped.borrow() && self.may_run(Job::Release) {
+        let pass = self.begin_pass(JobId::Release, None);
+        while !*stopped.borrow() && self.may_run(JobId::Release) {
             match self.release_one(&pass).await {
                 Ok(Step::Done) => pass.advance(1, 0),
                 Ok(Step::Idle) => return,
@@ -130,8 +134,8 @@ impl Shared {
     /// backend fails as a whole.
     pub(super) async fn collect_from(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
         let mut after = None;
-        let pass = self.begin_pass(Job::Collect, Some(attached.id));
-        while !*stopped.borrow() && self.may_run(Job::Collect) {
+        let pass = self.begin_pass(JobId::Collect, Some(attached.id));
+        while !*stopped.borrow() && self.may_run(JobId::Collect) {
             match self.collect_batch(attached, after, &pass).await {
                 Ok(Some(last)) => after = Some(last),
                 Ok(None) => return,

@@ -1,24 +1,19 @@
 //! Job control state that survives leader changes: pauses, run requests and cursors.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use raft_machine::queries;
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::records::{BackendRecord, JobRecord};
 use raft_types::{BackendId, Command, Feature, Outcome, Rejection};
-use tokio::sync::watch;
 
-use super::{JobError, Pass, Shared, next_turn};
+use super::{JobError, Pass, Shared};
 use crate::replicas::AttachedBackend;
-
-/// How soon a job that waits for its turn notices a request to run: one lookup each time.
-const LOOK_FOR_REQUESTS: Duration = Duration::from_millis(250);
 
 /// A job that operators see and steer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Job {
+pub(crate) enum JobId {
     /// Deletes the attempts in `garbage`.
     Collect,
     /// Reclaims the rows of unreferenced contents.
@@ -33,7 +28,7 @@ pub(crate) enum Job {
     Drain,
 }
 
-impl Job {
+impl JobId {
     pub(crate) const ALL: [Self; 6] = [
         Self::Collect,
         Self::Release,
@@ -66,7 +61,7 @@ impl Job {
 
 impl Shared {
     /// Whether this node leads, the job is not paused, and no rebuild waits to be accepted. Asked before every batch.
-    pub(super) fn may_run(&self, job: Job) -> bool {
+    pub(super) fn may_run(&self, job: JobId) -> bool {
         if !self.metadata.leads() {
             return false;
         }
@@ -82,31 +77,19 @@ impl Shared {
         record.is_ok_and(|record| !record.paused)
     }
 
-    pub(super) fn job_record(&self, job: Job) -> Result<JobRecord, JobError> {
+    pub(super) fn job_record(&self, job: JobId) -> Result<JobRecord, JobError> {
         Ok(queries::job(&self.metadata.local(), job.name())?)
     }
 
     /// Whether an operator has asked the job to run since this was called last.
-    pub(super) fn take_run_request(&self, job: Job) -> bool {
+    pub(super) fn take_run_request(&self, job: JobId) -> bool {
         // A row that cannot be read is reported by `may_run`.
         self.job_record(job)
             .is_ok_and(|record| self.itself.board.follow_runs(job, record.runs_requested))
     }
 
-    /// Waits for the next turn, or until one of `jobs` is asked to run; `false` once they are to stop.
-    pub(super) async fn next_turn_of(&self, jobs: &[Job], stopped: &mut watch::Receiver<bool>) -> bool {
-        let mut left = self.times.tick;
-        while next_turn(stopped, left.min(LOOK_FOR_REQUESTS)).await {
-            left = left.saturating_sub(LOOK_FOR_REQUESTS);
-            if jobs.iter().any(|job| self.take_run_request(*job)) || left.is_zero() {
-                return true;
-            }
-        }
-        false
-    }
-
     /// Moves a job's cursor; `false` where another leader has. Keeps nothing while the feature level has no cursors.
-    pub(super) async fn save_cursor(&self, job: Job, from: Bytes, to: Bytes) -> Result<bool, JobError> {
+    pub(super) async fn save_cursor(&self, job: JobId, from: Bytes, to: Bytes) -> Result<bool, JobError> {
         if !queries::has_feature(&self.metadata.local(), Feature::JobControl)? {
             return Ok(true);
         }
@@ -115,7 +98,7 @@ impl Shared {
     }
 
     /// Pauses a job until an operator resumes it.
-    pub(super) async fn pause(&self, job: Job, reason: &str) -> Result<(), JobError> {
+    pub(super) async fn pause(&self, job: JobId, reason: &str) -> Result<(), JobError> {
         if !queries::has_feature(&self.metadata.local(), Feature::JobControl)? {
             return Err(JobError::LevelTooLow(Feature::JobControl));
         }
@@ -137,12 +120,12 @@ impl Shared {
         }
     }
 
-    pub(super) fn begin_pass(&self, job: Job, backend: Option<BackendId>) -> Pass {
+    pub(super) fn begin_pass(&self, job: JobId, backend: Option<BackendId>) -> Pass {
         self.itself.board.begin(job, backend)
     }
 
     /// Whether a job may rely on this node's clock. If not, the job status shows the reason.
-    pub(super) fn may_go_by_clock(&self, job: Job, backend: Option<BackendId>) -> bool {
+    pub(super) fn may_go_by_clock(&self, job: JobId, backend: Option<BackendId>) -> bool {
         let tells_time = self.metadata.tells_time();
         if !tells_time {
             self.begin_pass(job, backend)
@@ -152,7 +135,7 @@ impl Shared {
     }
 
     /// The backend, if a job may send it requests. Where not, that is shown.
-    pub(super) fn usable_for(&self, job: Job, backend: BackendId) -> Option<Arc<AttachedBackend>> {
+    pub(super) fn usable_for(&self, job: JobId, backend: BackendId) -> Option<Arc<AttachedBackend>> {
         let attached = self
             .backends
             .get(backend)
@@ -165,7 +148,11 @@ impl Shared {
     }
 
     /// The backends whose rows are `wanted`; none where they cannot be read, which is reported.
-    pub(super) fn backends_where(&self, job: Job, wanted: impl Fn(&BackendRecord) -> bool) -> Vec<BackendId> {
+    pub(super) fn backends_where(
+        &self,
+        job: JobId,
+        wanted: impl Fn(&BackendRecord) -> bool,
+    ) -> Vec<BackendId> {
         let rows = queries::backends(&self.metadata.local()).unwrap_or_else(|fault| {
             JobError::from(fault).report(job.name());
             Vec::new()

@@ -4,37 +4,33 @@ use raft::ExecuteError;
 use raft_types::commands::GiveUpAttempts;
 use raft_types::limits::ATTEMPTS;
 use raft_types::{BlobAttempt, Command, Outcome};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
-use super::{JobError, Shared, next_turn};
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, Shared};
 use crate::replicas::Discarded;
 
-pub(super) async fn run(
-    shared: Shared,
-    mut discards: mpsc::Receiver<Discarded>,
-    mut stopped: watch::Receiver<bool>,
-) {
-    let mut batch = Vec::new();
-    loop {
-        if batch.is_empty() {
-            let received = tokio::select! {
-                _ = stopped.changed() => return,
-                received = discards.recv_many(&mut batch, ATTEMPTS) => received,
-            };
-            if received == 0 {
-                return;
-            }
+pub(super) struct Discard {
+    pub(super) queue: mpsc::Receiver<Discarded>,
+    /// Kept until it is handed over. The sweep finds what this node never hands over.
+    pub(super) batch: Vec<Discarded>,
+}
+
+impl Job for Discard {
+    const SCOPE: Scope = Scope::EveryNode("discard");
+
+    async fn wait(&mut self, shared: &Shared) {
+        if !self.batch.is_empty() {
+            tokio::time::sleep(shared.times.tick).await;
+        } else if self.queue.recv_many(&mut self.batch, ATTEMPTS).await == 0 {
+            std::future::pending::<()>().await;
         }
-        match shared.give_up(&batch).await {
-            Ok(()) => batch.clear(),
-            Err(error) => {
-                error.report("discard");
-                // Kept for the next turn; what the node does not get to hand over, the sweep finds.
-                if !next_turn(&mut stopped, shared.times.tick).await {
-                    return;
-                }
-            }
-        }
+    }
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        turn.shared.give_up(&self.batch).await?;
+        self.batch.clear();
+        Ok(())
     }
 }
 

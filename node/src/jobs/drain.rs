@@ -9,29 +9,28 @@ use raft_types::records::{BackendRecord, BackendState, DrainGoal, SweepPass};
 use raft_types::{BackendId, Command};
 use tokio::sync::watch;
 
-use super::per_backend::PerBackend;
+use super::runner::{Job, Scope, Turn};
 use super::sweep::Swept;
-use super::{Job, JobError, Pass, Shared};
+use super::{JobError, JobId, Pass, Shared};
 use crate::replicas::AttachedBackend;
 
-pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
-    let mut backends = PerBackend::default();
-    while shared.next_turn_of(&[Job::Drain], &mut stopped).await {
-        if let Err(error) = shared.let_go_of_backends() {
-            error.report(Job::Drain.name());
+pub(super) struct Drain;
+
+impl Job for Drain {
+    const SCOPE: Scope = Scope::Controlled(JobId::Drain);
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        for backend in turn.shared.due_for_removal() {
+            turn.on_backend(JobId::Drain, backend, |shared, stopped| async move {
+                shared.finish_drain(backend, &stopped).await;
+            });
         }
-        for backend in shared.due_for_removal() {
-            if !shared.itself.board.take_turn(Job::Drain, backend) {
-                continue;
-            }
-            let (shared, stopped) = (shared.clone(), stopped.clone());
-            backends.start(
-                backend,
-                async move { shared.finish_drain(backend, &stopped).await },
-            );
-        }
+        turn.shared.let_go_of_backends()
     }
-    backends.finish().await;
+
+    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        turn.shared.let_go_of_backends()
+    }
 }
 
 impl Shared {
@@ -54,15 +53,12 @@ impl Shared {
 
     /// The backends that this node is to remove as soon as it can.
     pub(super) fn due_for_removal(&self) -> Vec<BackendId> {
-        if !self.may_run(Job::Drain) {
-            return Vec::new();
-        }
-        self.backends_where(Job::Drain, BackendRecord::is_to_be_removed)
+        self.backends_where(JobId::Drain, BackendRecord::is_to_be_removed)
     }
 
     /// Removes a backend, or shows what stands in the way.
     pub(super) async fn finish_drain(&self, backend: BackendId, stopped: &watch::Receiver<bool>) {
-        let pass = self.begin_pass(Job::Drain, Some(backend));
+        let pass = self.begin_pass(JobId::Drain, Some(backend));
         if let Err(error) = self.try_removal(backend, &pass, stopped).await {
             pass.fail(&error);
         }

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use raft_machine::queries;
 use raft_types::commands::SealSession;
 use raft_types::{Command, Outcome, Rejection, SessionId};
-use tokio::sync::watch;
 
-use super::{JobError, Shared, next_turn};
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, Shared};
 
 /// Since when this node leads, and in which term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,13 +32,17 @@ impl LeaderTenure {
     }
 }
 
-pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
-    let mut reign = None;
-    while next_turn(&mut stopped, shared.times.tick).await {
-        reign = LeaderTenure::next(reign, shared.metadata.leading_term(), Instant::now());
-        let Some(reign) = reign else { continue };
-        if let Err(error) = shared.seal_silent(reign, Instant::now()).await {
-            error.report("seal_silent");
+#[derive(Default)]
+pub(super) struct FenceSilent(Option<LeaderTenure>);
+
+impl Job for FenceSilent {
+    const SCOPE: Scope = Scope::Leader("seal_silent");
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        self.0 = LeaderTenure::next(self.0, turn.shared.metadata.leading_term(), Instant::now());
+        match self.0 {
+            Some(tenure) => turn.shared.seal_silent(tenure, Instant::now()).await,
+            None => Ok(()),
         }
     }
 }

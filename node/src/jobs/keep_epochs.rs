@@ -1,18 +1,18 @@
 //! Closes and fences this session's epochs when they are used up.
 
-use tokio::sync::watch;
-
+use super::runner::{Job, Scope, Turn};
 use super::{JobError, Shared};
 
-pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
-    while !*stopped.borrow() {
-        tokio::select! {
-            _ = stopped.changed() => return,
-            () = shared.epochs.changed() => {}
-            () = tokio::time::sleep(shared.times.tick) => {}
-        }
-        if let Err(error) = shared.epochs.advance().await {
-            JobError::from(error).report("epochs");
-        }
+pub(super) struct KeepEpochs;
+
+impl Job for KeepEpochs {
+    const SCOPE: Scope = Scope::EveryNode("epochs");
+
+    async fn wait(&mut self, shared: &Shared) {
+        let _ = tokio::time::timeout(shared.times.tick, shared.epochs.changed()).await;
+    }
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        Ok(turn.shared.epochs.advance().await?)
     }
 }

@@ -4,7 +4,8 @@ use raft::OpenSessionError;
 use raft_machine::queries;
 use tokio::sync::watch;
 
-use super::{JobError, Shared, next_turn};
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, Shared};
 use crate::lifecycle::Failure;
 
 /// Why this process cannot go on with another session.
@@ -32,30 +33,30 @@ impl From<SessionLost> for Failure {
     }
 }
 
-/// Runs until it is told to stop or no session can be opened, which it reports to `lost`.
-pub(super) async fn run(
-    shared: Shared,
-    lost: watch::Sender<Option<Failure>>,
-    mut stopped: watch::Receiver<bool>,
-) {
-    loop {
-        let session = shared.metadata.session();
-        tokio::select! {
-            _ = stopped.changed() => return,
-            () = session.sealed() => {}
+/// Reports to its channel when no session can be opened, and then does nothing more.
+pub(super) struct KeepSession(pub(super) watch::Sender<Option<Failure>>);
+
+impl Job for KeepSession {
+    const SCOPE: Scope = Scope::EveryNode("session");
+
+    async fn wait(&mut self, shared: &Shared) {
+        if self.0.borrow().is_some() {
+            return std::future::pending().await;
         }
-        tracing::warn!(session = %session.id(), "this node's session was fenced; opening a new one");
-        if let Err(cause) = shared.open_another_session(&mut stopped).await {
+        shared.metadata.session().sealed().await;
+    }
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        let session = turn.shared.metadata.session().id();
+        tracing::warn!(%session, "this node's session was fenced; opening a new one");
+        if let Err(cause) = turn.shared.open_another_session(&mut turn.stopped).await {
             tracing::error!(
                 error = &cause as &dyn std::error::Error,
                 "failed to open a new session; the node has no session"
             );
-            lost.send_replace(Some(cause.into()));
-            return;
+            self.0.send_replace(Some(cause.into()));
         }
-        if *stopped.borrow() {
-            return;
-        }
+        Ok(())
     }
 }
 
@@ -80,7 +81,10 @@ impl Shared {
                 }
                 Err(error) => return Err(SessionLost::Refused(error)),
             }
-            if !next_turn(stopped, self.times.tick).await {
+            if tokio::time::timeout(self.times.tick, stopped.wait_for(|stopped| *stopped))
+                .await
+                .is_ok()
+            {
                 return Ok(());
             }
         }

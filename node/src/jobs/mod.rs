@@ -1,6 +1,6 @@
 //! Background jobs: garbage collection, reclamation, sweeps, repair, epoch and session upkeep, and node reports.
 //!
-//! This module contains the loops and executors; `node-planner` decides what is due. A job may delete data only if a
+//! Each job implements `runner::Job` and is registered in [`Jobs::start`]; `node-planner` decides what is due. A job may delete data only if a
 //! row or a fenced epoch permits it.
 //!
 //! Each job is a reconciler: it reads a view, performs due work in bounded steps, records the result with a command,
@@ -23,6 +23,7 @@ mod per_backend;
 mod prove_keys;
 mod repair;
 mod report;
+mod runner;
 mod skip_unreachable;
 mod status_registry;
 #[cfg(test)]
@@ -35,7 +36,7 @@ mod sweep_range;
 mod tests;
 mod watch_backends;
 
-pub(crate) use control::Job;
+pub(crate) use control::JobId;
 pub(crate) use status_registry::JobStatusRegistry;
 #[cfg(test)]
 pub(crate) use steps::Steps;
@@ -189,50 +190,54 @@ struct Shared {
     stuck: Arc<Stuck>,
 }
 
-impl Jobs {
-    pub(crate) fn start(parts: JobParts) -> Self {
-        let JobParts {
-            metadata,
-            backends,
-            epochs,
-            keys,
-            itself,
-            cluster,
-            incarnation,
-            discards,
-            suspicions,
-            times,
-        } = parts;
-        let shared = Shared {
-            metadata,
-            backends,
-            epochs,
-            keys,
-            itself,
-            cluster,
-            incarnation,
-            times,
+impl Shared {
+    /// Splits the parts into what all jobs share and the queues that belong to one job each.
+    fn new(parts: JobParts) -> (Self, mpsc::Receiver<Discarded>, mpsc::Receiver<Suspicion>) {
+        let shared = Self {
+            metadata: parts.metadata,
+            backends: parts.backends,
+            epochs: parts.epochs,
+            keys: parts.keys,
+            itself: parts.itself,
+            cluster: parts.cluster,
+            incarnation: parts.incarnation,
+            times: parts.times,
             ages: Arc::default(),
             stuck: Arc::default(),
         };
+        (shared, parts.discards, parts.suspicions)
+    }
+}
+
+impl Jobs {
+    pub(crate) fn start(parts: JobParts) -> Self {
+        let (shared, discards, suspicions) = Shared::new(parts);
         let (lost, session_lost) = watch::channel(None);
         let (stop, stopped) = watch::channel(false);
-        let mut tasks = JoinSet::new();
-        tasks.spawn(collect::run(shared.clone(), stopped.clone()));
-        tasks.spawn(sweep::run(shared.clone(), stopped.clone()));
-        tasks.spawn(drain::run(shared.clone(), stopped.clone()));
-        tasks.spawn(keep_epochs::run(shared.clone(), stopped.clone()));
-        tasks.spawn(discard::run(shared.clone(), discards, stopped.clone()));
-        tasks.spawn(keep_keyring::run(shared.clone(), stopped.clone()));
-        tasks.spawn(repair::run(shared.clone(), stopped.clone()));
-        tasks.spawn(report::run(shared.clone(), stopped.clone()));
-        tasks.spawn(watch_backends::run(shared.clone(), stopped.clone()));
-        tasks.spawn(activate::run(shared.clone(), stopped.clone()));
-        tasks.spawn(fence_silent::run(shared.clone(), stopped.clone()));
-        tasks.spawn(prove_keys::run(shared.clone(), stopped.clone()));
-        tasks.spawn(skip_unreachable::run(shared.clone(), stopped.clone()));
-        tasks.spawn(keep_session::run(shared.clone(), lost, stopped.clone()));
-        tasks.spawn(suspect::run(shared, suspicions, stopped));
+        let (mut tasks, claims) = (JoinSet::new(), repair::Claims::default());
+        macro_rules! register {
+            ($($job:expr,)+) => { $(tasks.spawn(runner::run($job, shared.clone(), stopped.clone()));)+ };
+        }
+        register! {
+            activate::ActivateBackends,
+            collect::Collect,
+            collect::Reclaim,
+            discard::Discard { queue: discards, batch: Vec::new() },
+            drain::Drain,
+            fence_silent::FenceSilent::default(),
+            keep_epochs::KeepEpochs,
+            keep_keyring::KeepKeyring,
+            keep_session::KeepSession(lost),
+            prove_keys::ProveKeys::default(),
+            repair::Repair::new(&shared, &claims, &stopped),
+            repair::Walk::new(&shared, &claims, &stopped),
+            report::SendReports::default(),
+            skip_unreachable::SkipUnreachable::default(),
+            suspect::MarkSuspects { queue: suspicions, next: None },
+            sweep::Sweep::new(&shared),
+            watch_backends::FollowHints::default(),
+            watch_backends::ProbeBackends::default(),
+        }
         Self {
             tasks,
             stop,
@@ -260,15 +265,6 @@ impl Jobs {
             tracing::warn!("a job did not finish its current step before the shutdown timeout; aborting it");
         }
     }
-}
-
-/// Waits for the next turn of a job; `false` once it is to stop.
-async fn next_turn(stopped: &mut watch::Receiver<bool>, tick: Duration) -> bool {
-    if *stopped.borrow() {
-        return false;
-    }
-    // A closed channel means that the owner of the jobs is gone.
-    tokio::time::timeout(tick, stopped.changed()).await.is_err()
 }
 
 /// Wall clock of this node.

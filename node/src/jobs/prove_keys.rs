@@ -2,19 +2,28 @@
 
 use std::time::Duration;
 
-use tokio::sync::watch;
-
-use super::{JobError, Shared, next_turn};
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, Shared};
+use crate::keys::Proved;
 
 /// How often: the first upload into a bucket waits for it on every node.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
-    let mut seen = None;
-    while next_turn(&mut stopped, INTERVAL).await {
-        match shared.keys.prove_pending(seen).await {
-            Ok(revision) => seen = Some(revision),
-            Err(error) => JobError::from(error).report("prove"),
-        }
+#[derive(Default)]
+pub(super) struct ProveKeys {
+    /// The revision of the keys that was handled last.
+    seen: Option<Proved>,
+}
+
+impl Job for ProveKeys {
+    const SCOPE: Scope = Scope::EveryNode("prove");
+
+    async fn wait(&mut self, _: &Shared) {
+        tokio::time::sleep(INTERVAL).await;
+    }
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        self.seen = Some(turn.shared.keys.prove_pending(self.seen).await?);
+        Ok(())
     }
 }

@@ -2,31 +2,36 @@
 
 use std::time::Duration;
 
-use tokio::sync::watch;
-
-use super::{Shared, next_turn};
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, Shared};
 use crate::node_report::NodeReport;
 
 /// How often. Deletions wait for it, and a backend that is being attached.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
-    let interval = INTERVAL.min(shared.times.tick);
-    let mut told = None;
-    while next_turn(&mut stopped, interval).await {
+#[derive(Default)]
+pub(super) struct SendReports {
+    logged: Option<raft::ReportError>,
+}
+
+impl Job for SendReports {
+    const SCOPE: Scope = Scope::EveryNode("report");
+
+    async fn wait(&mut self, shared: &Shared) {
+        tokio::time::sleep(INTERVAL.min(shared.times.tick)).await;
+    }
+
+    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         if !shared.metadata.leads() {
             shared.itself.board.clear();
         }
-        let report = shared.own_report();
-        match shared.metadata.report(&report).await {
-            Ok(()) => told = None,
-            // Log once per cause, because every node fails to report while there is no leader.
-            Err(error) if told.as_ref() == Some(&error) => {}
-            Err(error) => {
-                tracing::info!(%error, "failed to send the node report to the leader");
-                told = Some(error);
-            }
+        let failure = shared.metadata.report(&shared.own_report()).await.err();
+        // Log once per cause, because every node fails to report while there is no leader.
+        if let Some(error) = failure.as_ref().filter(|_| failure != self.logged) {
+            tracing::info!(%error, "failed to send the node report to the leader");
         }
+        self.logged = failure;
+        Ok(())
     }
 }
 

@@ -10,30 +10,39 @@ use raft_types::commands::ActivateKey;
 use raft_types::keys::Table;
 use raft_types::records::KeyState;
 use raft_types::{Command, Outcome, SessionId};
-use tokio::sync::watch;
 
-use super::{JobError, Shared, next_turn};
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, Shared};
 
 /// How often the leader looks for a key that waits: an upload waits with it.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// A session that has not reported for so long is away. Reports come twice a second.
 const SILENT_AFTER: Duration = Duration::from_millis(2500);
 
-pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
-    // Reports are made to whoever leads: a new leader has heard of nobody yet.
-    let mut leads_since = None;
-    while next_turn(&mut stopped, INTERVAL).await {
-        if !shared.metadata.leads() {
-            leads_since = None;
-            continue;
+#[derive(Default)]
+pub(super) struct SkipUnreachable {
+    /// Nodes report to the current leader only, so a new leader must wait before it takes any for unreachable.
+    leads_since: Option<Instant>,
+}
+
+impl Job for SkipUnreachable {
+    const SCOPE: Scope = Scope::Leader("excuse");
+
+    async fn wait(&mut self, _: &Shared) {
+        tokio::time::sleep(INTERVAL).await;
+    }
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        if self.leads_since.get_or_insert_with(Instant::now).elapsed() < SILENT_AFTER {
+            return Ok(());
         }
-        if leads_since.get_or_insert_with(Instant::now).elapsed() < SILENT_AFTER {
-            continue;
-        }
-        let heard = shared.metadata.heard_within(SILENT_AFTER);
-        if let Err(error) = shared.activate_without_silent(&heard).await {
-            error.report("excuse");
-        }
+        let heard = turn.shared.metadata.heard_within(SILENT_AFTER);
+        turn.shared.activate_without_silent(&heard).await
+    }
+
+    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+        self.leads_since = None;
+        Ok(())
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use raft_types::BackendId;
 
-use super::{Job, JobError, now};
+use super::{JobError, JobId, now};
 use crate::lifecycle::chain;
 use crate::node_report::JobReport;
 
@@ -21,14 +21,14 @@ const REASONS: usize = 8;
 /// provider that rejects deletes does not open the circuit breaker, and bills every try.
 const LONGEST_REST: u32 = 31;
 
-type Lane = (Job, Option<BackendId>);
+type Lane = (JobId, Option<BackendId>);
 
 /// The status of every job, by backend where it works on each for itself.
 #[derive(Debug, Default)]
 pub(crate) struct JobStatusRegistry {
     lanes: Mutex<BTreeMap<Lane, Status>>,
     /// How many of each job's requests to run this process has followed.
-    runs: Mutex<BTreeMap<Job, u64>>,
+    runs: Mutex<BTreeMap<JobId, u64>>,
 }
 
 #[derive(Debug, Default)]
@@ -77,7 +77,7 @@ pub(super) struct Pass {
 }
 
 impl JobStatusRegistry {
-    pub(super) fn begin(self: &Arc<Self>, job: Job, backend: Option<BackendId>) -> Pass {
+    pub(super) fn begin(self: &Arc<Self>, job: JobId, backend: Option<BackendId>) -> Pass {
         let lane = (job, backend);
         let mut lanes = self.lanes.lock();
         let status = lanes.entry(lane).or_default();
@@ -93,7 +93,7 @@ impl JobStatusRegistry {
     }
 
     /// Whether `requested` exceeds the number of run requests handled so far. If so, resets the job's backoff.
-    pub(super) fn follow_runs(&self, job: Job, requested: u64) -> bool {
+    pub(super) fn follow_runs(&self, job: JobId, requested: u64) -> bool {
         if self.runs.lock().insert(job, requested).unwrap_or(0) >= requested {
             return false;
         }
@@ -104,7 +104,7 @@ impl JobStatusRegistry {
     }
 
     /// Counts a turn of a job on a backend; `false` where it is left out after failures.
-    pub(super) fn take_turn(&self, job: Job, backend: BackendId) -> bool {
+    pub(super) fn take_turn(&self, job: JobId, backend: BackendId) -> bool {
         let mut lanes = self.lanes.lock();
         let status = lanes.entry((job, Some(backend))).or_default();
         let is_due = status.rest == 0;
@@ -189,21 +189,21 @@ mod tests {
     fn failures_double_the_rest_until_a_success_or_a_request_to_run() {
         let (board, backend) = (Arc::new(JobStatusRegistry::default()), BackendId(1));
         let error = JobError::LevelTooLow(raft_types::Feature::Drains);
-        let fail = || board.begin(Job::Sweep, Some(backend)).fail(&error);
+        let fail = || board.begin(JobId::Sweep, Some(backend)).fail(&error);
         let rest = || {
             (0..100)
-                .take_while(|_| !board.take_turn(Job::Sweep, backend))
+                .take_while(|_| !board.take_turn(JobId::Sweep, backend))
                 .count()
         };
         for expected in [0, 1, 3, 7, 15, 31, 31] {
             fail();
-            assert!(board.take_turn(Job::Sweep, BackendId(2)));
+            assert!(board.take_turn(JobId::Sweep, BackendId(2)));
             assert_eq!(rest(), expected);
         }
         fail();
-        assert!(board.follow_runs(Job::Sweep, 1));
+        assert!(board.follow_runs(JobId::Sweep, 1));
         assert_eq!(rest(), 0);
-        drop(board.begin(Job::Sweep, Some(backend)));
+        drop(board.begin(JobId::Sweep, Some(backend)));
         fail();
         assert_eq!(rest(), 0);
     }
@@ -215,9 +215,9 @@ mod tests {
             let report = board.reports().remove(0);
             (report.running, report.held["full"])
         };
-        let earlier = board.begin(Job::Repair, None);
+        let earlier = board.begin(JobId::Repair, None);
         earlier.hold("full", 3);
-        board.begin(Job::Repair, None).hold("full", 2);
+        board.begin(JobId::Repair, None).hold("full", 2);
         assert_eq!(shown(), (true, 2));
         drop(earlier);
         assert_eq!(shown(), (false, 2));
@@ -227,13 +227,13 @@ mod tests {
     fn reasons_are_bounded_and_stay_until_a_whole_pass_has_not_met_them() {
         let board = Arc::new(JobStatusRegistry::default());
         let held = || board.reports().remove(0).held;
-        let pass = board.begin(Job::Repair, None);
+        let pass = board.begin(JobId::Repair, None);
         for reason in (0..100).chain([0]) {
             pass.hold(reason, 2);
         }
         assert_eq!((held().len(), held()["0"]), (REASONS, 4));
         drop(pass);
-        let pass = board.begin(Job::Repair, None);
+        let pass = board.begin(JobId::Repair, None);
         assert_eq!(held().len(), REASONS);
         drop(pass);
         assert_eq!(held(), BTreeMap::new());

@@ -1,13 +1,12 @@
 //! Runs the jobs one step at a time, for tests.
 
-use std::sync::Arc;
-
 use node_planner::SealedEpochs;
 use raft_types::limits::ATTEMPTS;
 use tokio::sync::{mpsc, watch};
 
 use super::repair::{Claims, Repair, Walk};
-use super::{Job, JobError, JobParts, JobTimes, Shared};
+use super::runner::Job as _;
+use super::{JobError, JobId, JobParts, JobTimes, Shared};
 use crate::node_report::JobReport;
 use crate::replicas::{Discarded, Suspicion};
 
@@ -24,30 +23,7 @@ pub(crate) struct Steps {
 
 impl Steps {
     pub(crate) fn new(parts: JobParts) -> Self {
-        let JobParts {
-            metadata,
-            backends,
-            epochs,
-            keys,
-            itself,
-            cluster,
-            incarnation,
-            discards,
-            suspicions,
-            times,
-        } = parts;
-        let shared = Shared {
-            metadata,
-            backends,
-            epochs,
-            keys,
-            itself,
-            cluster,
-            incarnation,
-            times,
-            ages: Arc::default(),
-            stuck: Arc::default(),
-        };
+        let (shared, discards, suspicions) = Shared::new(parts);
         let (stop, running) = watch::channel(false);
         Self {
             shared,
@@ -112,7 +88,8 @@ impl Steps {
         self.advance().await.unwrap();
         // Where it fails, the removal waits.
         let _ = self.shared.keys.keep_keyring().await;
-        for backend in self.shared.due_for_removal() {
+        let due = self.shared.due_for_removal().into_iter();
+        for backend in due.filter(|_| self.shared.may_run(JobId::Drain)) {
             self.shared.finish_drain(backend, &self.running).await;
         }
         self.shared.let_go_of_backends().unwrap();
@@ -121,19 +98,19 @@ impl Steps {
     /// One pass over the work rows, by a job that remembers no earlier one.
     pub(crate) async fn repair(&self) {
         let mut repair = Repair::new(&self.shared, &Claims::default(), &self.running);
-        repair.turn().await.unwrap();
+        repair.turn(false).await.unwrap();
         repair.finish().await;
     }
 
     /// One pass of the walk over the blobs, from its cursor, by a job that remembers no earlier one.
     pub(crate) async fn replicate(&self) {
         let mut walk = Walk::new(&self.shared, &Claims::default(), &self.running);
-        walk.turn().await.unwrap();
+        walk.turn(false).await.unwrap();
         walk.finish().await;
     }
 
     /// What operators are shown of a job that has run.
-    pub(crate) fn shown(&self, job: Job) -> JobReport {
+    pub(crate) fn shown(&self, job: JobId) -> JobReport {
         let mut reports = self.shared.itself.board.reports().into_iter();
         reports.find(|report| report.job == job.name()).unwrap()
     }

@@ -3,27 +3,32 @@
 use node_backend::identity::Verdict;
 use raft_types::commands::MarkSuspect;
 use raft_types::{Command, Outcome};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
+use super::runner::{Job, Scope, Turn};
 use super::{JobError, Shared};
 use crate::replicas::Suspicion;
 
-pub(super) async fn run(
-    shared: Shared,
-    mut suspicions: mpsc::Receiver<Suspicion>,
-    mut stopped: watch::Receiver<bool>,
-) {
-    loop {
-        let suspicion = tokio::select! {
-            _ = stopped.changed() => return,
-            received = suspicions.recv() => match received {
-                Some(suspicion) => suspicion,
-                None => return,
-            },
-        };
-        // A report that is lost is made again by the next read of the replica.
-        if let Err(error) = shared.report(suspicion).await {
-            error.report("suspect");
+pub(super) struct MarkSuspects {
+    pub(super) queue: mpsc::Receiver<Suspicion>,
+    pub(super) next: Option<Suspicion>,
+}
+
+impl Job for MarkSuspects {
+    const SCOPE: Scope = Scope::EveryNode("suspect");
+
+    async fn wait(&mut self, _: &Shared) {
+        self.next = self.queue.recv().await;
+        if self.next.is_none() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        // Not retried: the next read of the replica reports it again.
+        match self.next.take() {
+            Some(suspicion) => turn.shared.report(suspicion).await,
+            None => Ok(()),
         }
     }
 }

@@ -11,8 +11,9 @@ use raft_types::{AttemptAddress, BackendId, Command, EpochId, Incarnation, Outco
 use tokio::sync::watch;
 
 use super::per_backend::PerBackend;
+use super::runner::{Job, Scope, Turn};
 use super::sweep_range::SweepRange;
-use super::{Job, JobError, Shared, millis, now};
+use super::{JobError, JobId, Shared, millis, now};
 use crate::replicas::AttachedBackend;
 
 /// Sweeps that are carried out on one view.
@@ -31,59 +32,70 @@ pub(super) enum Swept {
     Stopped,
 }
 
-pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
-    let mut backends = PerBackend::default();
-    // Apart from those: listing a whole backend may take hours.
-    let mut thorough = PerBackend::default();
-    // Requests from before this process or its lead are not followed, or every election would list everything.
-    let requests = || {
-        shared
-            .job_record(Job::Sweep)
-            .ok()
-            .map(|record| record.runs_requested)
-    };
-    let mut seen = requests();
-    while shared.next_turn_of(&[Job::Sweep], &mut stopped).await {
-        let before = std::mem::replace(&mut seen, requests());
-        let is_requested = before.is_some() && seen > before;
-        if !shared.may_run(Job::Sweep) {
-            continue;
-        }
-        let sealed = match SealedEpochs::read(&shared.metadata.local()) {
-            Ok(sealed) => Arc::new(sealed),
-            Err(fault) => {
-                JobError::from(fault).report("sweep");
-                continue;
-            }
+pub(super) struct Sweep {
+    /// Sweeps of whole backends, which an operator requests. They have tasks of their own because they can take hours.
+    thorough: PerBackend,
+    /// The count of run requests at the last turn. Requests from before this node led are ignored, or every election
+    /// would list every backend.
+    requests: Option<u64>,
+}
+
+impl Sweep {
+    pub(super) fn new(shared: &Shared) -> Self {
+        let mut sweep = Self {
+            thorough: PerBackend::default(),
+            requests: None,
         };
-        for backend in shared.backends_where(Job::Sweep, |row| {
+        sweep.has_new_request(shared);
+        sweep
+    }
+
+    fn has_new_request(&mut self, shared: &Shared) -> bool {
+        let now = shared
+            .job_record(JobId::Sweep)
+            .ok()
+            .map(|record| record.runs_requested);
+        let before = std::mem::replace(&mut self.requests, now);
+        before.is_some() && now > before
+    }
+}
+
+impl Job for Sweep {
+    const SCOPE: Scope = Scope::Controlled(JobId::Sweep);
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        let is_requested = self.has_new_request(&turn.shared);
+        let sealed = Arc::new(SealedEpochs::read(&turn.shared.metadata.local())?);
+        for backend in turn.shared.backends_where(JobId::Sweep, |row| {
             row.state.takes_replicas() && !row.is_abandoned()
         }) {
-            if is_requested && let Some(attached) = shared.usable_for(Job::Sweep, backend) {
-                let (shared, stopped) = (shared.clone(), stopped.clone());
-                thorough.start(
+            if is_requested && let Some(attached) = turn.shared.usable_for(JobId::Sweep, backend) {
+                let (shared, stopped) = (turn.shared.clone(), turn.stopped.clone());
+                self.thorough.start(
                     backend,
                     async move { shared.sweep_ended(&attached, &stopped).await },
                 );
             }
-            if !shared.itself.board.take_turn(Job::Sweep, backend) {
-                continue;
-            }
-            let (shared, sealed, stopped) = (shared.clone(), Arc::clone(&sealed), stopped.clone());
-            backends.start(backend, async move {
-                if shared.may_go_by_clock(Job::Sweep, Some(backend))
-                    && let Some(attached) = shared.usable_for(Job::Sweep, backend)
+            let sealed = Arc::clone(&sealed);
+            turn.on_backend(JobId::Sweep, backend, |shared, stopped| async move {
+                if shared.may_go_by_clock(JobId::Sweep, Some(backend))
+                    && let Some(attached) = shared.usable_for(JobId::Sweep, backend)
                 {
                     shared.sweep_on(&attached, &sealed, &stopped).await;
                 }
             });
         }
-        if let Err(error) = shared.forget_due(&sealed).await {
-            error.report("sweep");
-        }
+        turn.shared.forget_due(&sealed).await
     }
-    backends.finish().await;
-    thorough.finish().await;
+
+    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        self.has_new_request(&turn.shared);
+        Ok(())
+    }
+
+    async fn finish(self) {
+        self.thorough.finish().await;
+    }
 }
 
 impl Shared {
@@ -95,7 +107,7 @@ impl Shared {
         sealed: &SealedEpochs,
         stopped: &watch::Receiver<bool>,
     ) {
-        let pass = self.begin_pass(Job::Sweep, Some(attached.id));
+        let pass = self.begin_pass(JobId::Sweep, Some(attached.id));
         let due = self.plan_sweeps(attached.id, sealed);
         let outstanding = sealed.outstanding(attached.id).count();
         pass.set_remaining(outstanding as u64);
@@ -108,7 +120,7 @@ impl Shared {
         // Only those count that succeed, so that epochs which cannot be swept do not starve later ones.
         let mut done = 0;
         for task in &due {
-            if done == SWEEPS_PER_LOOK || !self.may_run(Job::Sweep) {
+            if done == SWEEPS_PER_LOOK || !self.may_run(JobId::Sweep) {
                 return;
             }
             let swept = match self.sweep(attached, task, stopped).await {

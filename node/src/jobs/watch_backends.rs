@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use raft::Report;
 use raft_types::{BackendId, SessionId};
-use tokio::sync::watch;
 
 use super::per_backend::PerBackend;
-use super::{Shared, next_turn};
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, Shared};
 use crate::node_report::NodeReport;
 
 /// How often circuits are asked whether a probe is due: small beside the jitter of the default timeout.
@@ -21,35 +21,56 @@ const HINT_INTERVAL: Duration = Duration::from_secs(1);
 /// An older report is that of a node which has gone, and says nothing of the present.
 const HINT_KEPT: Duration = Duration::from_secs(10);
 
-pub(super) async fn run(shared: Shared, mut stopped: watch::Receiver<bool>) {
-    // Side by side, so that a leader which does not answer delays no probe.
-    tokio::select! {
-        () = probe(&shared, &mut stopped) => {}
-        () = follow_hints(&shared) => {}
-    }
-}
+/// Probes the backends whose circuit is open.
+#[derive(Default)]
+pub(super) struct ProbeBackends(PerBackend);
 
-async fn probe(shared: &Shared, stopped: &mut watch::Receiver<bool>) {
-    let mut probes = PerBackend::default();
-    while next_turn(stopped, PROBE_INTERVAL).await {
+impl Job for ProbeBackends {
+    const SCOPE: Scope = Scope::EveryNode("probe");
+
+    async fn wait(&mut self, _: &Shared) {
+        tokio::time::sleep(PROBE_INTERVAL).await;
+    }
+
+    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         shared
             .metadata
             .handle()
             .set_backend_clocks(&shared.backends.clocks());
         for attached in shared.backends.all() {
-            probes.start(attached.id, async move { attached.probe_if_due().await });
+            self.0
+                .start(attached.id, async move { attached.probe_if_due().await });
         }
+        Ok(())
     }
 }
 
-async fn follow_hints(shared: &Shared) {
-    loop {
+/// Learns which backends fail for other nodes.
+#[derive(Default)]
+pub(super) struct FollowHints(Option<Vec<Report>>);
+
+impl Job for FollowHints {
+    const SCOPE: Scope = Scope::EveryNode("hints");
+
+    /// Fetches the reports here, so that an unresponsive leader does not delay shutdown.
+    async fn wait(&mut self, shared: &Shared) {
         tokio::time::sleep(HINT_INTERVAL).await;
-        // Without a leader each node goes by what it sees itself.
-        if let Ok(overview) = shared.metadata.handle().overview().await {
-            let failing = failing_elsewhere(overview.reports, shared.metadata.session().id());
-            shared.backends.take_hints(&failing);
+        self.0 = shared
+            .metadata
+            .handle()
+            .overview()
+            .await
+            .ok()
+            .map(|overview| overview.reports);
+    }
+
+    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+        if let Some(reports) = self.0.take() {
+            shared
+                .backends
+                .take_hints(&failing_elsewhere(reports, shared.metadata.session().id()));
         }
+        Ok(())
     }
 }
 

@@ -21,14 +21,3 @@ mod worker_pool;
 pub(super) use claims::Claims;
 pub(super) use walk::Walk;
 pub(super) use work::Repair;
-
-use tokio::sync::watch;
-
-use super::Shared;
-
-pub(super) async fn run(shared: Shared, stopped: watch::Receiver<bool>) {
-    let claims = Claims::default();
-    let repair = Repair::new(&shared, &claims, &stopped);
-    let walk = Walk::new(&shared, &claims, &stopped);
-    tokio::join!(repair.run(stopped.clone()), walk.run(stopped));
-}

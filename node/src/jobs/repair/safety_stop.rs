@@ -6,7 +6,7 @@ use node_planner::repair::{SUSPICION_WINDOW_MILLIS, Suspicions};
 use raft_machine::{Fault, queries};
 use raft_types::{BlobId, Feature, MillisUtc};
 
-use crate::jobs::{Job, JobError, Pass, Shared, now};
+use crate::jobs::{JobError, JobId, Pass, Shared, now};
 use crate::telemetry::names;
 
 pub(super) const ADVICE: &str = "mass suspicion: too many copies were reported missing or damaged within an hour; check the \
@@ -44,14 +44,14 @@ impl SafetyStop {
         rows: &[(MillisUtc, BlobId)],
         pass: &Pass,
     ) -> Result<(), JobError> {
-        let record = shared.job_record(Job::Repair)?;
+        let record = shared.job_record(JobId::Repair)?;
         let mut cursor = record.cursor;
         if cursor == RAISED && !record.paused {
             // The problem that the operator has acknowledged keeps producing suspects for a while; they must not
             // raise a second alarm.
             cursor = Bytes::copy_from_slice(&(now().0 + SUSPICION_WINDOW_MILLIS).to_be_bytes());
             shared
-                .save_cursor(Job::Repair, RAISED.into(), cursor.clone())
+                .save_cursor(JobId::Repair, RAISED.into(), cursor.clone())
                 .await?;
         }
         let accepted = cursor.as_ref().try_into().map_or(0, u64::from_be_bytes);
@@ -69,8 +69,8 @@ impl SafetyStop {
         // Below the feature level of pauses the count alone holds repair, until it has fallen.
         if queries::has_feature(&shared.metadata.local(), Feature::JobControl)? {
             // In this order: a crash in between asks the operator twice, the other way round it would not ask at all.
-            shared.pause(Job::Repair, ADVICE).await?;
-            shared.save_cursor(Job::Repair, cursor, RAISED.into()).await?;
+            shared.pause(JobId::Repair, ADVICE).await?;
+            shared.save_cursor(JobId::Repair, cursor, RAISED.into()).await?;
         }
         Ok(())
     }
@@ -78,7 +78,7 @@ impl SafetyStop {
 
 /// Whether `repair` is paused by the alarm, as opposed to an operator.
 pub(super) fn has_paused(shared: &Shared) -> Result<bool, JobError> {
-    let record = shared.job_record(Job::Repair)?;
+    let record = shared.job_record(JobId::Repair)?;
     Ok(record.paused && record.cursor == RAISED)
 }
 

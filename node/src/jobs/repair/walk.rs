@@ -19,7 +19,8 @@ use super::forecast::Forecast;
 use super::safety_stop;
 use super::scan::{Scan, show_held};
 use super::worker_pool::WorkerPool;
-use crate::jobs::{Job, JobError, Pass, Shared, next_turn};
+use crate::jobs::runner::{Job, Scope, Turn};
+use crate::jobs::{JobError, JobId, Pass, Shared};
 use crate::telemetry::names;
 
 /// Ticks between two savings of the cursor. A pass that is shorter writes nothing into the log.
@@ -43,39 +44,54 @@ pub(in crate::jobs) struct Walk {
     rescued: Option<(Policy, Instant)>,
 }
 
+impl Job for Walk {
+    const SCOPE: Scope = Scope::Controlled(JobId::Replicate);
+
+    async fn wait(&mut self, shared: &Shared) {
+        tokio::time::sleep(shared.times.repair_tick).await;
+    }
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        if let Err(error) = self.turn(turn.requested).await {
+            self.shared.begin_pass(JobId::Replicate, None).fail(&error);
+        }
+        Ok(())
+    }
+
+    /// A turn resets the worker pool and the gauge when it may not run.
+    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        self.step(turn).await
+    }
+
+    async fn finish(mut self) {
+        self.crew.finish().await;
+    }
+}
+
 impl Walk {
     pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
         Self {
             shared: shared.clone(),
-            crew: WorkerPool::new(Job::Replicate, shared, claims, stopped),
+            crew: WorkerPool::new(JobId::Replicate, shared, claims, stopped),
             pause: Duration::ZERO,
             due: Instant::now(),
             rescued: None,
         }
     }
 
-    pub(super) async fn run(mut self, mut stopped: watch::Receiver<bool>) {
-        while next_turn(&mut stopped, self.shared.times.repair_tick).await {
-            if let Err(error) = self.turn().await {
-                self.shared.begin_pass(Job::Replicate, None).fail(&error);
-            }
-        }
-        self.finish().await;
-    }
-
     /// Makes a pass if one is due.
-    pub(in crate::jobs) async fn turn(&mut self) -> Result<(), JobError> {
+    pub(in crate::jobs) async fn turn(&mut self, requested: bool) -> Result<(), JobError> {
         if !self.crew.context.may_run() {
             self.crew.stand_by();
-            metrics::gauge!(names::BLOBS_HELD, "job" => Job::Replicate.name()).set(0.0);
-            if self.shared.may_run(Job::Replicate) && safety_stop::has_paused(&self.shared)? {
+            metrics::gauge!(names::BLOBS_HELD, "job" => JobId::Replicate.name()).set(0.0);
+            if self.shared.may_run(JobId::Replicate) && safety_stop::has_paused(&self.shared)? {
                 self.shared
-                    .begin_pass(Job::Replicate, None)
+                    .begin_pass(JobId::Replicate, None)
                     .hold(safety_stop::ADVICE, 0);
             }
             return Ok(());
         }
-        if self.crew.take_news()? {
+        if self.crew.take_news(requested)? {
             (self.pause, self.due, self.rescued) = (Duration::ZERO, Instant::now(), None);
         }
         if self.due <= Instant::now() {
@@ -85,15 +101,10 @@ impl Walk {
         Ok(())
     }
 
-    /// Waits for the visits that are under way.
-    pub(in crate::jobs) async fn finish(&mut self) {
-        self.crew.finish().await;
-    }
-
     /// Walks from the replicated cursor to the end of the table. Returns how long to rest.
     async fn pass(&mut self) -> Result<Duration, JobError> {
-        let pass = Arc::new(self.shared.begin_pass(Job::Replicate, None));
-        let cursor = self.shared.job_record(Job::Replicate)?.cursor;
+        let pass = Arc::new(self.shared.begin_pass(JobId::Replicate, None));
+        let cursor = self.shared.job_record(JobId::Replicate)?.cursor;
         let resumed = cursor.as_ref().try_into().ok().map(BlobId);
         let mut scan = Scan::new(&self.crew.context, Lane::Walk, resumed);
         let (mut due, mut held) = (0, 0);
@@ -121,7 +132,7 @@ impl Walk {
             // Nothing is known of what lies before the cursor.
             return Ok(Duration::ZERO);
         }
-        metrics::gauge!(names::BLOBS_HELD, "job" => Job::Replicate.name()).set(held as f64);
+        metrics::gauge!(names::BLOBS_HELD, "job" => JobId::Replicate.name()).set(held as f64);
         self.pause = if due > 0 {
             Duration::ZERO
         } else {
@@ -164,12 +175,12 @@ impl Walk {
     }
 
     async fn save(&self, after: Option<BlobId>) -> Result<(), JobError> {
-        let from = self.shared.job_record(Job::Replicate)?.cursor;
+        let from = self.shared.job_record(JobId::Replicate)?.cursor;
         let to = after.map_or_else(Bytes::new, |blob| Bytes::copy_from_slice(&blob.0));
         if from != to {
             // If another leader has moved the cursor meanwhile, its position is equally valid because the scan wraps
             // around.
-            self.shared.save_cursor(Job::Replicate, from, to).await?;
+            self.shared.save_cursor(JobId::Replicate, from, to).await?;
         }
         Ok(())
     }

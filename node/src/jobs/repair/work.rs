@@ -12,7 +12,8 @@ use super::claims::Claims;
 use super::safety_stop::SafetyStop;
 use super::scan::{Scan, show_held};
 use super::worker_pool::WorkerPool;
-use crate::jobs::{Job, JobError, Pass, Shared, next_turn};
+use crate::jobs::runner::{Job, Scope, Turn};
+use crate::jobs::{JobError, JobId, Pass, Shared};
 use crate::telemetry::names;
 
 /// From one pass to the next at least: while a backend is down every upload announces work.
@@ -34,59 +35,71 @@ pub(in crate::jobs) struct Repair {
     due: Instant,
     /// When the suspects may be read again within a pass.
     suspects_due: Instant,
+    /// Announcements of new work since the last turn began; `None` before the first turn.
+    effects: Option<broadcast::Receiver<Effect>>,
+}
+
+impl Job for Repair {
+    const SCOPE: Scope = Scope::Controlled(JobId::Repair);
+
+    async fn wait(&mut self, shared: &Shared) {
+        let Some(effects) = self.effects.take() else {
+            return;
+        };
+        tokio::select! {
+            () = tokio::time::sleep(shared.times.repair_tick) => {}
+            () = work_announced(effects, self.due), if self.crew.context.may_run() => {}
+        }
+    }
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        self.effects = Some(self.shared.metadata.handle().effects());
+        if let Err(error) = self.turn(turn.requested).await {
+            self.shared.begin_pass(JobId::Repair, None).fail(&error);
+            self.due = Instant::now() + self.shared.times.repair_tick;
+        }
+        Ok(())
+    }
+
+    /// A turn keeps the gauges current even when it may not repair.
+    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        self.step(turn).await
+    }
+
+    async fn finish(mut self) {
+        self.crew.finish().await;
+    }
 }
 
 impl Repair {
     pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
         Self {
             shared: shared.clone(),
-            crew: WorkerPool::new(Job::Repair, shared, claims, stopped),
+            crew: WorkerPool::new(JobId::Repair, shared, claims, stopped),
             alarm: SafetyStop::default(),
             due: Instant::now(),
             suspects_due: Instant::now(),
-        }
-    }
-
-    pub(super) async fn run(mut self, mut stopped: watch::Receiver<bool>) {
-        let tick = self.shared.times.repair_tick;
-        loop {
-            let effects = self.shared.metadata.handle().effects();
-            if let Err(error) = self.turn().await {
-                self.shared.begin_pass(Job::Repair, None).fail(&error);
-                self.due = Instant::now() + tick;
-            }
-            let goes_on = tokio::select! {
-                goes_on = next_turn(&mut stopped, tick) => goes_on,
-                () = work_announced(effects, self.due), if self.crew.context.may_run() => true,
-            };
-            if !goes_on {
-                return self.finish().await;
-            }
+            effects: None,
         }
     }
 
     /// Makes a pass if one is due.
-    pub(in crate::jobs) async fn turn(&mut self) -> Result<(), JobError> {
+    pub(in crate::jobs) async fn turn(&mut self, requested: bool) -> Result<(), JobError> {
         self.alarm.show(&self.shared)?;
         if !self.crew.context.may_run() {
             self.crew.stand_by();
             return self.count().await;
         }
-        if self.crew.take_news()? || self.due <= Instant::now() {
+        if self.crew.take_news(requested)? || self.due <= Instant::now() {
             let rest = self.pass().await?;
             self.due = Instant::now() + rest.max(self.crew.end_pass()).max(SHORTEST_REST);
         }
         Ok(())
     }
 
-    /// Waits for the visits that are under way.
-    pub(in crate::jobs) async fn finish(&mut self) {
-        self.crew.finish().await;
-    }
-
     /// Returns how long to rest.
     async fn pass(&mut self) -> Result<Duration, JobError> {
-        let pass = Arc::new(self.shared.begin_pass(Job::Repair, None));
+        let pass = Arc::new(self.shared.begin_pass(JobId::Repair, None));
         let mut held = 0;
         let suspects = self
             .mend_suspects(&pass, |page| held += show_held(page, &pass))
@@ -106,7 +119,7 @@ impl Repair {
         pass.set_remaining(suspects.rows + missing.rows);
         metrics::gauge!(names::BLOBS_SUSPECT).set(suspects.rows as f64);
         metrics::gauge!(names::BLOBS_SHORT).set(missing.rows as f64);
-        metrics::gauge!(names::BLOBS_HELD, "job" => Job::Repair.name()).set(held as f64);
+        metrics::gauge!(names::BLOBS_HELD, "job" => JobId::Repair.name()).set(held as f64);
         Ok(suspects.rest() + missing.rest())
     }
 
@@ -144,7 +157,7 @@ impl Repair {
             metrics::gauge!(gauge).set(scan.rows as f64);
             rest += scan.rest();
         }
-        metrics::gauge!(names::BLOBS_HELD, "job" => Job::Repair.name()).set(0.0);
+        metrics::gauge!(names::BLOBS_HELD, "job" => JobId::Repair.name()).set(0.0);
         self.due = Instant::now() + rest;
         Ok(())
     }

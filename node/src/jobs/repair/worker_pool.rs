@@ -18,7 +18,7 @@ use super::pace::{Pace, UrgentWork};
 use super::safety_stop;
 use super::task::RepairTask;
 use crate::config::ReplicationSettings;
-use crate::jobs::{Job, Pass, Shared};
+use crate::jobs::{JobId, Pass, Shared};
 
 /// Repair tasks per permitted transfer. The extra tasks wait for their commands, which share log syncs.
 const VISITS_PER_TRANSFER: usize = 4;
@@ -42,7 +42,7 @@ pub(super) struct Context {
     /// Backends that refuse copies. Their breakers stay closed where they answer that they are full or forbid it.
     pub(super) targets: Mutex<Backoff<BackendId>>,
     blobs: Mutex<Backoff<(Lane, BlobId)>>,
-    job: Job,
+    job: JobId,
     stopped: watch::Receiver<bool>,
 }
 
@@ -109,7 +109,7 @@ pub(super) struct WorkerPool {
 }
 
 impl WorkerPool {
-    pub(super) fn new(job: Job, shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+    pub(super) fn new(job: JobId, shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
         let tick = shared.times.repair_tick;
         let haste = UrgentWork::default();
         let context = Context {
@@ -131,18 +131,17 @@ impl WorkerPool {
         }
     }
 
-    /// Whether the policy has changed or an operator has requested a run since the last call. Either resets all
+    /// Whether the policy has changed since the last call, or an operator has `requested` a run. Either resets all
     /// backoffs.
-    pub(super) fn take_news(&mut self) -> Result<bool, Fault> {
+    pub(super) fn take_news(&mut self, requested: bool) -> Result<bool, Fault> {
         let Context {
             shared,
             pace,
             blobs,
             targets,
-            job,
             ..
         } = &*self.context;
-        // Whoever holds it has just looked.
+        // A task that holds the lock has just observed the load.
         if let Ok(mut pace) = pace.try_lock() {
             pace.observe();
         }
@@ -152,7 +151,7 @@ impl WorkerPool {
             .as_ref()
             .is_none_or(|earlier| policy.differs_from(earlier));
         self.policy = Some(policy);
-        if !shared.take_run_request(*job) && !has_changed {
+        if !requested && !has_changed {
             return Ok(false);
         }
         blobs.lock().clear();

@@ -9,7 +9,7 @@ use raft_types::records::ReplicaState;
 use raft_types::{BootNonce, Envelope, Record};
 
 use crate::jobs::keep_session::SessionLost;
-use crate::jobs::{Job, Jobs};
+use crate::jobs::{JobId, Jobs};
 use crate::lifecycle::Failure;
 use crate::testing::{Options, TestBody, World, bytes, until};
 
@@ -57,7 +57,11 @@ async fn running_jobs_clean_up_after_everything() {
 async fn running_jobs_report_what_reads_find() {
     let mut world = World::with(Options::two_copies()).await;
     let pause = JobChange::Pause("it would clear the suspect at once".to_owned());
-    world.metadata.execute(Job::Repair.control(pause)).await.unwrap();
+    world
+        .metadata
+        .execute(JobId::Repair.control(pause))
+        .await
+        .unwrap();
     let jobs = Jobs::start(world.take_jobs());
     world.put("k", &bytes(1, 9_000)).await.unwrap();
     let blob = world.blobs_of("k")[0];

@@ -8,7 +8,7 @@ use raft_types::ids::Incarnation;
 use raft_types::records::SweepPass;
 use raft_types::{Attempt, BlobId, ClusterId, EpochId, IncarnationCounter, PhysicalKey};
 
-use crate::jobs::{Job, JobTimes, Jobs};
+use crate::jobs::{JobId, JobTimes, Jobs};
 use crate::testing::{Options, World, bytes, until};
 
 /// A world with an object in a sealed epoch that was not swept yet.
@@ -339,7 +339,7 @@ async fn a_sweep_that_is_asked_for_covers_forgotten_epochs_and_spares_open_ones(
         // Each time: the job may not have started yet.
         world
             .metadata
-            .execute(Job::Sweep.control(JobChange::Run))
+            .execute(JobId::Sweep.control(JobChange::Run))
             .await
             .unwrap();
         let left = world.attempts_on(0);

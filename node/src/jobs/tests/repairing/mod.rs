@@ -14,7 +14,7 @@ use raft_types::commands::JobChange;
 use raft_types::records::{JobRecord, ReplicaState};
 use raft_types::{BlobId, Command, Outcome};
 
-use crate::jobs::{Job, JobTimes, Jobs};
+use crate::jobs::{JobId, JobTimes, Jobs};
 use crate::testing::{Fate, Options, World, bytes, until};
 
 const SMALL: usize = 9_000;
@@ -111,10 +111,10 @@ fn set_factor(world: &World, factor: u32) {
     });
 }
 
-fn job_record(world: &World, job: Job) -> JobRecord {
+fn job_record(world: &World, job: JobId) -> JobRecord {
     queries::job(&world.metadata.local(), job.name()).unwrap()
 }
 
-async fn resume(world: &World, job: Job) {
+async fn resume(world: &World, job: JobId) {
     execute(world, job.control(JobChange::Resume)).await;
 }

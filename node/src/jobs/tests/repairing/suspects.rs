@@ -90,15 +90,15 @@ async fn m4_mass_suspicion_pauses_repair_until_an_operator_resumes_it() {
     }
     world.jobs.repair().await;
     world.jobs.replicate().await;
-    let record = job_record(&world, Job::Repair);
+    let record = job_record(&world, JobId::Repair);
     assert!(
         record.paused && record.pause_reason.contains("mass suspicion"),
         "{record:?}"
     );
     assert_eq!((world.rows().work.len(), world.attempts_on(0).len()), (33, 0));
-    resume(&world, Job::Repair).await;
+    resume(&world, JobId::Repair).await;
     world.jobs.repair().await;
-    assert!(!job_record(&world, Job::Repair).paused);
+    assert!(!job_record(&world, JobId::Repair).paused);
     assert!(world.rows().work.is_empty());
     world.finish().await;
 }
@@ -114,12 +114,12 @@ async fn m4_suspects_that_were_mended_at_once_count_too() {
     until_present(&world, &blobs, &[0, 1]).await;
     suspect(&world, blobs[0], 0).await;
     until("the pause", || async {
-        let record = job_record(&world, Job::Repair);
+        let record = job_record(&world, JobId::Repair);
         record.paused.then_some(()).ok_or(format!("{record:?}"))
     })
     .await;
     assert_eq!(present(&world, blobs[0]), [1]);
-    resume(&world, Job::Repair).await;
+    resume(&world, JobId::Repair).await;
     until_present(&world, &blobs, &[0, 1]).await;
     jobs.stop().await;
     world.finish().await;
@@ -136,7 +136,7 @@ async fn m4_mass_suspicion_holds_the_walk_until_repair_is_resumed() {
     set_factor(&world, 1);
     world.jobs.replicate().await;
     assert_eq!(present(&world, sound), [0, 1]);
-    resume(&world, Job::Repair).await;
+    resume(&world, JobId::Repair).await;
     world.jobs.repair().await;
     world.jobs.replicate().await;
     assert_eq!(present(&world, sound).len(), 1);

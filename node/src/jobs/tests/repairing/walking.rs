@@ -122,7 +122,7 @@ async fn h13_another_leader_goes_on_at_the_cursor_and_comes_round_to_the_rest() 
     tokio::select! {
         () = world.jobs.replicate() => panic!("the walk has saved no cursor"),
         () = until("the cursor", || async {
-            let cursor = job_record(&world, Job::Replicate).cursor;
+            let cursor = job_record(&world, JobId::Replicate).cursor;
             (cursor[..] == blobs[1].0).then_some(()).ok_or(format!("{cursor:?}"))
         }) => {}
     }
@@ -235,7 +235,7 @@ async fn the_walk_shows_what_is_done_and_what_is_left_whether_it_adds_or_removes
     put_many(&world, 5).await;
     let pass = async || {
         world.jobs.replicate().await;
-        let shown = world.jobs.shown(Job::Replicate);
+        let shown = world.jobs.shown(JobId::Replicate);
         (shown.items, shown.remaining)
     };
     for (factor, done) in [(2, 5), (1, 10)] {

@@ -1,0 +1,130 @@
+//! The [`Job`] trait, and the runner that drives every job.
+//!
+//! The runner owns shutdown, leadership, pauses, run requests, per-backend backoff and failure reporting. A job says
+//! when its next step is due and what a step does.
+
+use std::time::Duration;
+
+use raft_types::BackendId;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::per_backend::PerBackend;
+use super::{JobError, JobId, Shared};
+
+/// How often a waiting job checks for an operator's run request: one lookup each time.
+const REQUEST_POLL: Duration = Duration::from_millis(250);
+
+/// Where and when a job may run.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Scope {
+    /// On every node. The name labels its failures.
+    EveryNode(&'static str),
+    /// On the leader.
+    Leader(&'static str),
+    /// On the leader, unless it is paused or a rebuild awaits acceptance. Operators see it in `admin jobs`.
+    Controlled(JobId),
+}
+
+/// A background task that does bounded work in repeated steps. A failed step is logged and counted, and the next step
+/// is the retry.
+pub(super) trait Job: Send + Sized + 'static {
+    const SCOPE: Scope;
+
+    /// Completes when the next step is due. It is dropped on shutdown and on a run request.
+    fn wait(&mut self, shared: &Shared) -> impl Future<Output = ()> + Send {
+        sleep(shared.times.tick)
+    }
+
+    /// Does the work that is due. A long step checks `turn.stopped` between batches.
+    fn step(&mut self, turn: &mut Turn) -> impl Future<Output = Result<(), JobError>> + Send;
+
+    /// Runs instead of a step while the scope does not allow one.
+    fn stand_by(&mut self, _turn: &mut Turn) -> impl Future<Output = Result<(), JobError>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Waits for the job's own tasks at shutdown.
+    fn finish(self) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+}
+
+/// What a step works with.
+#[derive(Debug)]
+pub(super) struct Turn {
+    pub(super) shared: Shared,
+    /// Turns true when the node stops.
+    pub(super) stopped: watch::Receiver<bool>,
+    /// Whether an operator has requested a run since the last step.
+    pub(super) requested: bool,
+    backends: PerBackend,
+}
+
+impl Turn {
+    /// Starts `work` in a task of its own, unless the job is backing off on this backend or still busy there.
+    pub(super) fn on_backend<F>(
+        &mut self,
+        job: JobId,
+        backend: BackendId,
+        work: impl FnOnce(Shared, watch::Receiver<bool>) -> F,
+    ) where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        if self.shared.itself.board.take_turn(job, backend) {
+            self.backends
+                .start(backend, work(self.shared.clone(), self.stopped.clone()));
+        }
+    }
+}
+
+/// Runs a job until the node stops.
+pub(super) async fn run<J: Job>(mut job: J, shared: Shared, stopped: watch::Receiver<bool>) {
+    let mut turn = Turn {
+        shared,
+        stopped,
+        requested: false,
+        backends: PerBackend::default(),
+    };
+    loop {
+        tokio::select! {
+            biased;
+            // A closed channel means that the owner of the jobs is gone.
+            _ = turn.stopped.wait_for(|stopped| *stopped) => break,
+            () = job.wait(&turn.shared) => {}
+            () = run_request(J::SCOPE, &turn.shared) => turn.requested = true,
+        }
+        let (name, may_run) = match J::SCOPE {
+            Scope::EveryNode(name) => (name, true),
+            Scope::Leader(name) => (name, turn.shared.metadata.leads()),
+            Scope::Controlled(id) => {
+                turn.requested |= turn.shared.take_run_request(id);
+                (id.name(), turn.shared.may_run(id))
+            }
+        };
+        let outcome = if may_run {
+            job.step(&mut turn).await
+        } else {
+            job.stand_by(&mut turn).await
+        };
+        turn.requested &= !may_run;
+        if let Err(error) = outcome {
+            error.report(name);
+        }
+    }
+    turn.backends.finish().await;
+    job.finish().await;
+}
+
+/// Completes when an operator requests a run.
+async fn run_request(scope: Scope, shared: &Shared) {
+    let Scope::Controlled(id) = scope else {
+        return std::future::pending().await;
+    };
+    loop {
+        sleep(REQUEST_POLL).await;
+        if shared.take_run_request(id) {
+            return;
+        }
+    }
+}
