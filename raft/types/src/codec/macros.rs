@@ -68,6 +68,15 @@ macro_rules! choice {
             $( $(#[$variant_meta])* $variant $( ( $type ) )?, )*
         }
 
+        impl $name {
+            /// The name of the variant, for logs and metrics.
+            pub const fn variant_name(&self) -> &'static str {
+                match self {
+                    $( Self::$variant { .. } => stringify!($variant), )*
+                }
+            }
+        }
+
         impl $crate::codec::Record for $name {
             fn encode_fields(&self, out: &mut Vec<u8>) {
                 $( $crate::codec::variant!(put self, out, $name, $tag, $variant $( ( $type ) )?); )*
