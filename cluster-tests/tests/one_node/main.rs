@@ -8,6 +8,7 @@
 )]
 
 mod acknowledged;
+mod admin_json;
 mod backends_of_the_file;
 mod encryption_switched;
 mod front_end;
