@@ -14,6 +14,10 @@ use raft_types::{BackendName, BucketName, Feature, PrincipalName};
 use zeroize::Zeroizing;
 
 use super::secret::Secret;
+use super::{
+    BackendSettings, EncryptionSettings, GarbageSettings, ReplicationSettings, SessionSettings,
+    UploadSettings,
+};
 
 /// Owner of the buckets that the configuration names. No user may bear this name, since it would own
 /// all of them.
@@ -103,19 +107,6 @@ pub enum BucketCreation {
     Denied,
 }
 
-/// A place for bytes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BackendSettings {
-    /// Its name.
-    pub name: BackendName,
-    /// Its kind.
-    pub kind: BackendKind,
-    /// Its failure domain, unless it is one of its own.
-    pub domain: Option<String>,
-    /// Most bytes on it.
-    pub quota: Option<u64>,
-}
-
 impl BackendSettings {
     /// Whether every node of a cluster sees the same there.
     #[must_use]
@@ -135,6 +126,14 @@ impl BackendSettings {
             BackendKind::Fs { .. } | BackendKind::Memory => KeyPrefix::root(),
         }
     }
+}
+
+/// The `type` key of a backend.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BackendType {
+    Fs,
+    S3,
+    Memory,
 }
 
 /// The kinds of backends.
@@ -162,15 +161,6 @@ pub enum Sharing {
     NodeLocal,
 }
 
-/// Encryption of what goes to a backend.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EncryptionSettings {
-    /// Whether it is on.
-    pub mode: EncryptionMode,
-    /// Bytes that are sealed together; a power of two from 2^12 to 2^20.
-    pub chunk_size: u32,
-}
-
 /// Whether encryption is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EncryptionMode {
@@ -178,25 +168,6 @@ pub enum EncryptionMode {
     On,
     /// Nothing is.
     Off,
-}
-
-/// Copies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicationSettings {
-    /// Copies of every object.
-    pub factor: u32,
-    /// Copies that are verified before a write is acknowledged.
-    pub write_copies: u32,
-    /// What becomes of a write when fewer backends than that are usable.
-    pub shortage: Shortage,
-    /// How often copies that could not be made or moved are tried again.
-    pub worker_interval: Duration,
-    /// Blobs that repair plans at a time.
-    pub batch_size: usize,
-    /// Copies that it makes at a time.
-    pub concurrency: usize,
-    /// How long a backend may be away before its copies are made anew.
-    pub unhealthy_threshold: Duration,
 }
 
 impl Default for ReplicationSettings {
@@ -220,41 +191,6 @@ pub enum Shortage {
     Recorded,
     /// It fails.
     Refused,
-}
-
-/// When dead bytes are deleted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GarbageSettings {
-    /// Shortest time between death and deletion.
-    pub min_age: Duration,
-    /// Time after which no running read holds a deletion back.
-    pub max_age: Duration,
-    /// How long what died after a backup is kept for it.
-    pub backup_hold: Duration,
-    /// How often the jobs look for work.
-    pub interval: Duration,
-}
-
-/// When what a silent node left is given up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SessionSettings {
-    /// Silence after which a session is sealed.
-    pub silent_after: Duration,
-    /// Age at which a session goes on to a new epoch.
-    pub epoch_max_age: Duration,
-    /// Attempts after which it does.
-    pub epoch_max_attempts: u64,
-    /// Time after which a closing epoch is sealed by force.
-    pub epoch_close_timeout: Duration,
-    /// Time between the two sweeps of a sealed epoch.
-    pub second_sweep_after: Duration,
-}
-
-/// Multipart uploads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UploadSettings {
-    /// How long a completed upload is remembered.
-    pub completed_retention: Duration,
 }
 
 impl ClusterSettings {

@@ -11,8 +11,9 @@ use super::cluster::{ClusterSettings, Statement};
 use super::differences::{SettingChange, changes};
 use super::effective::{INDENT, quoted, written};
 use super::expand::{Environment, EnvironmentError, process_environment};
+use super::field::FromSection;
 use super::problem::Problems;
-use super::schema::{self, Scope};
+use super::schema::{self, RootKeys, Scope};
 use super::source::{Layer, Unfit};
 use super::statement::{matters, works};
 use super::tree::{Section, Value};
@@ -145,11 +146,11 @@ pub(crate) fn data_dir(path: &Path) -> Result<PathBuf, Problems> {
     let layer = Layer::file(path).map_err(unfit)?;
     let layers = Figment::new().merge(layer);
     let mut check = Check::new(&layers, &process_environment);
-    let root = check.root(schema::ROOT);
+    let root = RootKeys::from_section(&check.root(schema::ROOT));
     let mut problems = check.problems;
     problems.retain(|problem| problem.path == "data_dir");
-    match (root.text("data_dir"), Problems::of(problems)) {
-        (Some(folder), None) => Ok(PathBuf::from(folder)),
+    match (root.data_dir.checked(), Problems::of(problems)) {
+        (Some(folder), None) => Ok(folder.clone()),
         (_, problems) => Err(problems.unwrap_or_else(Problems::unexplained)),
     }
 }

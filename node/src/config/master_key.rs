@@ -7,8 +7,8 @@ use node_crypto::keys::{InlineKey, KeyFileProvider, KeyProvider, LoadRequest};
 use zeroize::Zeroizing;
 
 use super::problem::Problem;
+use super::schema::storage::EncryptionKeys;
 use super::secret::Secret;
-use super::tree::Section;
 
 /// Where the master key comes from. What it names was loaded once when the configuration was
 /// checked, so that a key that cannot be had stops a start before anything else happens.
@@ -32,27 +32,29 @@ impl MasterKeySource {
 }
 
 /// The source that the `encryption` section names.
-pub(super) fn find(section: &Section, problems: &mut Vec<Problem>) -> Option<MasterKeySource> {
-    let inline = section
-        .secret("master_key")
-        .map(|key| ("master_key", MasterKeySource::Inline(key.clone())));
-    let file = section
-        .text("master_key_file")
-        .map(|file| ("master_key_file", MasterKeySource::File(PathBuf::from(file))));
-    if section.gives("master_key") && section.gives("master_key_file") {
+pub(super) fn find(keys: &EncryptionKeys, problems: &mut Vec<Problem>) -> Option<MasterKeySource> {
+    let inline = keys
+        .master_key
+        .value()
+        .map(|key| (keys.master_key.path(), MasterKeySource::Inline(key)));
+    let file = keys
+        .master_key_file
+        .value()
+        .map(|file| (keys.master_key_file.path(), MasterKeySource::File(file)));
+    if keys.master_key.is_given() && keys.master_key_file.is_given() {
         problems.push(Problem::new(
-            section.path_of("master_key"),
+            keys.master_key.path(),
             "conflicts with master_key_file; set only one of them",
         ));
     }
-    for (key, source) in file.iter().chain(inline.iter()) {
+    for (path, source) in file.iter().chain(inline.iter()) {
         // Neither of these providers looks at the domain, which a cluster draws only when it begins.
         let request = LoadRequest {
             domain: DomainId([0; 16]),
             sealed: None,
         };
         if let Err(error) = source.provider().load(request) {
-            problems.push(Problem::new(section.path_of(key), error.to_string()));
+            problems.push(Problem::new(*path, error.to_string()));
         }
     }
     file.or(inline).map(|(_, source)| source)

@@ -22,6 +22,7 @@ mod differences;
 mod document;
 mod effective;
 mod expand;
+mod field;
 mod forms;
 mod master_key;
 mod nearest;
@@ -44,9 +45,8 @@ use figment::Figment;
 
 pub use backend_secrets::BackendSecrets;
 pub use cluster::{
-    AllowedBuckets, BackendKind, BackendSettings, BucketCreation, BucketSettings, ClusterSettings,
-    CredentialSettings, EncryptionMode, EncryptionSettings, Fingerprint, GarbageSettings, OPERATOR,
-    ReplicationSettings, SessionSettings, Sharing, Shortage, UploadSettings, UserSettings,
+    AllowedBuckets, BackendKind, BucketCreation, BucketSettings, ClusterSettings, CredentialSettings,
+    EncryptionMode, Fingerprint, OPERATOR, Sharing, Shortage, UserSettings,
 };
 pub(crate) use differences::SettingChange;
 pub(crate) use document::data_dir;
@@ -54,16 +54,19 @@ pub use effective::{Difference, Effective, REDACTED, TakesEffect};
 pub use forms::{ListenAddr, ListenHost};
 pub(crate) use forms::{is_host_name, parse_duration};
 pub use master_key::MasterKeySource;
-pub use node::{
-    HttpProtocols, LogFormat, LogLevel, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, RootAnswer,
-    ServerConfig, TlsConfig, TlsVersion,
-};
+pub use node::{HttpProtocols, LogFormat, LogLevel, MetricsConfig, NodeConfig, RootAnswer, TlsVersion};
 pub use node_backend::breaker::BreakerSettings;
 pub use node_planner::RoutingStrategy;
-pub use peers::{ClusterConfig, JoinConfig, PeerConfig, TokenSource};
+pub use peers::{JoinConfig, PeerConfig, TokenSource};
 pub use places::Places;
 pub use problem::{Problem, Problems, Warning};
 pub use reference::reference_page;
+pub use schema::cluster::ClusterConfig;
+pub use schema::jobs::{GarbageSettings, SessionSettings, UploadSettings};
+pub use schema::metadata::MetadataConfig;
+pub use schema::server::{ServerConfig, TlsConfig};
+pub use schema::storage::{BackendSettings, EncryptionSettings, ReplicationSettings};
+pub use schema::telemetry::LoggingConfig;
 pub use secret::Secret;
 
 use check::Check;

@@ -64,13 +64,15 @@ impl Section {
         join(&self.path, key)
     }
 
-    fn value(&self, key: &str) -> Option<&Value> {
+    /// The value of `key`; `None` if it is absent or invalid.
+    pub(crate) fn value(&self, key: &str) -> Option<&Value> {
         debug_assert!(
             self.keys.iter().any(|known| known.name == key),
             "{} is not in the schema",
             self.path_of(key)
         );
-        self.values.get(key).map(|(value, _)| value)
+        let (value, _) = self.values.get(key)?;
+        (!matches!(value, Value::Invalid)).then_some(value)
     }
 
     /// Whether the file says something about `key`, right or wrong.
@@ -78,72 +80,10 @@ impl Section {
         matches!(self.values.get(key), Some((_, Origin::Given)))
     }
 
-    /// Whether what the file says about `key` could not be read at all.
-    pub(crate) fn is_wrong(&self, key: &str) -> bool {
-        matches!(self.values.get(key), Some((Value::Invalid, _)))
-    }
-
-    /// A text, `None` when absent or wrong. The same holds for every reader below: whoever builds
-    /// from the tree looks at the problems before it relies on what it built.
+    /// A text; `None` if the key is absent or invalid.
     pub(crate) fn text(&self, key: &str) -> Option<&str> {
         match self.value(key) {
             Some(Value::Text(text)) => Some(text),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn secret(&self, key: &str) -> Option<&Secret> {
-        match self.value(key) {
-            Some(Value::Secret(secret)) => Some(secret),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn flag(&self, key: &str) -> Option<bool> {
-        match self.value(key) {
-            Some(Value::Flag(flag)) => Some(*flag),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn count(&self, key: &str) -> Option<u64> {
-        match self.value(key) {
-            Some(Value::Count(count)) => Some(*count),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn size(&self, key: &str) -> Option<u64> {
-        match self.value(key) {
-            Some(Value::Size(size)) => Some(*size),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn time(&self, key: &str) -> Option<Duration> {
-        match self.value(key) {
-            Some(Value::Time(time)) => Some(*time),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn address(&self, key: &str) -> Option<&ListenAddr> {
-        match self.value(key) {
-            Some(Value::Address(address)) => Some(address),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn choice(&self, key: &str) -> Option<&'static str> {
-        match self.value(key) {
-            Some(Value::Choice(choice)) => Some(choice),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn texts(&self, key: &str) -> Option<&[String]> {
-        match self.value(key) {
-            Some(Value::Texts(texts)) => Some(texts),
             _ => None,
         }
     }

@@ -8,8 +8,10 @@ use super::{Diagnostics, invalid_name};
 use crate::config::cluster::{
     AllowedBuckets, BucketCreation, BucketSettings, CredentialSettings, OPERATOR, UserSettings,
 };
+use crate::config::field::Entry;
+use crate::config::schema::RootKeys;
+use crate::config::schema::access::{BucketKeys, UserKeys};
 use crate::config::secret::Secret;
-use crate::config::tree::Section;
 
 /// Stands for every bucket in `allowed_buckets`.
 const EVERY_BUCKET: &str = "*";
@@ -33,21 +35,21 @@ struct Seen {
 }
 
 pub(super) fn build(
-    root: &Section,
+    root: &RootKeys,
     reserved: &[String],
     findings: &mut Diagnostics,
 ) -> (Vec<BucketSettings>, Vec<UserSettings>) {
     let mut seen = Seen::default();
-    let buckets = buckets(root.sections("buckets"), reserved, &mut seen, findings);
+    let buckets = buckets(&root.buckets, reserved, &mut seen, findings);
     let users: Vec<_> = root
-        .sections("users")
+        .users
         .iter()
         .filter_map(|section| user(section, &mut seen, findings))
         .collect();
     own_names(&seen, findings);
     if seen.access_keys.is_empty() && findings.problems.is_empty() {
         findings.warning(
-            "users",
+            root.users.path(),
             "no users or bucket credentials are configured, so no request can be authenticated",
         );
     }
@@ -55,7 +57,7 @@ pub(super) fn build(
 }
 
 fn buckets(
-    sections: &[Section],
+    sections: &[Entry<BucketKeys>],
     reserved: &[String],
     seen: &mut Seen,
     findings: &mut Diagnostics,
@@ -63,14 +65,14 @@ fn buckets(
     let mut built: Vec<BucketSettings> = Vec::new();
     for section in sections {
         let credentials: Vec<_> = section
-            .sections("credentials")
+            .credentials
             .iter()
-            .filter_map(|credential_section| credential(credential_section, seen, findings))
+            .filter_map(|item| credential(&item.access_key_id, &item.secret_access_key, seen, findings))
             .collect();
-        let Some(text) = section.text("name") else {
+        let Some(text) = section.name.as_deref() else {
             continue;
         };
-        let path = section.path_of("name");
+        let path = section.name.path();
         match BucketName::new(text) {
             Err(invalid) => findings.problem(path, invalid_name(&invalid)),
             Ok(name) if reserved.iter().any(|reserved| reserved == name.as_str()) => findings.problem(
@@ -86,9 +88,9 @@ fn buckets(
     built
 }
 
-fn user(section: &Section, seen: &mut Seen, findings: &mut Diagnostics) -> Option<UserSettings> {
+fn user(section: &UserKeys, seen: &mut Seen, findings: &mut Diagnostics) -> Option<UserSettings> {
     let allowed = allowed(section, findings);
-    let creation = match (section.flag("create_buckets"), &allowed) {
+    let creation = match (*section.create_buckets, &allowed) {
         (Some(true), _) | (None, AllowedBuckets::All) => BucketCreation::Allowed,
         _ => BucketCreation::Denied,
     };
@@ -96,24 +98,21 @@ fn user(section: &Section, seen: &mut Seen, findings: &mut Diagnostics) -> Optio
         |allowed: &AllowedBuckets| matches!(allowed, AllowedBuckets::Named(names) if names.is_empty());
     if is_useless(&allowed) && creation == BucketCreation::Denied && !has_problem_below(findings, section) {
         findings.problem(
-            section.path_of("allowed_buckets"),
+            section.allowed_buckets.path(),
             "is empty and the user cannot create buckets; list a bucket, or `*` for all",
         );
     }
-    let credential = credential(section, seen, findings)?;
-    let (name, path) = match section.text("name") {
-        Some(name) => (name, section.path_of("name")),
-        None if section.gives("name") => return None,
-        None => (
-            credential.access_key_id.as_str(),
-            section.path_of("access_key_id"),
-        ),
+    let credential = credential(&section.access_key_id, &section.secret_access_key, seen, findings)?;
+    let (name, path) = match section.name.as_deref() {
+        Some(name) => (name, section.name.path()),
+        None if section.name.is_given() => return None,
+        None => (credential.access_key_id.as_str(), section.access_key_id.path()),
     };
     if name == OPERATOR {
         findings.problem(path, RESERVED);
         return None;
     }
-    if let Some(first) = seen.users.insert(name.to_owned(), path.clone()) {
+    if let Some(first) = seen.users.insert(name.to_owned(), path.to_owned()) {
         findings.problem(path, format!("duplicates the user name at {first}"));
         return None;
     }
@@ -145,22 +144,22 @@ fn own_names(seen: &Seen, findings: &mut Diagnostics) {
     }
 }
 
-fn has_problem_below(findings: &Diagnostics, section: &Section) -> bool {
-    section.is_wrong("allowed_buckets")
+fn has_problem_below(findings: &Diagnostics, section: &UserKeys) -> bool {
+    section.allowed_buckets.is_wrong()
         || findings
             .problems
             .iter()
-            .any(|problem| problem.path.starts_with(&section.path_of("allowed_buckets")))
+            .any(|problem| problem.path.starts_with(section.allowed_buckets.path()))
 }
 
-fn allowed(section: &Section, findings: &mut Diagnostics) -> AllowedBuckets {
-    let texts = section.texts("allowed_buckets").unwrap_or_default();
+fn allowed(section: &UserKeys, findings: &mut Diagnostics) -> AllowedBuckets {
+    let texts = section.allowed_buckets.as_deref().unwrap_or_default();
     if texts.iter().any(|text| text == EVERY_BUCKET) {
         return AllowedBuckets::All;
     }
     let mut names = Vec::new();
     for (index, text) in texts.iter().enumerate() {
-        let path = format!("{}[{index}]", section.path_of("allowed_buckets"));
+        let path = format!("{}[{index}]", section.allowed_buckets.path());
         if text.contains('*') {
             findings.problem(
                 path,
@@ -176,29 +175,33 @@ fn allowed(section: &Section, findings: &mut Diagnostics) -> AllowedBuckets {
     AllowedBuckets::Named(names)
 }
 
-fn credential(section: &Section, seen: &mut Seen, findings: &mut Diagnostics) -> Option<CredentialSettings> {
-    let access_key = section.text("access_key_id");
-    let secret = section.secret("secret_access_key");
+fn credential(
+    id_entry: &Entry<Option<String>>,
+    secret_entry: &Entry<Option<Secret>>,
+    seen: &mut Seen,
+    findings: &mut Diagnostics,
+) -> Option<CredentialSettings> {
+    let (access_key, secret) = (id_entry.as_deref(), secret_entry.as_ref());
     if let Some(access_key) = access_key {
-        let path = section.path_of("access_key_id");
+        let path = id_entry.path();
         if let Some(why) = wrong_access_key(access_key) {
-            findings.problem(&path, why);
+            findings.problem(path, why);
         } else if access_key == OPERATOR {
-            findings.problem(&path, RESERVED);
+            findings.problem(path, RESERVED);
         }
         if let Some(first) = seen.access_keys.get(access_key) {
-            findings.problem(&path, format!("duplicates the access key at {first}"));
+            findings.problem(path, format!("duplicates the access key at {first}"));
         } else {
-            seen.access_keys.insert(access_key.to_owned(), path);
+            seen.access_keys.insert(access_key.to_owned(), path.to_owned());
         }
     }
     if let Some(why) = secret.and_then(wrong_secret) {
-        findings.problem(section.path_of("secret_access_key"), why);
+        findings.problem(secret_entry.path(), why);
     }
     let (access_key, secret) = (access_key?, secret?);
     if WELL_KNOWN.contains(&(access_key, secret.expose())) {
         findings.problem(
-            section.path_of("secret_access_key"),
+            secret_entry.path(),
             "is a well-known default credential; generate your own",
         );
     }

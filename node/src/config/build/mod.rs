@@ -13,17 +13,18 @@ mod storage;
 pub(super) use node::reserved_names;
 
 use std::path::{Component, Path, PathBuf};
-use std::time::Duration;
 
 use raft_types::InvalidName;
 
-use super::Config;
-use super::cluster::{ClusterSettings, GarbageSettings, SessionSettings, UploadSettings};
 use super::document::document;
+use super::field::FromSection;
 use super::forms::is_host_name;
 use super::problem::{Problem, Warning};
+use super::schema::RootKeys;
+use super::schema::server::ServerKeys;
 use super::statement::statement;
 use super::tree::Section;
+use super::{ClusterSettings, Config, GarbageSettings, SessionSettings, UploadSettings};
 
 /// What the rules found.
 #[derive(Default)]
@@ -47,16 +48,17 @@ impl Diagnostics {
 
 /// Builds both parts. The configuration is `None` when a name could not be built at all, which a
 /// problem then says.
-pub(super) fn build(root: &Section) -> (Option<Config>, Vec<Problem>, Vec<Warning>) {
+pub(super) fn build(tree: &Section) -> (Option<Config>, Vec<Problem>, Vec<Warning>) {
+    let root = &RootKeys::from_section(tree);
     let mut findings = Diagnostics::default();
     let node = node::build(root, &mut findings);
     let here = LocalContext {
         reserved: node::reserved_bucket_names(root),
         has_master_key: node.as_ref().is_some_and(|node| node.master_key.is_some()),
-        data_dir: root.text("data_dir").map(PathBuf::from),
+        data_dir: root.data_dir.checked().cloned(),
     };
-    let cluster = cluster(root, &here, &mut findings);
-    if peers::has_others(root) {
+    let cluster = cluster(tree, root, &here, &mut findings);
+    if peers::has_others(&root.cluster) {
         peers::sharing(root, &cluster.backends, &mut findings);
     }
     let config = node.map(|node| Config { node, cluster });
@@ -65,14 +67,14 @@ pub(super) fn build(root: &Section) -> (Option<Config>, Vec<Problem>, Vec<Warnin
 
 /// Builds what every node must agree on, from what the cluster keeps of it. Whether it fits this node
 /// shows where it is used.
-pub(super) fn settings(root: &Section) -> (ClusterSettings, Vec<Problem>) {
+pub(super) fn settings(tree: &Section) -> (ClusterSettings, Vec<Problem>) {
     let mut findings = Diagnostics::default();
     let anywhere = LocalContext {
         reserved: Vec::new(),
         has_master_key: true,
         data_dir: None,
     };
-    let settings = cluster(root, &anywhere, &mut findings);
+    let settings = cluster(tree, &RootKeys::from_section(tree), &anywhere, &mut findings);
     (settings, findings.problems)
 }
 
@@ -86,74 +88,57 @@ struct LocalContext {
     data_dir: Option<PathBuf>,
 }
 
-fn cluster(root: &Section, here: &LocalContext, findings: &mut Diagnostics) -> ClusterSettings {
-    let server = root.section("server");
+fn cluster(
+    tree: &Section,
+    root: &RootKeys,
+    here: &LocalContext,
+    findings: &mut Diagnostics,
+) -> ClusterSettings {
     let (buckets, users) = access::build(root, &here.reserved, findings);
-    let garbage = root.section("garbage");
-    let sessions = root.section("sessions");
-    let time = |section: &Section, key: &str| section.time(key).unwrap_or_default();
-    if time(&garbage, "min_age") > time(&garbage, "max_age") {
-        findings.problem(garbage.path_of("min_age"), "must not exceed garbage.max_age");
+    let garbage = GarbageSettings::from_keys(&root.garbage);
+    if garbage.min_age > garbage.max_age {
+        findings.problem(root.garbage.min_age.path(), "must not exceed garbage.max_age");
     }
     ClusterSettings {
-        region: region(&server, findings),
-        domain: domain(&server, findings),
-        max_object_size: server.size("max_object_size").unwrap_or_default(),
-        backend_timeout: time(&server, "backend_timeout"),
+        region: region(&root.server, findings),
+        domain: domain(&root.server, findings),
+        max_object_size: *root.server.max_object_size,
+        backend_timeout: *root.server.backend_timeout,
         buckets,
         users,
         backends: storage::backends(root, here.data_dir.as_deref(), findings),
-        routing: copies::routing(root),
-        encryption: storage::encryption(root, here.has_master_key, findings),
+        routing: *root.routing_strategy,
+        encryption: storage::encryption(&root.encryption, here.has_master_key, findings),
         replication: copies::replication(root, findings),
-        breaker: copies::breaker(root),
-        garbage: GarbageSettings {
-            min_age: time(&garbage, "min_age"),
-            max_age: time(&garbage, "max_age"),
-            backup_hold: time(&garbage, "backup_hold"),
-            interval: time(&garbage, "interval"),
-        },
-        sessions: SessionSettings {
-            silent_after: time(&sessions, "silent_after"),
-            epoch_max_age: time(&sessions, "epoch_max_age"),
-            epoch_max_attempts: sessions.count("epoch_max_attempts").unwrap_or_default(),
-            epoch_close_timeout: time(&sessions, "epoch_close_timeout"),
-            second_sweep_after: time(&sessions, "second_sweep_after"),
-        },
-        uploads: UploadSettings {
-            completed_retention: completed_retention(root),
-        },
-        statement: statement(root),
-        document: document(root),
+        breaker: copies::breaker(&root.backend_circuit_breaker),
+        garbage,
+        sessions: SessionSettings::from_keys(&root.sessions),
+        uploads: UploadSettings::from_keys(&root.uploads),
+        statement: statement(tree),
+        document: document(tree),
     }
 }
 
-fn completed_retention(root: &Section) -> Duration {
-    root.section("uploads")
-        .time("completed_retention")
-        .unwrap_or_default()
-}
-
 /// A region stands in signatures between slashes.
-fn region(server: &Section, findings: &mut Diagnostics) -> Option<String> {
-    let region = server.text("region")?;
+fn region(server: &ServerKeys, findings: &mut Diagnostics) -> Option<String> {
+    let region = server.region.as_deref()?;
     if !region
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
     {
         findings.problem(
-            server.path_of("region"),
+            server.region.path(),
             "must contain only letters, digits, hyphens and underscores",
         );
     }
     Some(region.to_owned())
 }
 
-fn domain(server: &Section, findings: &mut Diagnostics) -> Option<String> {
-    let domain = server.text("domain")?.to_ascii_lowercase();
+fn domain(server: &ServerKeys, findings: &mut Diagnostics) -> Option<String> {
+    let domain = server.domain.as_deref()?.to_ascii_lowercase();
     if !is_host_name(&domain) {
         findings.problem(
-            server.path_of("domain"),
+            server.domain.path(),
             "must be a host name such as s3.example.com, without scheme, port or `*`",
         );
     }

@@ -1,16 +1,17 @@
 //! The `cluster` section.
 
-use std::path::{Path, PathBuf};
-
 use node_crypto::ClusterSecret;
 use raft_types::NodeName;
 
 use super::{Diagnostics, invalid_name};
-use crate::config::cluster::{BackendKind, BackendSettings, Sharing};
+use crate::config::field::Entry;
 use crate::config::forms::{ListenAddr, ListenHost};
-use crate::config::peers::{ClusterConfig, JoinConfig, PeerConfig, TokenSource};
-use crate::config::schema::Form;
-use crate::config::tree::{Section, Value, read};
+use crate::config::schema::cluster::{ClusterKeys, PeerKeys, PeerTlsKeys};
+use crate::config::schema::{Form, RootKeys};
+use crate::config::tree::{Value, read};
+use crate::config::{
+    BackendKind, BackendSettings, ClusterConfig, JoinConfig, PeerConfig, Sharing, TokenSource,
+};
 use crate::peers::{Credentials, PeerFiles};
 use crate::tls::{FromFiles, TlsFile};
 
@@ -19,109 +20,102 @@ pub(super) struct LocalNode<'a> {
     /// Its name, if it is one.
     pub(super) name: Option<&'a NodeName>,
     /// Its other listeners, by their keys.
-    pub(super) listeners: Vec<(String, &'a ListenAddr)>,
+    pub(super) listeners: Vec<(&'a str, &'a ListenAddr)>,
 }
 
 /// Builds the section, where there is one.
 pub(super) fn build(
-    root: &Section,
+    root: &RootKeys,
     itself: &LocalNode<'_>,
     findings: &mut Diagnostics,
 ) -> Option<ClusterConfig> {
-    if !root.gives("cluster") || root.is_wrong("cluster") {
-        return None;
-    }
-    let section = root.section("cluster");
-    if !root.gives("node_name") {
+    let section = root.cluster.checked()?;
+    if !root.node_name.is_given() {
         findings.problem(
-            "node_name",
+            root.node_name.path(),
             "is required when `cluster` is set: peers identify this node by its name",
         );
     }
-    let peers = peers(&section, findings);
+    let peers = peers(section, findings);
     if let Some(name) = itself.name
-        && section.gives("peers")
-        && !section.is_wrong("peers")
-        && !names(&section, name)
+        && section.peers.is_given()
+        && !section.peers.is_wrong()
+        && !names(section, name)
     {
         findings.problem(
-            section.path_of("peers"),
+            section.peers.path(),
             format!("does not include this node, {name}; list every founding node, including this one"),
         );
     }
-    listeners(&section, itself, findings);
-    let voters = section.count("voters").unwrap_or(1);
-    if voters.is_multiple_of(2) {
+    listeners(section, itself, findings);
+    if section
+        .voters
+        .checked()
+        .is_some_and(|voters| voters.is_multiple_of(2))
+    {
         findings.problem(
-            section.path_of("voters"),
+            section.voters.path(),
             "must be odd: an even number tolerates no more failures than the odd number below it",
         );
     }
-    let join = join(&section, findings);
-    let secret_file = secret_file(&section, findings);
-    let tls = tls(&section.section("tls"), itself.name, findings);
-    let advertise_addr = advertise_addr(&section, itself.name, &peers, findings);
-    Some(ClusterConfig {
-        name: cluster_name(&section, findings),
-        peer_addr: section.address("peer_addr").cloned()?,
-        advertise_addr: advertise_addr?,
-        admin_addr: section.address("admin_addr").cloned()?,
+    let join = join(section, findings);
+    check_secret_file(section, findings);
+    let tls = tls(&section.tls, itself.name, findings);
+    let advertise_addr = advertise_addr(section, itself.name, &peers, findings);
+    check_name(section, findings);
+    if section.peer_addr.is_wrong() || section.admin_addr.is_wrong() || section.leader_wait.is_wrong() {
+        return None;
+    }
+    Some(ClusterConfig::from_keys(
+        section,
+        advertise_addr?,
         peers,
-        tls: tls?,
-        secret_file,
-        leader_wait: section.time("leader_wait")?,
-        voters: usize::try_from(voters).ok()?,
+        tls?,
         join,
-    })
+    ))
 }
 
 /// Whether the file speaks of more nodes than this one.
-pub(super) fn has_others(root: &Section) -> bool {
-    let section = root.section("cluster");
-    section.sections("peers").len() > 1 || section.gives("join")
+pub(super) fn has_others(section: &ClusterKeys) -> bool {
+    section.peers.len() > 1 || section.join.is_given()
 }
 
 /// How the node joins a cluster, where the section says so.
-fn join(section: &Section, findings: &mut Diagnostics) -> Option<JoinConfig> {
-    if !section.gives("join") || section.is_wrong("join") {
-        return None;
-    }
-    let join = section.section("join");
-    if section.gives("peers") {
+fn join(section: &ClusterKeys, findings: &mut Diagnostics) -> Option<JoinConfig> {
+    let join = section.join.checked()?;
+    if section.peers.is_given() {
         findings.problem(
-            &join.path,
+            section.join.path(),
             "conflicts with peers; set peers to create a cluster or join to enter an existing one, not both",
         );
     }
-    if join.texts("addresses").is_some_and(<[_]>::is_empty) {
-        findings.problem(join.path_of("addresses"), "must list at least one node");
+    if join.addresses.as_ref().is_some_and(Vec::is_empty) {
+        findings.problem(join.addresses.path(), "must list at least one node");
     }
     let mut addresses = Vec::new();
-    for (place, text) in join.texts("addresses").into_iter().flatten().enumerate() {
+    for (place, text) in join.addresses.iter().flatten().enumerate() {
         match read(Form::Endpoint, text) {
             Ok(Value::Address(address)) => addresses.push(address.to_string()),
             Ok(_) => {}
             Err(why) => findings.problem(
-                format!("{}[{place}]", join.path_of("addresses")),
+                format!("{}[{place}]", join.addresses.path()),
                 format!("{text:?} is invalid: {why}"),
             ),
         }
     }
-    let token = match (join.gives("token"), join.gives("token_file")) {
-        (true, false) => join.secret("token").cloned().map(TokenSource::Text),
-        (false, true) => join
-            .text("token_file")
-            .map(|path| TokenSource::File(PathBuf::from(path))),
+    let token = match (join.token.is_given(), join.token_file.is_given()) {
+        (true, false) => join.token.value().map(TokenSource::Text),
+        (false, true) => join.token_file.value().map(TokenSource::File),
         (true, true) => {
             findings.problem(
-                join.path_of("token_file"),
+                join.token_file.path(),
                 "conflicts with token; set only one of them",
             );
             None
         }
         (false, false) => {
             findings.problem(
-                join.path_of("token"),
+                join.token.path(),
                 "is required unless token_file is set; create one with `holdfast admin nodes token`",
             );
             None
@@ -134,7 +128,7 @@ fn join(section: &Section, findings: &mut Diagnostics) -> Option<JoinConfig> {
 }
 
 /// What other nodes would not see of the backends.
-pub(super) fn sharing(root: &Section, backends: &[BackendSettings], findings: &mut Diagnostics) {
+pub(super) fn sharing(root: &RootKeys, backends: &[BackendSettings], findings: &mut Diagnostics) {
     for BackendSettings { name, kind, .. } in backends {
         let why = match kind {
             BackendKind::Fs {
@@ -151,39 +145,37 @@ pub(super) fn sharing(root: &Section, backends: &[BackendSettings], findings: &m
             ),
         };
         let section = root
-            .sections("backends")
+            .backends
             .iter()
-            .find(|section| section.text("name") == Some(name.as_str()));
-        let path = section.map_or_else(|| "backends".to_owned(), |section| section.path_of("shared"));
+            .find(|section| section.name.as_deref() == Some(name.as_str()));
+        let path = section.map_or(root.backends.path(), |section| section.shared.path());
         findings.problem(path, why);
     }
 }
 
 /// The same rules hold for names of nodes, so that both can stand wherever one can.
-fn cluster_name(section: &Section, findings: &mut Diagnostics) -> String {
-    let name = section.text("name").unwrap_or_default();
-    if let Err(invalid) = NodeName::new(name)
-        && !section.is_wrong("name")
+fn check_name(section: &ClusterKeys, findings: &mut Diagnostics) {
+    if let Some(name) = section.name.checked()
+        && let Err(invalid) = NodeName::new(name.as_str())
     {
         findings.problem(
-            section.path_of("name"),
+            section.name.path(),
             format!("is not a valid cluster name: {}", invalid.rule),
         );
     }
-    name.to_owned()
 }
 
-fn peers(section: &Section, findings: &mut Diagnostics) -> Vec<PeerConfig> {
-    let mut built: Vec<(&Section, PeerConfig)> = Vec::new();
-    for peer in section.sections("peers") {
-        let name = peer.text("name").and_then(|name| match NodeName::new(name) {
+fn peers(section: &ClusterKeys, findings: &mut Diagnostics) -> Vec<PeerConfig> {
+    let mut built: Vec<(&Entry<PeerKeys>, PeerConfig)> = Vec::new();
+    for peer in section.peers.iter() {
+        let name = peer.name.as_deref().and_then(|name| match NodeName::new(name) {
             Ok(name) => Some(name),
             Err(invalid) => {
-                findings.problem(peer.path_of("name"), invalid_name(&invalid));
+                findings.problem(peer.name.path(), invalid_name(&invalid));
                 None
             }
         });
-        let addr = peer.address("addr").map(ListenAddr::to_string);
+        let addr = peer.addr.as_ref().map(ListenAddr::to_string);
         let alike = |one: &str, other: &str| one.eq_ignore_ascii_case(other);
         for (other, before) in &built {
             // Files are named after nodes, and not every file system tells case apart.
@@ -192,14 +184,14 @@ fn peers(section: &Section, findings: &mut Diagnostics) -> Vec<PeerConfig> {
                 .is_some_and(|name| alike(name.as_str(), before.name.as_str()))
             {
                 findings.problem(
-                    peer.path_of("name"),
-                    format!("duplicates the node name at {}", other.path_of("name")),
+                    peer.name.path(),
+                    format!("duplicates the node name at {}", other.name.path()),
                 );
             }
             if addr.as_ref().is_some_and(|addr| alike(addr, &before.addr)) {
                 findings.problem(
-                    peer.path_of("addr"),
-                    format!("duplicates the node address at {}", other.path_of("addr")),
+                    peer.addr.path(),
+                    format!("duplicates the node address at {}", other.addr.path()),
                 );
             }
         }
@@ -210,55 +202,50 @@ fn peers(section: &Section, findings: &mut Diagnostics) -> Vec<PeerConfig> {
     built.into_iter().map(|(_, peer)| peer).collect()
 }
 
-fn names(section: &Section, name: &NodeName) -> bool {
-    let peers = section.sections("peers");
-    peers.iter().any(|peer| peer.text("name") == Some(name.as_str()))
+fn names(section: &ClusterKeys, name: &NodeName) -> bool {
+    section
+        .peers
+        .iter()
+        .any(|peer| peer.name.as_deref() == Some(name.as_str()))
 }
 
 /// Two listeners of one process on one port.
-fn listeners(section: &Section, itself: &LocalNode<'_>, findings: &mut Diagnostics) {
-    let mut taken: Vec<_> = itself
-        .listeners
-        .iter()
-        .map(|(key, address)| (key.clone(), *address))
-        .collect();
-    for key in ["peer_addr", "admin_addr"] {
-        let Some(address) = section.address(key) else {
+fn listeners(section: &ClusterKeys, itself: &LocalNode<'_>, findings: &mut Diagnostics) {
+    let mut taken = itself.listeners.clone();
+    for key in [&section.peer_addr, &section.admin_addr] {
+        let Some(address) = key.checked() else {
             continue;
         };
         if let Some((other, _)) = taken.iter().find(|(_, other)| other.collides_with(address)) {
-            findings.problem(
-                section.path_of(key),
-                format!("uses the same port as {other}, {address}"),
-            );
+            findings.problem(key.path(), format!("uses the same port as {other}, {address}"));
         }
-        taken.push((section.path_of(key), address));
+        taken.push((key.path(), address));
     }
 }
 
 fn advertise_addr(
-    section: &Section,
+    section: &ClusterKeys,
     name: Option<&NodeName>,
     peers: &[PeerConfig],
     findings: &mut Diagnostics,
 ) -> Option<String> {
-    if section.gives("advertise_addr") {
-        return section.address("advertise_addr").map(ListenAddr::to_string);
+    if section.advertise_addr.is_given() {
+        return section.advertise_addr.as_ref().map(ListenAddr::to_string);
     }
     let own = peers.iter().find(|peer| Some(&peer.name) == name);
     if let Some(own) = own {
         return Some(own.addr.clone());
     }
     // That the peers do not name this node is a problem of its own.
-    if section.gives("peers") {
+    if section.peers.is_given() {
         return None;
     }
-    let listening = section.address("peer_addr")?;
+    let listening = section.peer_addr.checked()?;
     if is_reachable(listening) {
         return Some(listening.to_string());
     }
     findings.problem(
-        section.path_of("advertise_addr"),
+        section.advertise_addr.path(),
         "is required: neither peers nor peer_addr gives an address at which other nodes can reach this one",
     );
     None
@@ -273,45 +260,45 @@ fn is_reachable(address: &ListenAddr) -> bool {
     somewhere && address.port != 0
 }
 
-fn secret_file(section: &Section, findings: &mut Diagnostics) -> Option<PathBuf> {
-    let path = section.path_of("secret_file");
-    let Some(file) = section.text("secret_file") else {
-        let has_others = section.sections("peers").len() > 1 || section.gives("join");
-        if has_others && !section.gives("secret_file") {
-            findings.problem(
-                path,
-                "is required in a multi-node cluster; create it with `holdfast pki init`",
-            );
-        }
-        return None;
-    };
-    if let Err(error) = ClusterSecret::from_file(Path::new(file)) {
+fn check_secret_file(section: &ClusterKeys, findings: &mut Diagnostics) {
+    let path = section.secret_file.path();
+    if has_others(section) && !section.secret_file.is_given() {
+        findings.problem(
+            path,
+            "is required in a multi-node cluster; create it with `holdfast pki init`",
+        );
+    }
+    if let Some(file) = section.secret_file.as_deref()
+        && let Err(error) = ClusterSecret::from_file(file)
+    {
         findings.problem(path, error.to_string());
     }
-    Some(PathBuf::from(file))
 }
 
-fn tls(section: &Section, name: Option<&NodeName>, findings: &mut Diagnostics) -> Option<PeerFiles> {
-    let path = |key: &str| section.text(key).map(PathBuf::from);
+fn tls(
+    section: &Entry<PeerTlsKeys>,
+    name: Option<&NodeName>,
+    findings: &mut Diagnostics,
+) -> Option<PeerFiles> {
     let files = PeerFiles {
-        ca_file: path("ca_file")?,
-        cert_file: path("cert_file")?,
-        key_file: path("key_file")?,
+        ca_file: section.ca_file.value()?,
+        cert_file: section.cert_file.value()?,
+        key_file: section.key_file.value()?,
         name: name?.clone(),
     };
     match Credentials::read(&files) {
         Ok(credentials) => {
             for warning in credentials.warnings() {
-                findings.warning(&section.path, warning);
+                findings.warning(section.path(), warning);
             }
         }
         Err(error) => {
             let key = match error.file() {
-                TlsFile::Authorities => "ca_file",
-                TlsFile::Certificate => "cert_file",
-                TlsFile::Key => "key_file",
+                TlsFile::Authorities => section.ca_file.path(),
+                TlsFile::Certificate => section.cert_file.path(),
+                TlsFile::Key => section.key_file.path(),
             };
-            findings.problem(section.path_of(key), error.to_string());
+            findings.problem(key, error.to_string());
         }
     }
     Some(files)

@@ -8,8 +8,12 @@ use raft_types::BackendName;
 use raft_types::address::FOLDER;
 
 use super::Diagnostics;
+use super::storage::reject_fs_keys;
 use crate::config::BackendSecrets;
-use crate::config::tree::Section;
+use crate::config::cluster::BackendType;
+use crate::config::field::Entry;
+use crate::config::schema::RootKeys;
+use crate::config::schema::storage::BackendKeys;
 
 const REQUIRED: &str = "is required for a backend of type s3";
 /// What providers without regions accept.
@@ -18,32 +22,32 @@ const DEFAULT_REGION: &str = "us-east-1";
 const LONGEST_PREFIX: usize = 255;
 
 /// What all nodes know of the backend.
-pub(super) fn options(section: &Section, findings: &mut Diagnostics) -> Option<S3Options> {
-    for key in ["endpoint", "bucket"].iter().filter(|key| !section.gives(key)) {
-        findings.problem(section.path_of(key), REQUIRED);
+pub(super) fn options(section: &BackendKeys, findings: &mut Diagnostics) -> Option<S3Options> {
+    for key in [section.endpoint.missing_at(), section.bucket.missing_at()]
+        .into_iter()
+        .flatten()
+    {
+        findings.problem(key, REQUIRED);
     }
-    for key in ["path", "shared"].iter().filter(|key| section.gives(key)) {
-        findings.problem(section.path_of(key), "applies only to backends of type fs");
-    }
+    reject_fs_keys(section, findings);
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    for key in ["region", "bucket"] {
-        if section.text(key).is_some_and(|text| !text.bytes().all(fits)) {
+    for key in [&section.region, &section.bucket] {
+        if key.as_deref().is_some_and(|text| !text.bytes().all(fits)) {
             findings.problem(
-                section.path_of(key),
+                key.path(),
                 "must contain only letters, digits, dots, hyphens and underscores",
             );
         }
     }
     let prefix = prefix(section, findings);
     let endpoint = endpoint(section, findings)?;
-    let is_set = |key| section.flag(key) == Some(true);
-    let is_unsigned = section.flag("unsigned_payload").unwrap_or(!endpoint.is_plain());
+    let is_unsigned = section.unsigned_payload.unwrap_or(!endpoint.is_plain());
     Some(S3Options {
         endpoint,
-        region: section.text("region").unwrap_or(DEFAULT_REGION).to_owned(),
-        bucket: section.text("bucket")?.to_owned(),
+        region: section.region.as_deref().unwrap_or(DEFAULT_REGION).to_owned(),
+        bucket: section.bucket.value()?,
         prefix: prefix?,
-        addressing: if is_set("force_path_style") {
+        addressing: if *section.force_path_style == Some(true) {
             Addressing::Path
         } else {
             Addressing::VirtualHost
@@ -53,12 +57,12 @@ pub(super) fn options(section: &Section, findings: &mut Diagnostics) -> Option<S
         } else {
             Payload::Signed
         },
-        checksums: if is_set("disable_checksum") {
+        checksums: if *section.disable_checksum == Some(true) {
             Checksums::Disabled
         } else {
             Checksums::Probed
         },
-        sdk_headers: if is_set("strip_sdk_headers") {
+        sdk_headers: if *section.strip_sdk_headers == Some(true) {
             SdkHeaders::Stripped
         } else {
             SdkHeaders::Kept
@@ -66,11 +70,11 @@ pub(super) fn options(section: &Section, findings: &mut Diagnostics) -> Option<S
     })
 }
 
-fn endpoint(section: &Section, findings: &mut Diagnostics) -> Option<Endpoint> {
-    let key = section.path_of("endpoint");
-    let endpoint = section.text("endpoint")?.parse::<Endpoint>();
+fn endpoint(section: &BackendKeys, findings: &mut Diagnostics) -> Option<Endpoint> {
+    let key = section.endpoint.path();
+    let endpoint = section.endpoint.as_deref()?.parse::<Endpoint>();
     let endpoint = endpoint
-        .map_err(|invalid| findings.problem(&key, invalid.to_string()))
+        .map_err(|invalid| findings.problem(key, invalid.to_string()))
         .ok()?;
     if endpoint.is_plain() && !endpoint.is_loopback() {
         findings.warning(
@@ -81,13 +85,13 @@ fn endpoint(section: &Section, findings: &mut Diagnostics) -> Option<Endpoint> {
     Some(endpoint)
 }
 
-fn prefix(section: &Section, findings: &mut Diagnostics) -> Option<KeyPrefix> {
-    let text = section.text("prefix").unwrap_or_default();
+fn prefix(section: &BackendKeys, findings: &mut Diagnostics) -> Option<KeyPrefix> {
+    let text = section.prefix.as_deref().unwrap_or_default();
     let is_allowed = text.len() <= LONGEST_PREFIX && text.split('/').all(|segment| segment != FOLDER);
     let prefix = KeyPrefix::parse(text).ok().filter(|_| is_allowed);
     if prefix.is_none() {
         findings.problem(
-            section.path_of("prefix"),
+            section.prefix.path(),
             format!(
                 "must be a path such as team/gateway, at most {LONGEST_PREFIX} bytes long, with no `.`, `..` \
              or `{FOLDER}` segment"
@@ -98,33 +102,39 @@ fn prefix(section: &Section, findings: &mut Diagnostics) -> Option<KeyPrefix> {
 }
 
 /// What only this node knows of its backends.
-pub(super) fn secrets(root: &Section, findings: &mut Diagnostics) -> BackendSecrets {
-    let is_s3 = |section: &&Section| {
+pub(super) fn secrets(root: &RootKeys, findings: &mut Diagnostics) -> BackendSecrets {
+    let is_s3 = |section: &&Entry<BackendKeys>| {
         section
-            .choice("type")
-            .map_or(section.gives("endpoint"), |kind| kind == "s3")
+            .kind
+            .map_or(section.endpoint.is_given(), |kind| kind == BackendType::S3)
     };
     let mut secrets = BTreeMap::new();
-    for section in root.sections("backends").iter().filter(is_s3) {
-        for key in ["access_key_id", "secret_access_key"]
-            .iter()
-            .filter(|key| !section.gives(key))
-        {
-            findings.problem(section.path_of(key), REQUIRED);
+    for section in root.backends.iter().filter(is_s3) {
+        let missing = [
+            section.access_key_id.missing_at(),
+            section.secret_access_key.missing_at(),
+        ];
+        for key in missing.into_iter().flatten() {
+            findings.problem(key, REQUIRED);
         }
         if section
-            .text("access_key_id")
+            .access_key_id
+            .as_deref()
             .is_some_and(|text| !text.bytes().all(|byte| byte.is_ascii_graphic()))
         {
             findings.problem(
-                section.path_of("access_key_id"),
+                section.access_key_id.path(),
                 "must contain only printable ASCII characters and no spaces",
             );
         }
-        let name = section.text("name").and_then(|name| BackendName::new(name).ok());
+        let name = section
+            .name
+            .as_deref()
+            .and_then(|name| BackendName::new(name).ok());
         let key = section
-            .text("access_key_id")
-            .zip(section.secret("secret_access_key"));
+            .access_key_id
+            .as_deref()
+            .zip(section.secret_access_key.as_ref());
         secrets.extend(name.zip(key.map(|(id, secret)| AccessKey::new(id, secret.expose()))));
     }
     BackendSecrets::new(secrets)

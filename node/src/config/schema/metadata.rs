@@ -1,52 +1,31 @@
 //! Schema of `metadata`: snapshot triggers and Raft log retention. Normally only tests change these.
 
-use super::{Form, Key, hours, millis};
+use std::time::Duration;
+
+use super::{Form, hours, key, millis};
 
 /// A snapshot after every entry would still be a node that works.
 const ENTRIES: Form = Form::Count(1, u64::MAX);
 const BYTES: Form = Form::Size(1, u64::MAX);
 
-pub(super) const METADATA: &[Key] = &[
-    Key::new(
-        "snapshot_entries",
-        ENTRIES,
-        "Number of new log entries that triggers a snapshot.",
-    )
-    .default("200000")
-    .local(),
-    Key::new(
-        "snapshot_size",
-        BYTES,
-        "Size of new log entries that triggers a snapshot.",
-    )
-    .default("256MiB")
-    .local(),
-    Key::new(
-        "snapshot_interval",
-        Form::Time(millis(1), hours(24)),
-        "Minimum time between snapshots.",
-    )
-    .default("60s")
-    .local(),
-    Key::new(
-        "log_entries",
-        ENTRIES,
-        "Number of log entries retained after a snapshot covers them, so that a lagging node can catch up without a snapshot.",
-    )
-    .default("1000000")
-    .local(),
-    Key::new(
-        "log_size",
-        BYTES,
-        "Maximum size of those retained entries.",
-    )
-    .default("1GiB")
-    .local(),
-    Key::new(
-        "check_interval",
-        Form::Time(millis(1), hours(1)),
-        "How often these limits are checked.",
-    )
-    .default("1s")
-    .local(),
-];
+section! {
+    struct MetadataKeys {
+        /// Number of new log entries that triggers a snapshot.
+        pub snapshot_entries: u64 = key(ENTRIES).default("200000").local();
+        /// Size of new log entries that triggers a snapshot.
+        pub snapshot_size: u64 = key(BYTES).default("256MiB").local();
+        /// Minimum time between snapshots.
+        pub snapshot_interval: Duration = key(Form::Time(millis(1), hours(24))).default("60s").local();
+        /// Number of log entries retained after a snapshot covers them, so that a lagging node can catch up without
+        /// a snapshot.
+        pub log_entries: u64 = key(ENTRIES).default("1000000").local();
+        /// Maximum size of those retained entries.
+        pub log_size: u64 = key(BYTES).default("1GiB").local();
+        /// How often these limits are checked.
+        pub check_interval: Duration = key(Form::Time(millis(1), hours(1))).default("1s").local();
+    }
+
+    /// Metadata snapshots and Raft log retention.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct MetadataConfig {}
+}

@@ -1,20 +1,36 @@
 //! The configuration schema: type, default, description and implementation status of every key.
 //!
-//! Validation, `config print` and the reference page all use this table. A key whose feature is not
+//! Each key is declared once, with the `section!` macro of `declare.rs`. Validation, the typed settings,
+//! `config print` and the reference page all use that declaration. A key whose feature is not
 //! implemented is an error if ignoring it could lose data, expose it, overspend or leave something
 //! unprotected ([`KeySupport::NotBuilt`]), and a warning if that costs only speed, convenience or visibility
 //! ([`KeySupport::NoEffect`]).
 
-mod access;
-mod cluster;
-mod jobs;
-mod later;
-mod metadata;
-mod server;
-mod storage;
-mod telemetry;
+#[macro_use]
+mod declare;
 
+pub(super) mod access;
+pub(super) mod cluster;
+pub(super) mod jobs;
+mod later;
+pub(super) mod metadata;
+pub(super) mod server;
+pub(super) mod storage;
+pub(super) mod telemetry;
+
+use std::path::PathBuf;
 use std::time::Duration;
+
+use node_planner::RoutingStrategy;
+
+use self::access::{BucketKeys, UserKeys};
+use self::cluster::ClusterKeys;
+use self::jobs::{GarbageKeys, SessionKeys, UploadKeys};
+use self::metadata::MetadataKeys;
+use self::server::ServerKeys;
+use self::storage::{BackendKeys, BreakerKeys, EncryptionKeys, ReplicationKeys};
+use self::telemetry::{LoggingKeys, MetricsKeys, TelemetryKeys};
+use super::field::{FieldType, List};
 
 /// One key of a section.
 #[derive(Clone, Copy, Debug)]
@@ -74,6 +90,44 @@ pub(crate) enum Form {
     Any,
 }
 
+/// Groups the forms that are read into the same Rust types.
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Text,
+    Secret,
+    Flag,
+    Number,
+    Ratio,
+    Time,
+    Address,
+    Path,
+    Choice,
+    Texts,
+    Section,
+    Sections,
+    Any,
+}
+
+impl Form {
+    const fn kind(self) -> Kind {
+        match self {
+            Self::Text => Kind::Text,
+            Self::Secret => Kind::Secret,
+            Self::Flag => Kind::Flag,
+            Self::Count(..) | Self::Size(..) => Kind::Number,
+            Self::Ratio => Kind::Ratio,
+            Self::Time(..) => Kind::Time,
+            Self::Address | Self::Endpoint => Kind::Address,
+            Self::Path => Kind::Path,
+            Self::Choice(_) => Kind::Choice,
+            Self::Texts => Kind::Texts,
+            Self::Section(_) => Kind::Section,
+            Self::Sections(_) => Kind::Sections,
+            Self::Any => Kind::Any,
+        }
+    }
+}
+
 /// Whether a key may be left out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presence {
@@ -124,19 +178,48 @@ pub(crate) enum KeySupport {
     Gone(&'static str),
 }
 
+/// Starts the declaration of a key: optional, cluster-wide, and applied at the next start.
+const fn key(form: Form) -> Key {
+    Key {
+        name: "",
+        aliases: &[],
+        form,
+        default: None,
+        presence: Presence::Optional,
+        scope: Scope::Cluster,
+        change: Change::Restart,
+        standing: KeySupport::Works,
+        doc: "",
+    }
+}
+
 impl Key {
-    const fn new(name: &'static str, form: Form, doc: &'static str) -> Self {
-        Self {
-            name,
-            aliases: &[],
-            form,
-            default: None,
-            presence: Presence::Optional,
-            scope: Scope::Cluster,
-            change: Change::Restart,
-            standing: KeySupport::Works,
-            doc,
+    /// Completes the key with the field name and doc comment of its declaration.
+    const fn declared(mut self, field: &'static str, doc: &'static str) -> Self {
+        if self.name.is_empty() {
+            self.name = field;
         }
+        self.doc = doc.trim_ascii_start();
+        self
+    }
+
+    /// Checks at compile time that the key can be read as `T`.
+    const fn read_as<T: FieldType>(self) -> Self {
+        assert!(
+            self.form.kind() as u8 == T::KIND as u8,
+            "the field's type does not match the key's form"
+        );
+        assert!(
+            T::OPTIONAL || self.default.is_some() || matches!(self.presence, Presence::Required),
+            "a key that is not required needs a default or an Option type"
+        );
+        self
+    }
+
+    /// Sets the name in the file, if it differs from the field's.
+    const fn named(mut self, name: &'static str) -> Self {
+        self.name = name;
+        self
     }
 
     const fn aliases(mut self, aliases: &'static [&'static str]) -> Self {
@@ -223,49 +306,89 @@ const ANY_SIZE: Form = Form::Size(0, u64::MAX);
 const ANY_COUNT: Form = Form::Count(0, u64::MAX);
 
 /// The top of the file.
-pub(crate) const ROOT: &[Key] = &[
-    Key::new("server", Form::Section(server::SERVER), "The S3 listener and limits that apply to every request."),
-    Key::new("data_dir", Form::Path, "Directory for the node's metadata. Created with mode 0700 if missing.")
-        .default("/var/lib/holdfast")
-        .local(),
-    Key::new("node_name", Form::Text, "Name of this node. Can be changed in a single-node cluster.")
-        .default("node-1")
-        .local(),
-    Key::new("metadata", Form::Section(metadata::METADATA), "Metadata snapshots and Raft log retention."),
-    Key::new("buckets", Form::Sections(access::BUCKET), "Buckets created at startup, each with its own credentials.")
-        .live(),
-    Key::new("users", Form::Sections(access::USER), "Users and the buckets they can access.").live(),
-    Key::new("backends", Form::Sections(storage::BACKEND), "Storage backends for object data; at least one is required.").required().live(),
-    Key::new("routing_strategy", Form::Choice(&["pack", "spread"]), "How a backend is chosen for a new object. `pack` fills backends in file order. `spread` picks the one with the lowest quota utilization or, among backends without a quota, the one that stores the least.")
-        .default("pack")
-        .live(),
-    Key::new("encryption", Form::Section(storage::ENCRYPTION), "Encryption of all data written to backends. A change applies to objects written after it; a bucket that has been encrypted stays encrypted."),
-    Key::new("replication", Form::Section(storage::REPLICATION), "Number of replicas per object, and their repair."),
-    Key::new("backend_circuit_breaker", Form::Section(storage::BREAKER), "Circuit breaker that avoids failing backends."),
-    Key::new("garbage", Form::Section(jobs::GARBAGE), "Garbage collection of unreferenced data."),
-    Key::new("sessions", Form::Section(jobs::SESSIONS), "When an unresponsive node's session is fenced, and how long a write prefix (epoch) stays in use."),
-    Key::new("uploads", Form::Section(jobs::UPLOADS), "Multipart uploads."),
-    Key::new("logging", Form::Section(telemetry::LOGGING), "Logging to standard error."),
-    Key::new("metrics", Form::Section(telemetry::METRICS), "Prometheus metrics. Equivalent to `telemetry.metrics`; this is the spelling of s3-iam-proxy."),
-    Key::new("telemetry", Form::Section(telemetry::TELEMETRY), "Metrics and traces."),
-    cluster::CLUSTER,
-    later::RATE_LIMIT,
-    later::CIRCUIT_BREAKER,
-    later::UI,
-    later::USAGE_FLUSH,
-    later::REBALANCE,
-    later::CLEANUP_QUEUE,
-    later::INTEGRITY,
-    later::CACHE,
-    later::LIFECYCLE,
-    later::RECONCILE,
-    later::NOTIFICATIONS,
-    later::SECURITY,
-    later::MASTER_CREDENTIALS,
-    later::BACKUP,
-    later::DATABASE,
-    later::REDIS,
-];
+pub(crate) const ROOT: &[Key] = RootKeys::KEYS;
+
+section! {
+    struct RootKeys {
+        /// The S3 listener and limits that apply to every request.
+        server: ServerKeys = key(Form::Section(ServerKeys::KEYS));
+        /// Directory for the node's metadata. Created with mode 0700 if missing.
+        data_dir: PathBuf = key(Form::Path).default("/var/lib/holdfast").local();
+        /// Name of this node. Can be changed in a single-node cluster.
+        node_name: String = key(Form::Text).default("node-1").local();
+        /// Metadata snapshots and Raft log retention.
+        metadata: MetadataKeys = key(Form::Section(MetadataKeys::KEYS));
+        /// Buckets created at startup, each with its own credentials.
+        buckets: List<BucketKeys> = key(Form::Sections(BucketKeys::KEYS)).live();
+        /// Users and the buckets they can access.
+        users: List<UserKeys> = key(Form::Sections(UserKeys::KEYS)).live();
+        /// Storage backends for object data; at least one is required.
+        backends: List<BackendKeys> = key(Form::Sections(BackendKeys::KEYS)).required().live();
+        /// How a backend is chosen for a new object. `pack` fills backends in file order. `spread` picks the one
+        /// with the lowest quota utilization or, among backends without a quota, the one that stores the least.
+        routing_strategy: RoutingStrategy = key(Form::Choice(RoutingStrategy::WORDS)).default("pack").live();
+        /// Encryption of all data written to backends. A change applies to objects written after it; a bucket that
+        /// has been encrypted stays encrypted.
+        encryption: EncryptionKeys = key(Form::Section(EncryptionKeys::KEYS));
+        /// Number of replicas per object, and their repair.
+        replication: ReplicationKeys = key(Form::Section(ReplicationKeys::KEYS));
+        /// Circuit breaker that avoids failing backends.
+        backend_circuit_breaker: BreakerKeys = key(Form::Section(BreakerKeys::KEYS));
+        /// Garbage collection of unreferenced data.
+        garbage: GarbageKeys = key(Form::Section(GarbageKeys::KEYS));
+        /// When an unresponsive node's session is fenced, and how long a write prefix (epoch) stays in use.
+        sessions: SessionKeys = key(Form::Section(SessionKeys::KEYS));
+        /// Multipart uploads.
+        uploads: UploadKeys = key(Form::Section(UploadKeys::KEYS));
+        /// Logging to standard error.
+        logging: LoggingKeys = key(Form::Section(LoggingKeys::KEYS));
+        /// Prometheus metrics. Equivalent to `telemetry.metrics`; this is the spelling of s3-iam-proxy.
+        metrics: MetricsKeys = key(Form::Section(MetricsKeys::KEYS));
+        /// Metrics and traces.
+        telemetry: TelemetryKeys = key(Form::Section(TelemetryKeys::KEYS));
+        /// Cluster membership and peer authentication. Without this section the node runs as a single-node cluster
+        /// with no peer listener, and none of these keys is required.
+        cluster: ClusterKeys = key(Form::Section(ClusterKeys::KEYS)).local().switch();
+        /// Per-client request rate limits.
+        rate_limit = key(Form::Section(later::RATE_LIMIT));
+        /// Behaviour while the metadata is unavailable.
+        circuit_breaker = key(Form::Section(later::CIRCUIT_BREAKER));
+        /// The web interface.
+        ui = key(Form::Section(later::UI))
+            .no_effect("there is no web interface yet; nothing is served at its path");
+        /// How often usage counters are persisted.
+        usage_flush = key(Form::Section(later::USAGE_FLUSH))
+            .no_effect("usage is recorded with every commit; there is nothing to flush");
+        /// Rebalancing of objects between backends.
+        rebalance = key(Form::Section(later::REBALANCE));
+        /// Queue of pending deletions.
+        cleanup_queue = key(Form::Section(later::CLEANUP_QUEUE));
+        /// Integrity checks of stored data.
+        integrity = key(Form::Section(later::INTEGRITY));
+        /// In-memory object cache.
+        cache = key(Form::Section(later::CACHE)).no_effect("there is no object cache yet");
+        /// Object expiration rules.
+        lifecycle = key(Form::Any).not_built(&[], "objects do not expire yet");
+        /// Reconciliation of metadata with backends.
+        reconcile = key(Form::Section(later::RECONCILE));
+        /// Webhooks.
+        notifications = key(Form::Any).not_built(&[], "notifications are not sent yet");
+        /// Verification of request bodies.
+        security = key(Form::Section(later::SECURITY));
+        /// Pass-through to a provider account, exposing all its buckets under their own names.
+        master_credentials = key(Form::Any)
+            .not_built(&[], "accounts cannot be passed through yet; configure a bucket under backends");
+        /// Scheduled metadata backups.
+        backup =
+            key(Form::Any).not_built(&[], "backups cannot be scheduled yet; run `holdfast admin backup`");
+        /// An external database.
+        database = key(Form::Any)
+            .gone("Holdfast needs no database: it stores its metadata in data_dir. Remove this section");
+        /// A shared cache of counters.
+        redis =
+            key(Form::Any).gone("Holdfast needs no Redis: nodes share state directly. Remove this section");
+    }
+}
 
 #[cfg(test)]
 mod tests {

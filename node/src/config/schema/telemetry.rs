@@ -1,63 +1,61 @@
 //! Schema of `logging`, `metrics` and `telemetry`.
 
-use super::{Form, Key};
+use super::{Form, Key, key};
+use crate::config::field::FieldType;
+use crate::config::{ListenAddr, LogFormat, LogLevel};
 
-pub(super) const LOGGING: &[Key] = &[
-    Key::new(
-        "level",
-        Form::Choice(&["trace", "debug", "info", "warn", "error"]),
-        "Minimum log level. The per-request log line is at `info`.",
-    )
-    .default("info")
-    .local()
-    .live(),
-    Key::new(
-        "format",
-        Form::Choice(&["json", "text"]),
-        "`json`: one object per line. `text`: human-readable.",
-    )
-    .default("json")
-    .local(),
-];
+section! {
+    struct LoggingKeys {
+        /// Minimum log level. The per-request log line is at `info`.
+        pub level: LogLevel = key(Form::Choice(LogLevel::WORDS)).default("info").local().live();
+        /// `json`: one object per line. `text`: human-readable.
+        pub format: LogFormat = key(Form::Choice(LogFormat::WORDS)).default("json").local();
+    }
 
-pub(super) const METRICS: &[Key] = &[
-    Key::new("enabled", Form::Flag, "Serve metrics.")
-        .default("true")
-        .local(),
-    Key::new(
-        "address",
-        Form::Address,
-        "Separate listen address for metrics and health checks, without TLS. If unset, they are served on the S3 listener.",
-    )
-    .aliases(&["listen"])
-    .local(),
-    Key::new("path", Form::Text, "URL path of the metrics endpoint.")
-        .default("/metrics")
-        .local(),
-];
+    /// Logging to standard error.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct LoggingConfig {}
+}
 
-pub(super) const TELEMETRY: &[Key] = &[
-    Key::new(
-        "metrics",
-        Form::Section(METRICS_AGAIN),
-        "Prometheus metrics. Equivalent to `metrics`; set each key in only one of the two sections.",
-    ),
-    Key::new("tracing", Form::Section(TRACING), "Trace export over OTLP.")
-        .local()
-        .no_effect("spans are not exported yet"),
-];
+section! {
+    struct MetricsKeys {
+        /// Serve metrics.
+        enabled: Option<bool> = key(Form::Flag).default("true").local();
+        /// Separate listen address for metrics and health checks, without TLS. If unset, they are served on the S3
+        /// listener.
+        address: Option<ListenAddr> = key(Form::Address).aliases(&["listen"]).local();
+        /// URL path of the metrics endpoint.
+        path: Option<String> = key(Form::Text).default("/metrics").local();
+    }
+}
 
-const METRICS_AGAIN: &[Key] = &[
-    Key::new("enabled", Form::Flag, "Same as `metrics.enabled`.").local(),
-    Key::new("listen", Form::Address, "Same as `metrics.address`.")
-        .aliases(&["address"])
-        .local(),
-    Key::new("path", Form::Text, "Same as `metrics.path`.").local(),
-];
+section! {
+    struct TelemetryKeys {
+        /// Prometheus metrics. Equivalent to `metrics`; set each key in only one of the two sections.
+        metrics: MetricsAliasKeys = key(Form::Section(MetricsAliasKeys::KEYS));
+        /// Trace export over OTLP.
+        tracing = key(Form::Section(TRACING)).local().no_effect("spans are not exported yet");
+    }
+}
 
-const TRACING: &[Key] = &[
-    Key::new("enabled", Form::Flag, "Export spans.").local(),
-    Key::new("endpoint", Form::Text, "Collector address (`host:port`).").local(),
-    Key::new("insecure", Form::Flag, "Connect without TLS.").local(),
-    Key::new("sample_rate", Form::Ratio, "Fraction of requests to trace.").local(),
-];
+section! {
+    struct MetricsAliasKeys {
+        /// Same as `metrics.enabled`.
+        enabled: Option<bool> = key(Form::Flag).local();
+        /// Same as `metrics.address`.
+        listen: Option<ListenAddr> = key(Form::Address).aliases(&["address"]).local();
+        /// Same as `metrics.path`.
+        path: Option<String> = key(Form::Text).local();
+    }
+}
+
+const TRACING: &[Key] = keys! {
+    /// Export spans.
+    enabled = key(Form::Flag).local();
+    /// Collector address (`host:port`).
+    endpoint = key(Form::Text).local();
+    /// Connect without TLS.
+    insecure = key(Form::Flag).local();
+    /// Fraction of requests to trace.
+    sample_rate = key(Form::Ratio).local();
+};
