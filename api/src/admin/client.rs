@@ -32,7 +32,7 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Talks to one node, over one stream.
 #[derive(Clone, Debug)]
-pub struct AdminClient(Calls<Channel>);
+pub struct AdminClient(Calls<Channel>, Channel);
 
 /// Why a call has no result.
 #[derive(Debug, thiserror::Error)]
@@ -83,9 +83,14 @@ impl AdminClient {
             .keep_alive_timeout(KEEPALIVE_TIMEOUT);
         let connected = endpoint.connect_with_connector(Once(Some(stream))).await;
         match connected {
-            Ok(channel) => Ok(Self(Calls::new(channel))),
+            Ok(channel) => Ok(Self(Calls::new(channel.clone()), channel)),
             Err(error) => Err(CallError::Broken(with_causes(&Status::from_error(error.into())))),
         }
+    }
+
+    /// The connection, for the topic clients in [`proto`](super::proto). Their errors convert into [`CallError`].
+    pub fn channel(&self) -> Channel {
+        self.1.clone()
     }
 
     /// Returns cluster and node status.

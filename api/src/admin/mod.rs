@@ -10,9 +10,13 @@
 //! cluster decisions belong elsewhere.
 //!
 //! Entry points: [`serve`] serves requests on streams supplied by the process; [`AdminClient`] sends them.
+//!
+//! New RPCs go into topic services, one `.proto` file each, whose generated types in [`proto`] need no conversion. The
+//! node implements them and passes them to [`serve_with_routes`]; clients call them over [`AdminClient::channel`].
 
 mod backup;
 mod client;
+pub mod proto;
 mod server;
 mod service;
 mod status;
@@ -21,4 +25,5 @@ mod wire;
 
 pub use backup::BackupPieces;
 pub use client::{AdminClient, CallError};
-pub use server::{AdminStream, serve};
+pub use server::{AdminStream, serve, serve_with_routes};
+pub use service::admin as authenticated_admin;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
@@ -39,10 +40,24 @@ pub async fn serve<G, S>(
     G: AdminGateway,
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
+    serve_with_routes(gateway, Routes::default(), streams, stopped).await;
+}
+
+/// Like [`serve`], and also serves the services in `routes` on the same authenticated streams.
+pub async fn serve_with_routes<G, S>(
+    gateway: G,
+    routes: Routes,
+    streams: impl Stream<Item = AdminStream<S>> + Send,
+    stopped: impl Future<Output = ()> + Send,
+) where
+    G: AdminGateway,
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
     let served = Server::builder()
         .max_concurrent_streams(CALLS_PER_CONNECTION)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .add_routes(routes)
         .add_service(AdminServer::new(AdminService(gateway)))
         .serve_with_incoming_shutdown(streams.map(Ok::<_, io::Error>), stopped);
     if let Err(error) = served.await {

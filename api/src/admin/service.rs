@@ -16,7 +16,10 @@ use crate::port::admin::{Admin, AdminGateway};
 pub(super) struct AdminService<G>(pub(super) G);
 
 /// The admin that the connection authenticated.
-fn admin<T>(request: &Request<T>) -> Result<Admin, Status> {
+///
+/// # Errors
+/// The request did not arrive on an [`AdminStream`](super::AdminStream).
+pub fn admin<T>(request: &Request<T>) -> Result<Admin, Status> {
     let admin = request.extensions().get::<Admin>().cloned();
     admin.ok_or_else(|| Status::unauthenticated("the connection is not authenticated as an admin"))
 }

@@ -1,40 +1,68 @@
-//! The code of the admin interface is what its definition says.
+//! Checks that the generated code of the admin API matches its `.proto` files. `UPDATE_GENERATED=1` rewrites it.
 //!
-//! It is generated here and not by a build script: whoever builds needs neither the generator nor its
-//! dependencies, and a change of either is seen in review. `UPDATE_GENERATED=1` writes it.
+//! A test generates the code instead of a build script, so that builds do not need the generator and changes to its
+//! output are visible in review.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-const DEFINITION: &str = "proto/admin.proto";
-const CODE: &str = "src/admin/wire/holdfast.admin.v1.rs";
-/// What holds secrets writes its own `Debug`.
+use tonic_prost_build::Builder;
+
+const ADMIN_PROTO: &str = "proto/admin.proto";
+const ADMIN_CODE: &str = "src/admin/wire/holdfast.admin.v1.rs";
+/// Generated from all other `.proto` files. They must not import `admin.proto`, whose types would be generated twice.
+const TOPICS_CODE: &str = "src/admin/wire/holdfast.admin.v1.topics.rs";
+/// The generator names its output after the protobuf package.
+const OUTPUT: &str = "holdfast.admin.v1.rs";
+/// Messages that contain secrets. They implement `Debug` by hand.
 const SECRET: [&str; 2] = [
     "holdfast.admin.v1.ApplySettingsRequest",
     "holdfast.admin.v1.IssuedToken",
 ];
 
-#[test]
-fn the_code_of_the_admin_interface_is_that_of_its_definition() {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let definition = protox::compile([here.join(DEFINITION)], [here.join("proto")]).unwrap();
+fn in_crate(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+}
+
+fn check_or_update(builder: Builder, protos: &[PathBuf], code: &str) {
+    let descriptors = protox::compile(protos, [in_crate("proto")]).unwrap();
     let folder = tempfile::tempdir().unwrap();
-    tonic_prost_build::configure()
-        .bytes(".")
+    builder
         .skip_debug(SECRET)
         .emit_rerun_if_changed(false)
         .out_dir(folder.path())
-        .compile_fds(definition)
+        .compile_fds(descriptors)
         .unwrap();
-    let file = Path::new(CODE).file_name().unwrap();
-    let generated = fs::read_to_string(folder.path().join(file)).unwrap();
-    let committed = here.join(CODE);
+    let generated = fs::read_to_string(folder.path().join(OUTPUT)).unwrap();
     if std::env::var_os("UPDATE_GENERATED").is_some() {
-        fs::write(&committed, generated).unwrap();
+        fs::write(in_crate(code), generated).unwrap();
         return;
     }
     assert!(
-        fs::read_to_string(&committed).unwrap_or_default() == generated,
-        "{CODE} is not what {DEFINITION} says; run this test with UPDATE_GENERATED=1"
+        fs::read_to_string(in_crate(code)).unwrap_or_default() == generated,
+        "{code} is out of date; run this test with UPDATE_GENERATED=1"
     );
+}
+
+#[test]
+fn the_code_of_the_admin_interface_is_that_of_its_definition() {
+    let builder = tonic_prost_build::configure().bytes(".");
+    check_or_update(builder, &[in_crate(ADMIN_PROTO)], ADMIN_CODE);
+}
+
+#[test]
+fn topic_services_are_up_to_date() {
+    let mut protos: Vec<PathBuf> = fs::read_dir(in_crate("proto"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "proto"))
+        .collect();
+    protos.sort();
+    // All files share one package, so compiling them together detects duplicate names.
+    protox::compile(&protos, [in_crate("proto")]).unwrap();
+    protos.retain(|path| !path.ends_with(ADMIN_PROTO));
+    let builder = tonic_prost_build::configure()
+        .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
+        .message_attribute(".", "#[serde(default)]");
+    check_or_update(builder, &protos, TOPICS_CODE);
 }

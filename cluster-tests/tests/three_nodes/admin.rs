@@ -105,6 +105,16 @@ async fn a_node_of_one_is_administered_by_its_owner_without_certificates() {
         ("", "holdfast: there is no such object or version\n")
     );
 
+    let buckets = ask_at(&node, &["--json", "buckets", "list"]).expect(0).json();
+    assert_eq!(
+        (
+            &buckets[0]["name"],
+            &buckets[0]["bytes"],
+            &buckets[0]["versioning"]
+        ),
+        (&json!("bucket"), &json!(10), &json!("off"))
+    );
+
     let backends = ask_at(&node, &["--json", "backends", "list"]).expect(0).json();
     assert_eq!(
         (&backends[0]["replicas"], &backends[0]["usable_from"]),

@@ -25,7 +25,8 @@ impl Administrator {
         let _ = self.0.set(office);
     }
 
-    fn office(&self) -> Result<&AdminService, Error> {
+    /// The started node, or `Unavailable` while it is starting.
+    pub(super) fn office(&self) -> Result<&AdminService, Error> {
         self.0.get().ok_or_else(|| {
             let why =
                 "this node is starting: metadata is unavailable until a majority of the nodes is reachable";

@@ -7,12 +7,16 @@
 //! ```
 //!
 //! Cluster-wide queries are served from the local state and from the node reports collected by the leader. This module
-//! also checks preconditions that the state machine cannot. Authentication belongs in `peers` and gRPC in `api`; every
-//! change goes through a replicated command.
+//! also checks preconditions that the state machine cannot. Authentication belongs in `peers` and the gRPC server in
+//! `api`; every change goes through a replicated command.
+//!
+//! `Administrator` also implements the topic services of [`api::admin::proto`], one module each, such as `buckets`.
+//! `servers` registers them.
 
 mod backend_changes;
 mod backends;
 mod backups;
+mod buckets;
 mod drains;
 mod garbage;
 mod gateway;

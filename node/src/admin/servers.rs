@@ -4,12 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::admin::{AdminStream, serve};
+use api::admin::proto::buckets_server::BucketsServer;
+use api::admin::{AdminStream, serve_with_routes};
 use futures_util::{Stream, stream};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use tonic::service::Routes;
 
 use super::gateway::Administrator;
 use super::local::LocalSocket;
@@ -18,6 +20,11 @@ use crate::peers::{AdminDoor, ListenerLimits, PeerTls, ProvenListener};
 
 /// Grace period for in-flight requests at shutdown.
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
+
+/// The services that every listener serves beside `Admin`: one per `.proto` file.
+fn topic_services(administrator: &Administrator) -> Routes {
+    Routes::default().add_service(BucketsServer::new(administrator.clone()))
+}
 
 /// The admin listeners. Dropping this stops accepting connections.
 #[derive(Debug)]
@@ -74,8 +81,13 @@ impl AdminServers {
             // A closed channel means that these servers are gone.
             let _ = stopping.wait_for(|stopping| *stopping).await;
         };
-        self.serving
-            .spawn(serve(self.administrator.clone(), streams, stopped));
+        let routes = topic_services(&self.administrator);
+        self.serving.spawn(serve_with_routes(
+            self.administrator.clone(),
+            routes,
+            streams,
+            stopped,
+        ));
     }
 
     /// Accepts nobody any more, and lets calls that are under way finish.

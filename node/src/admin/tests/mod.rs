@@ -1,5 +1,6 @@
 //! Admin requests against a single node, and status reports for multiple nodes.
 
+mod buckets;
 mod draining;
 mod incidents;
 mod jobs;

@@ -4,6 +4,7 @@
 
 mod backends;
 mod backup;
+mod buckets;
 mod connect;
 mod consent;
 mod follow;
@@ -32,6 +33,7 @@ use serde::Serialize;
 use crate::config::{Problems, parse_duration};
 use backends::BackendsCommand;
 use backup::{BackupArgs, KeepError};
+use buckets::BucketsCommand;
 use connect::{ConnectError, Node, Transport};
 use incidents::IncidentsArgs;
 use jobs::JobsArgs;
@@ -100,6 +102,9 @@ enum AdminCommand {
     Upgrade(UpgradeArgs),
     /// List recorded invariant violations. Each one is a bug in Holdfast; please report it.
     Incidents(IncidentsArgs),
+    /// Inspect buckets.
+    #[command(subcommand)]
+    Buckets(BucketsCommand),
     /// Inspect individual objects.
     #[command(subcommand)]
     Object(ObjectCommand),
@@ -152,6 +157,12 @@ pub(super) enum AdminError {
     /// The response could not be serialized.
     #[error("cannot serialize the response as JSON: {0}")]
     Json(#[from] serde_json::Error),
+}
+
+impl From<tonic::Status> for AdminError {
+    fn from(status: tonic::Status) -> Self {
+        Self::Call(CallError::from(status))
+    }
 }
 
 impl AdminError {
@@ -217,6 +228,7 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
         AdminCommand::Rebuild(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Upgrade(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Incidents(arguments) => arguments.at(&mut way.open().await?, form).await?,
+        AdminCommand::Buckets(command) => command.at(&way.open().await?, form).await?,
         AdminCommand::Object(ObjectCommand::Stat { bucket, key, version }) => {
             let request = StatObject {
                 bucket,

@@ -28,7 +28,7 @@ Inspects and manages a running cluster. Any node can serve requests for the whol
 | 4 | no node is reachable, or there is no leader |
 
 Results go to standard output and all other messages to standard error. With `--json`, the fields match the messages
-in `api/proto/admin.proto`: names are stable, and new fields may be added. No command prints a stored secret.
+in `api/proto/`: names are stable, and new fields may be added. No command prints a stored secret.
 ";
 
 fn page() -> String {

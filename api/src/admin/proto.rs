@@ -1,0 +1,8 @@
+//! Messages, clients and server traits of the topic services: every file in `proto/` except `admin.proto`.
+//!
+//! The node and the CLI use these types directly. They implement serde's traits, so their field names are also those
+//! of the `--json` output. The test `generated` writes the code.
+
+#![allow(clippy::all, missing_docs, rustdoc::all, reason = "written by a generator")]
+
+include!("wire/holdfast.admin.v1.topics.rs");

@@ -1,0 +1,64 @@
+//! The `Buckets` service of `api/proto/buckets.proto`.
+
+use api::admin::proto::buckets_server::Buckets;
+use api::admin::proto::{Bucket, ListBucketsRequest, ListBucketsResponse};
+use api::port::admin::Error;
+use raft_machine::{ReadTables, queries};
+use raft_types::records::{BucketRecord, Versioning};
+use raft_types::{BucketId, BucketName};
+use tonic::{Request, Response, Status};
+
+use super::gateway::Administrator;
+use super::service::fault;
+
+/// Default and maximum page size; far below the message size limit.
+const MAX_PAGE: usize = 1_000;
+
+#[tonic::async_trait]
+impl Buckets for Administrator {
+    async fn list_buckets(
+        &self,
+        request: Request<ListBucketsRequest>,
+    ) -> Result<Response<ListBucketsResponse>, Status> {
+        let request = request.into_inner();
+        let page = self.office()?.ask(move |tables| list(tables, &request)).await?;
+        Ok(Response::new(page))
+    }
+}
+
+fn list(tables: &impl ReadTables, request: &ListBucketsRequest) -> Result<ListBucketsResponse, Error> {
+    let after = request.after.as_deref().map(BucketName::new).transpose();
+    let after = after.map_err(|error| Error::Invalid(error.to_string()))?;
+    let limit = match request.limit {
+        0 => MAX_PAGE,
+        limit => MAX_PAGE.min(limit as usize),
+    };
+    // One extra row shows whether another page follows.
+    let rows = queries::buckets_after(tables, after.as_ref(), limit + 1).map_err(fault)?;
+    let mut page = ListBucketsResponse::default();
+    for (id, record) in rows.iter().take(limit) {
+        page.buckets.push(describe(tables, *id, record)?);
+    }
+    if rows.len() > limit {
+        page.next = page.buckets.last().map(|bucket| bucket.name.clone());
+    }
+    Ok(page)
+}
+
+fn describe(tables: &impl ReadTables, id: BucketId, record: &BucketRecord) -> Result<Bucket, Error> {
+    let counters = queries::bucket_counters(tables, id).map_err(fault)?;
+    let versioning = match record.versioning {
+        Versioning::Off => "off",
+        Versioning::Enabled => "enabled",
+        Versioning::Suspended => "suspended",
+    };
+    Ok(Bucket {
+        name: record.name.to_string(),
+        owner: record.owner.to_string(),
+        objects: counters.objects,
+        versions: counters.versions,
+        bytes: counters.bytes,
+        versioning: versioning.to_owned(),
+        created_ms: record.created.0,
+    })
+}
