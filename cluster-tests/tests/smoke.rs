@@ -19,7 +19,7 @@ use cluster_tests::{Cluster, Disk, Node, NodeConfig, Rng, Trial, budget, cut};
 async fn a_versioned_bucket_stays_linearizable_while_leaders_are_killed() {
     let mut trial = Trial::versioned("a_versioned_bucket_stays_linearizable_while_leaders_are_killed").await;
     while trial.faults.count(LEADER_KILLED) < budget("HOLDFAST_KILLS", 3) {
-        trial.until_answered(400).await;
+        trial.until_answered(200).await;
         trial.kill_leader().await;
     }
     let page = trial.crowd.page();

@@ -139,18 +139,20 @@ impl RecordingClient {
             .try_send(Method::PUT, &path, &[], &headers, "")
             .await
             .ok()?;
-        let replies = match answer.status {
+        if answer.status == StatusCode::OK {
             // A slow copy reports its error in the body of a 200.
-            StatusCode::OK => {
-                assert_eq!(answer.element("ETag")?.replace("&quot;", "\""), etag);
-                [Reply::Found(value), Reply::Done]
-            }
-            // From a release without CopyObject.
-            StatusCode::NOT_IMPLEMENTED => [self.refused(&answer); 2],
-            _ => [self.understand(Call::Head, &answer)?, Reply::Refused],
+            assert_eq!(answer.element("ETag")?.replace("&quot;", "\""), etag);
+            invocation.replied_of_each([Reply::Found(value), Reply::Done]);
+            return Some(Reply::Done);
+        }
+        // During an upgrade, a node of 0.1.0 has no CopyObject.
+        let source = match answer.status {
+            StatusCode::NOT_IMPLEMENTED => None,
+            _ => Some(self.understand(Call::Head, &answer)?),
         };
-        invocation.replied_of_each(replies);
-        Some(replies[1])
+        invocation.wrote_nothing();
+        invocation.replied_of_each(source);
+        source
     }
 
     /// Creates `key` if it is absent and, in a versioned bucket, deletes the new version by its id.

@@ -202,6 +202,16 @@ impl Invocation {
         self.replied_of_each([reply]);
     }
 
+    /// Records that the request certainly wrote nothing. Its writes become reads without an outcome, which constrain no
+    /// order.
+    pub fn wrote_nothing(&self) {
+        for operation in &mut self.shared.log().operations[self.operations.clone()] {
+            if operation.writes().is_some() {
+                operation.call = Call::Head;
+            }
+        }
+    }
+
     /// Records a response that does not say whether the condition held. The outcome stays unknown.
     pub fn replied_inconclusively(self) {
         self.replied_of_each([]);

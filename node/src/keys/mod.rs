@@ -16,6 +16,6 @@ mod tests;
 
 pub(crate) use contents::read as read_contents;
 pub(crate) use keyring_object::{folder as keyring_folder, life_of as keyring_life};
-pub(crate) use make::{BucketKeys, KeysError, Master, Sealing};
+pub(crate) use make::{BucketKeys, KeysError, Master, Proved, Sealing};
 pub(crate) use stored::WrappedBucketKey;
 pub(crate) use table::KeyTable;

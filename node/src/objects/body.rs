@@ -274,3 +274,9 @@ impl Wanted {
         Ok((pieces, end))
     }
 }
+
+/// An upper bound on the memory for reading `length` bytes. A copy reserves it together with the memory of its write,
+/// because copies that hold one half and wait for the other would block each other.
+pub(super) fn source_memory(length: u64) -> u64 {
+    length.saturating_mul(2).min(budget::streamed_get() + UNSENT) + (2 << MOST_CHUNK_LOG2)
+}

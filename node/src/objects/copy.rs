@@ -7,8 +7,8 @@
 use std::sync::{Arc, OnceLock};
 
 use api::port::{
-    ByteRange, Caller, ChecksumAlgorithm, Condition, Copied, CopyObject, CopyPart, CopySource, Encryption,
-    Error, FindObject, Found, PutObject, ReadVerdict, StoredObject, StoredPart, VerifiedBody,
+    ByteRange, Caller, ChecksumAlgorithm, Condition, Copied, CopyObject, CopyPart, CopySource, ETagMatch,
+    Encryption, Error, FindObject, Found, PutObject, ReadVerdict, StoredObject, StoredPart, VerifiedBody,
 };
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -17,6 +17,7 @@ use raft_types::records::ObjectRecord;
 use raft_types::{Command, Outcome, Rejection};
 
 use super::access::UsableBucket;
+use super::body::source_memory;
 use super::buckets::principal;
 use super::errors::{execute_failed, rejected, unavailable, unexpected};
 use super::gateway::Gateway;
@@ -24,7 +25,7 @@ use super::read::ObjectHandle;
 use super::translate;
 use crate::metadata::RequestView;
 
-/// How often a copy by reference starts over because its source was replaced before the commit.
+/// How often a copy starts over because its source was replaced before the commit.
 const ATTEMPTS: usize = 5;
 
 /// Why the source of a streamed copy broke off. The write only sees a short body.
@@ -37,20 +38,36 @@ impl Gateway {
         caller: Caller,
         request: CopyObject,
     ) -> Result<Copied<StoredObject>, Error> {
+        let source = &request.source;
+        // An update in place must not undo a write that commits in between.
+        let pins_source = (&source.bucket, &source.key, &source.version)
+            == (&request.bucket, &request.key, &None)
+            && request.conditions.is_empty();
         for _ in 0..ATTEMPTS {
+            let mut request = request.clone();
             let (_, bucket) = self.usable(&view, &caller, request.bucket.clone()).await?;
             let source = self.find_source(&view, &caller, &request.source).await?;
             let algorithm = source.info.checksum.map(|stored| stored.checksum.algorithm());
             let needs_encrypting =
                 source.info.encryption == Encryption::None && self.parts.keys.encrypts(&bucket.record);
             let needs_checksum = request.checksum.is_some() && request.checksum != algorithm;
-            if request.source.bucket != request.bucket || needs_encrypting || needs_checksum {
-                let checksum = request.checksum.or(algorithm);
-                return Box::pin(self.copy_bytes(view, caller, request, source, checksum)).await;
+            if pins_source {
+                request.conditions.if_match = Some(ETagMatch::OneOf(vec![source.info.etag.clone()]));
             }
-            drop(view);
-            if let Some(copied) = self.copy_reference(&caller, &bucket, &request, source).await? {
-                return Ok(copied);
+            let copied = if request.source.bucket != request.bucket || needs_encrypting || needs_checksum {
+                let checksum = request.checksum.or(algorithm);
+                Box::pin(self.copy_bytes(view, caller.clone(), request, source, checksum))
+                    .await
+                    .map(Some)
+            } else {
+                drop(view);
+                self.copy_reference(&caller, &bucket, &request, source).await
+            };
+            match copied {
+                Ok(Some(copied)) => return Ok(copied),
+                Ok(None) => {}
+                Err(Error::PreconditionFailed(_) | Error::NoSuchKey { .. }) if pins_source => {}
+                Err(error) => return Err(error),
             }
             view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;
         }
@@ -77,7 +94,9 @@ impl Gateway {
         }
         let last_modified = translate::millis(self.order(view.read_index()).time);
         let (body, failure) = self.body_of(handle, range, None);
-        let stored = Box::pin(self.do_upload_part(view, caller, request.part, body)).await;
+        let stored =
+            Box::pin(self.do_upload_part(view, caller, request.part, body, source_memory(range.length)))
+                .await;
         Ok(Copied {
             stored: stored.map_err(|error| cause(error, &failure))?,
             last_modified,
@@ -196,7 +215,9 @@ impl Gateway {
             },
             checksum,
         );
-        let written = self.do_put_object(view, caller, put, body).await;
+        let written = self
+            .do_put_object(view, caller, put, body, source_memory(info.size))
+            .await;
         let (stored, last_modified) = written.map_err(|error| cause(error, &failure))?;
         Ok(Copied {
             stored,
@@ -213,7 +234,7 @@ impl Gateway {
         checksum: Option<ChecksumAlgorithm>,
     ) -> (impl VerifiedBody + use<>, ReadFailure) {
         let failure = ReadFailure::default();
-        let pieces = stream::once(handle.open(range))
+        let pieces = stream::once(handle.prepaid().open(range))
             .try_flatten()
             .scan(Arc::clone(&failure), |failure, piece| {
                 ready(piece.map_err(|error| failure.set(error)).ok())

@@ -154,7 +154,7 @@ impl ObjectGateway for Gateway {
         body: B,
     ) -> Result<StoredObject, Error> {
         self.check_writable(&view).await?;
-        Ok(self.do_put_object(view, caller, request, body).await?.0)
+        Ok(self.do_put_object(view, caller, request, body, 0).await?.0)
     }
 
     async fn find_object(
@@ -228,7 +228,7 @@ impl ObjectGateway for Gateway {
         body: B,
     ) -> Result<StoredPart, Error> {
         self.check_writable(&view).await?;
-        self.do_upload_part(view, caller, request, body).await
+        self.do_upload_part(view, caller, request, body, 0).await
     }
 
     async fn list_parts(

@@ -89,6 +89,13 @@ fn share_of(all: u64) -> u64 {
 }
 
 impl UserRoom {
+    pub(super) fn unbounded() -> Self {
+        Self {
+            memory: BodyMemory::unbounded(),
+            wait: LONGEST_WAIT,
+        }
+    }
+
     /// Takes so many bytes.
     ///
     /// # Errors

@@ -114,6 +114,7 @@ impl Gateway {
         caller: Caller,
         request: UploadPart,
         mut body: B,
+        source_memory: u64,
     ) -> Result<StoredPart, Error> {
         self.check_size(body.length())?;
         let ((_, caller, request, _), (open, route)) = view
@@ -153,6 +154,7 @@ impl Gateway {
             user_metadata: Vec::new(),
             order,
             computed,
+            source_memory,
         };
         let (written, _) = self.write_body(&caller, facts, body, route).await?;
         let WrittenBody {

@@ -33,6 +33,8 @@ pub(super) struct BodyOf<'a> {
     pub(super) order: OrderStamp,
     /// The checksum that is computed although the client declares none.
     pub(super) computed: Option<ChecksumAlgorithm>,
+    /// Memory to reserve for reading the source of a copy; 0 for a request body.
+    pub(super) source_memory: u64,
 }
 
 /// What the state says to a PUT before its body is read.
@@ -49,6 +51,7 @@ impl Gateway {
         caller: Caller,
         request: PutObject,
         body: B,
+        source_memory: u64,
     ) -> Result<(StoredObject, UnixMillis), Error> {
         self.check_size(body.length())?;
         let ((_, caller, request, _), accepted) = view
@@ -76,6 +79,7 @@ impl Gateway {
             user_metadata: request.metadata.user.clone(),
             order,
             computed: None,
+            source_memory,
         };
         let (written, encryption) = self.write_body(&caller, facts, body, route).await?;
         let WrittenBody {
@@ -162,7 +166,7 @@ impl Gateway {
         // Reserve the body's memory before reading any of it.
         let (writer, length) = (&self.parts.writer, body.length());
         let needed = writer.memory_for(length, route.width()) + writer.replay_memory(length, &route);
-        let memory = self.parts.room.of(caller).take(needed).await?;
+        let memory = self.parts.room.of(caller).take(needed + of.source_memory).await?;
         let session = self.parts.metadata.session();
         let written = tokio::select! {
             biased;

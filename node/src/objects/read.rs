@@ -11,6 +11,7 @@ use super::access::{UsableBucket, usable_bucket};
 use super::body::{ContentSource, ObjectBody};
 use super::errors::state_fault;
 use super::gateway::Gateway;
+use super::memory::UserRoom;
 use super::sealed::{self, Shown};
 use super::translate;
 use crate::metadata::RequestView;
@@ -24,6 +25,12 @@ pub struct ObjectHandle {
 }
 
 impl ObjectHandle {
+    /// For a read whose memory the caller has reserved already.
+    pub(super) fn prepaid(mut self) -> Self {
+        self.source.room = UserRoom::unbounded();
+        self
+    }
+
     pub(super) fn into_record(self) -> ObjectRecord {
         self.record
     }

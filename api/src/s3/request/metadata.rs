@@ -265,7 +265,7 @@ mod tests {
             ("aws-chunked,gzip", Some("gzip")),
             ("gzip, aws-chunked", Some("gzip")),
             ("gzip,br", Some("gzip,br")),
-            ("gzip, é", Some("gzip,é")),
+            ("gzip, é", Some("gzip, é")),
             ("", None),
         ] {
             let metadata = read(&[("content-encoding", sent.as_bytes())], "").unwrap();

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_hoisted_into_presigned_queries_only() {
+    fn amz_parameters_outside_the_signature_are_headers() {
         let query = "X-Amz-Signature=s&X-Amz-Date=d&x-amz-meta-a=1&X-Amz-Storage-Class=STANDARD&prefix=p";
         let hoisted: Vec<_> = Query::parse(Some(query))
             .unwrap()
@@ -224,7 +224,7 @@ mod tests {
             .collect();
         let expected = [("x-amz-meta-a", "1"), ("X-Amz-Storage-Class", "STANDARD")];
         assert_eq!(hoisted, expected.map(|(n, v)| (n.to_owned(), v.to_owned())));
-        assert_eq!(Query::parse(Some("x-amz-meta-a=1")).unwrap().hoisted().count(), 0);
+        assert_eq!(Query::parse(Some("x-amz-meta-a=1")).unwrap().hoisted().count(), 1);
     }
 
     proptest! {

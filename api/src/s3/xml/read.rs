@@ -220,7 +220,7 @@ mod tests {
             "<Root/>x",
             "<!DOCTYPE Root [<!ENTITY lol \"lol\">]><Root>&lol;</Root>",
             "<!DOCTYPE Root SYSTEM \"file:///etc/passwd\"><Root/>",
-            "<?xml version=\"1.0\" encoding=\"ISO-8859-1\"?><Root/>",
+            "<?xml version=\"1.0\" encoding=\"ISO-8859-1\"?><Root>é</Root>",
             "<?php echo ?><Root/>",
             "<Root><?php echo ?></Root>",
         ];

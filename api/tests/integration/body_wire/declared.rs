@@ -226,7 +226,7 @@ fn there_is_one_checksum_and_it_is_known() {
     assert!(matches!(moved.refused(), SpecError::InvalidChecksum(_)));
     let moved = Upload::whole(UNSIGNED, 0)
         .header(crc32.0, crc32.1)
-        .query(crc32.0, crc32.1);
+        .query(crc32.0, "AAAAAQ==");
     assert_eq!(moved.refused(), SpecError::SeveralChecksums);
     // However its name is escaped.
     for name in [
@@ -311,7 +311,7 @@ fn a_stored_coding_is_one_of_the_object() {
         ("aws-chunked,gzip", Some("gzip")),
         ("gzip, AWS-chunked", Some("gzip")),
         ("br,aws-chunked,gzip", Some("br,gzip")),
-        ("gzip, é", Some("gzip,é")),
+        ("gzip, é", Some("gzip, é")),
     ] {
         assert_eq!(stored_content_encoding(sent).as_deref(), stored, "{sent}");
     }

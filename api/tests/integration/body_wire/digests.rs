@@ -198,8 +198,8 @@ async fn a_checksum_that_was_moved_to_the_query_is_verified() {
     let upload = upload.query("x-amz-sdk-checksum-algorithm", "CRC32");
     let digests = upload.read(Script::of([&data])).await.digests.unwrap();
     assert_eq!(digests.checksum.unwrap().algorithm(), ChecksumAlgorithm::Crc32);
-    let empty = Upload::whole(UNSIGNED, 100).query("X-Amz-Checksum-Crc32", "AAAAAA==");
-    let outcome = empty.read(Script::of([&data])).await;
+    let wrong = Upload::whole(UNSIGNED, 100).query("X-Amz-Checksum-Crc32", "AAAAAQ==");
+    let outcome = wrong.read(Script::of([&data])).await;
     assert_eq!(
         outcome.digests,
         Err(BodyError::ChecksumMismatch(ChecksumAlgorithm::Crc32))

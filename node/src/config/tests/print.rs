@@ -42,6 +42,7 @@ const PRINTED: &str = r#"server:
   body_memory: 256MiB
   shutdown_delay: 1m30s
   drain_timeout: 20s
+  presigned_v2: true
   root_health: false
 data_dir: /var/lib/holdfast
 node_name: node-1

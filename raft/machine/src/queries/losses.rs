@@ -46,6 +46,8 @@ pub struct LossPage {
 
 /// What has a blob without a present copy, or with none but on the backends that are `gone`.
 ///
+/// Pages are separate snapshots: like a listing, the walk misses an object that is renamed to a key it has passed.
+///
 /// `from` is empty, or the `next` of the page before. A page ends with the object at which `budget` rows were read.
 pub fn losses(
     tables: &impl ReadTables,

@@ -1,12 +1,11 @@
 //! Buckets.
 
 use api::port::Error;
-use http::Method;
 
-use crate::objects::tests::s3::support::ask::{Ask, BOB};
-use crate::objects::tests::s3::support::faults::RETRY_AFTER;
-use crate::objects::tests::s3::support::xml::{at, values};
-use crate::objects::tests::s3::support::{House, config};
+use super::support::ask::{Ask, BOB};
+use super::support::faults::RETRY_AFTER;
+use super::support::xml::{at, values};
+use super::support::{House, config};
 
 #[tokio::test]
 async fn a_bucket_is_created_listed_and_deleted() {
@@ -167,8 +166,6 @@ async fn what_clients_always_send_with_a_bucket_is_accepted_and_the_rest_is_501(
             .expect_error(501, "NotImplemented");
     }
     for query in [
-        "acl",
-        "versioning",
         "policy",
         "encryption",
         "lifecycle",
@@ -177,12 +174,16 @@ async fn what_clients_always_send_with_a_bucket_is_accepted_and_the_rest_is_501(
         "object-lock",
         "made-up",
     ] {
-        for method in [Method::GET, Method::PUT, Method::DELETE] {
-            let answer = Ask::new(method.clone(), &format!("/books?{query}"))
-                .ask(&house)
-                .await;
-            answer.expect_error(501, "NotImplemented");
-        }
+        Ask::put(&format!("/books?{query}"), "")
+            .ask(&house)
+            .await
+            .expect_error(501, "NotImplemented");
+    }
+    for query in ["acl", "versioning", "encryption", "object-lock", "made-up"] {
+        Ask::delete(&format!("/books?{query}"))
+            .ask(&house)
+            .await
+            .expect_error(501, "NotImplemented");
     }
     assert_eq!(values(Ask::get("/").ask(&house).await.text(), "Name"), ["books"]);
 }

@@ -2,12 +2,11 @@
 
 use http::Method;
 
-use crate::objects::tests::s3::support::House;
-use crate::objects::tests::s3::support::ask::{Ask, BOB};
+use super::support::House;
+use super::support::ask::{Ask, BOB, User};
 
 const HELLO: &str = "\"5d41402abc4b2a76b9719d911017c592\"";
 const BEFORE: &str = "Mon, 12 Oct 2009 17:50:29 GMT";
-const AT: &str = "Mon, 12 Oct 2009 17:50:30 GMT";
 
 fn house() -> House {
     let house = House::with_books();
@@ -18,6 +17,8 @@ fn house() -> House {
 #[tokio::test]
 async fn reads_answer_304_and_412() {
     let house = house();
+    let head = Ask::head("/books/k").ask(&house).await;
+    let at = head.header("last-modified").unwrap();
     for (headers, status) in [
         (vec![("if-match", HELLO)], 200),
         (vec![("if-match", "5d41402abc4b2a76b9719d911017c592")], 200),
@@ -35,12 +36,12 @@ async fn reads_answer_304_and_412() {
         (vec![("if-none-match", "*")], 304),
         (vec![("if-none-match", "\"x\"")], 200),
         (vec![("if-modified-since", BEFORE)], 200),
-        (vec![("if-modified-since", AT)], 304),
+        (vec![("if-modified-since", at)], 304),
         (vec![("if-modified-since", "yesterday")], 200),
-        (vec![("if-unmodified-since", AT)], 200),
+        (vec![("if-unmodified-since", at)], 200),
         (vec![("if-unmodified-since", BEFORE)], 412),
         (vec![("if-match", HELLO), ("if-unmodified-since", BEFORE)], 200),
-        (vec![("if-none-match", "\"x\""), ("if-modified-since", AT)], 200),
+        (vec![("if-none-match", "\"x\""), ("if-modified-since", at)], 200),
         (vec![("if-match", "\"x\""), ("if-none-match", HELLO)], 412),
     ] {
         for method in [Method::GET, Method::HEAD] {
@@ -54,7 +55,7 @@ async fn reads_answer_304_and_412() {
                     assert!(answer.body.is_empty());
                     assert_eq!(
                         (answer.header("etag"), answer.header("last-modified")),
-                        (Some(HELLO), Some(AT))
+                        (Some(HELLO), Some(at))
                     );
                     assert_eq!(answer.header("content-length"), None);
                 }
@@ -126,7 +127,7 @@ async fn deletes_are_conditional_too() {
 async fn a_write_is_never_carried_out_without_a_condition_that_came_with_it() {
     let house = house();
     let before = house.gateway.contents();
-    for (name, value) in [("if-modified-since", BEFORE), ("if-unmodified-since", AT)] {
+    for (name, value) in [("if-modified-since", BEFORE), ("if-unmodified-since", BEFORE)] {
         for ask in [
             Ask::put("/books/k", "new"),
             Ask::delete("/books/k"),
@@ -163,7 +164,7 @@ async fn sec_45_conditions_on_a_forbidden_object_tell_nothing() {
         for (name, value) in [
             ("if-none-match", HELLO),
             ("if-match", "\"x\""),
-            ("if-modified-since", AT),
+            ("if-modified-since", BEFORE),
             ("range", "bytes=99-"),
         ] {
             let answer = Ask::get(&format!("/books/{key}"))
@@ -182,6 +183,17 @@ async fn sec_45_conditions_on_a_forbidden_object_tell_nothing() {
     assert!(answers.windows(2).all(|pair| pair[0] == pair[1]), "{answers:?}");
     let head = Ask::head("/books/k").by(&house, BOB).await.expect(403);
     assert!(head.header("etag").is_none() && head.body.is_empty());
-    let elsewhere = Ask::get("/no-such-bucket/k").by(&house, BOB).await;
-    elsewhere.expect_error(403, "AccessDenied");
+    let guest = User {
+        access_key: "AKGUEST",
+        secret: "a secret",
+    };
+    house.gateway.add_user(guest.access_key, guest.secret, "guest");
+    let elsewhere = Ask::get("/no-such-bucket/k");
+    elsewhere
+        .clone()
+        .by(&house, guest)
+        .await
+        .expect_error(403, "AccessDenied");
+    // Bob may create buckets, so he may know which names are free.
+    elsewhere.by(&house, BOB).await.expect_error(404, "NoSuchBucket");
 }

@@ -213,6 +213,44 @@ async fn a_source_replaced_before_the_commit_is_read_again() {
 }
 
 #[tokio::test]
+async fn a_copy_onto_itself_never_undoes_a_concurrent_put() {
+    for (command, header, value) in [
+        ("CopyReference", "x-amz-metadata-directive", "REPLACE"),
+        ("CommitObject", "x-amz-checksum-algorithm", "SHA1"),
+    ] {
+        let house = house().await;
+        house.gateway.keep_versions("books");
+        let wire = &house.gateway.world().wire;
+        wire.next(command, Fate::Held);
+        let overwrite = async {
+            wire.until_met(1).await;
+            Ask::put("/books/a", "newer").ask(&house).await.expect(200);
+            wire.release();
+        };
+        let (copied, ()) = tokio::join!(
+            copy("books/a", "/books/a").header(header, value).ask(&house),
+            overwrite
+        );
+        copied.expect(200);
+        assert_eq!(house.gateway.object("a").unwrap(), "newer");
+    }
+}
+
+#[tokio::test]
+async fn concurrent_copies_do_not_block_each_other_on_body_memory() {
+    let options = Options {
+        room: BodyRoom::new(BodyMemory::new(4 << 20)),
+        ..Options::default()
+    };
+    let house = house_with(config(), options).await;
+    house.gateway.store("other", "source", bytes(1, 400_000));
+    let copies = (0..12).map(|n| copy("other/source", &format!("/books/{n}")).ask(&house));
+    for copied in futures_util::future::join_all(copies).await {
+        assert_eq!(values(copied.expect(200).text(), "ETag").len(), 1);
+    }
+}
+
+#[tokio::test]
 async fn an_unreadable_source_is_a_server_error_and_stores_nothing() {
     let house = house().await;
     let script = &house.gateway.world().backends[0].script;
@@ -233,10 +271,10 @@ async fn a_slow_copy_larger_than_all_body_memory_keeps_its_connection_alive() {
     let mut config = config();
     config.limits.keep_alive = Duration::from_millis(5);
     let options = Options {
-        room: BodyRoom::new(BodyMemory::new(16 << 20)),
+        room: BodyRoom::new(BodyMemory::new(4 << 20)),
         ..Options::default()
     };
-    let (house, body) = (house_with(config, options).await, bytes(1, 20 << 20));
+    let (house, body) = (house_with(config, options).await, bytes(1, 6 << 20));
     house.gateway.store("other", "large", body.clone());
     let gate = Arc::new(Notify::new());
     house.gateway.state().hold = Some(Arc::clone(&gate));

@@ -1,8 +1,8 @@
 //! DeleteObject and DeleteObjects.
 
-use crate::objects::tests::s3::support::House;
-use crate::objects::tests::s3::support::ask::{Answer, Ask, BOB};
-use crate::objects::tests::s3::support::xml::{at, values};
+use super::support::House;
+use super::support::ask::{Answer, Ask, BOB};
+use super::support::xml::{at, values};
 
 fn document(keys: &[&str], quiet: bool) -> String {
     let objects: String = keys

@@ -12,8 +12,8 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::objects::tests::s3::support::ask::{ALICE, Ask};
-use crate::objects::tests::s3::support::{House, config};
+use super::support::ask::{ALICE, Ask};
+use super::support::{House, config};
 
 /// A body that comes as a test sends it, and tells whether it was asked for.
 struct Sent {

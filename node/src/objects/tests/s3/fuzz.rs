@@ -4,8 +4,8 @@ use http::{HeaderName, HeaderValue, Method, Request};
 use http_body_util::Full;
 use proptest::prelude::*;
 
-use crate::objects::tests::s3::support::House;
-use crate::objects::tests::s3::support::ask::{Ask, send};
+use super::support::House;
+use super::support::ask::{Ask, send};
 
 fn method() -> impl Strategy<Value = Method> {
     prop_oneof![

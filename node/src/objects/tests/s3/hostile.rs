@@ -7,8 +7,8 @@ mod shapes;
 mod signatures;
 mod subresources;
 
-use crate::objects::tests::s3::support::House;
-use crate::objects::tests::s3::support::ask::Payload;
+use super::support::House;
+use super::support::ask::Payload;
 
 /// Chunks without signatures.
 const UNSIGNED_CHUNKS: Payload = Payload::Literal("STREAMING-UNSIGNED-PAYLOAD-TRAILER");

@@ -8,8 +8,8 @@ use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::task::JoinSet;
 
-use crate::objects::tests::s3::support::House;
-use crate::objects::tests::s3::support::ask::{ALICE, Ask, User};
+use super::support::House;
+use super::support::ask::{ALICE, Ask, User};
 
 const MALLORY: User = User {
     access_key: "AKALICE",
@@ -149,7 +149,7 @@ async fn a_body_that_nobody_reads_keeps_no_answer_from_its_client() {
     for (user, path, code) in [
         (MALLORY, "/books/k", "SignatureDoesNotMatch"),
         (ALICE, "/none/k", "NoSuchBucket"),
-        (ALICE, "/books/k?acl", "NotImplemented"),
+        (ALICE, "/books/k?retention", "NotImplemented"),
     ] {
         let request = Ask::put(path, body.clone()).host("s3.test").sign(user).request;
         let answer = connection

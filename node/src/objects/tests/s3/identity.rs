@@ -2,9 +2,9 @@
 
 use api::port::Error;
 
-use crate::objects::tests::s3::support::House;
-use crate::objects::tests::s3::support::ask::{ALICE, Ask, User, send};
-use crate::objects::tests::s3::support::faults::RETRY_AFTER;
+use super::support::House;
+use super::support::ask::{ALICE, Ask, User, send};
+use super::support::faults::RETRY_AFTER;
 
 const CAROL: User = User {
     access_key: "AKCAROL",

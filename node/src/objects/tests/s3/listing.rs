@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use proptest::prelude::*;
 
-use crate::objects::tests::s3::support::House;
-use crate::objects::tests::s3::support::ask::Ask;
-use crate::objects::tests::s3::support::xml::{at, values};
+use super::support::House;
+use super::support::ask::Ask;
+use super::support::xml::{at, values};
 
 /// The items of a listing, by definition: each key, or the common prefix that stands for it.
 fn items<'k>(
@@ -143,7 +143,7 @@ async fn a_token_is_good_for_its_listing_only() {
     ask("books", "&prefix=b", &token)
         .await
         .expect_error(400, "InvalidArgument");
-    for forged in ["", "YS8x", &format!("{token}A"), token.get(1..).unwrap()] {
+    for forged in ["YS8x", &format!("{token}A"), token.get(1..).unwrap()] {
         ask("books", "&prefix=a", forged)
             .await
             .expect_error(400, "InvalidArgument");

@@ -4,11 +4,11 @@ use api::s3::{Ending, ErrorCode};
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 
-use crate::objects::tests::s3::support::House;
-use crate::objects::tests::s3::support::ask::{ALICE, Ask};
-use crate::objects::tests::s3::support::faults::BrokenRead;
-use crate::objects::tests::s3::support::log;
-use crate::objects::tests::s3::support::wire::{Wire, bytes};
+use super::support::House;
+use super::support::ask::{ALICE, Ask};
+use super::support::faults::BrokenRead;
+use super::support::log;
+use super::support::wire::{Wire, bytes};
 
 #[tokio::test]
 async fn sec_24_a_panic_ends_one_request_with_a_whole_error_and_its_connection() {

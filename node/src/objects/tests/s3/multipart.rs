@@ -7,9 +7,9 @@ use api::s3::{Ending, ErrorCode};
 use http_body_util::BodyExt as _;
 use tokio::sync::Notify;
 
-use crate::objects::tests::s3::support::ask::{ALICE, Answer, Ask, BOB};
-use crate::objects::tests::s3::support::xml::{at, values};
-use crate::objects::tests::s3::support::{House, config};
+use super::support::ask::{ALICE, Answer, Ask, BOB};
+use super::support::xml::{at, values};
+use super::support::{House, config};
 
 async fn begin(house: &House, key: &str) -> String {
     let answer = Ask::post(&format!("/books/{key}?uploads"), "")

@@ -3,8 +3,8 @@
 use api::s3::{Ending, ErrorCode, ServerSideEncryption};
 use http::StatusCode;
 
-use crate::objects::tests::s3::support::ask::{ALICE, Ask, Payload};
-use crate::objects::tests::s3::support::{House, chunks, config};
+use super::support::ask::{ALICE, Ask, Payload, send};
+use super::support::{House, chunks, config};
 
 #[tokio::test]
 async fn what_is_put_comes_back_with_all_that_was_said_of_it() {
@@ -34,6 +34,15 @@ async fn what_is_put_comes_back_with_all_that_was_said_of_it() {
     ] {
         let get = get.ask(&house).await.expect(200);
         assert_eq!(get.text(), "hello");
+        let modified = jiff::fmt::rfc2822::parse(get.header("last-modified").unwrap()).unwrap();
+        assert!(
+            modified
+                .timestamp()
+                .duration_until(jiff::Timestamp::now())
+                .as_secs()
+                .abs()
+                < 600
+        );
         for (name, value) in [
             ("etag", "\"5d41402abc4b2a76b9719d911017c592\""),
             ("content-length", "5"),
@@ -46,7 +55,6 @@ async fn what_is_put_comes_back_with_all_that_was_said_of_it() {
             ("x-amz-meta-mtime", "1700000000.5"),
             ("x-amz-meta-name", "=?UTF-8?B?w6k=?="),
             ("accept-ranges", "bytes"),
-            ("last-modified", "Mon, 12 Oct 2009 17:50:30 GMT"),
             ("x-amz-id-2", "node-1"),
         ] {
             assert_eq!(get.header(name), Some(value), "{name}");
@@ -160,9 +168,7 @@ async fn a_body_in_signed_chunks_is_verified_chunk_by_chunk() {
     };
     let body = chunks::signed(&signed, &[b"hello ", b"world"]).concat();
     *signed.request.body_mut() = http_body_util::Full::new(body.into());
-    crate::objects::tests::s3::support::ask::send(&house.service, signed.request)
-        .await
-        .expect(200);
+    send(&house.service, signed.request).await.expect(200);
     assert_eq!(house.gateway.object("k").unwrap(), "hello world");
 }
 
@@ -173,15 +179,11 @@ async fn presigned_requests_carry_headers_in_their_query() {
         "/books/k?x-amz-meta-color=blue&x-amz-storage-class=STANDARD&x-id=PutObject",
         "hello",
     );
-    crate::objects::tests::s3::support::ask::send(&house.service, put.presign(ALICE, "60"))
-        .await
-        .expect(200);
+    send(&house.service, put.presign(ALICE, "60")).await.expect(200);
     let get = Ask::get(
         "/books/k?response-content-type=text%2Fhtml&response-content-disposition=attachment%3B%20filename%3Dx",
     );
-    let answer = crate::objects::tests::s3::support::ask::send(&house.service, get.presign(ALICE, "60"))
-        .await
-        .expect(200);
+    let answer = send(&house.service, get.presign(ALICE, "60")).await.expect(200);
     assert_eq!(answer.text(), "hello");
     assert_eq!(answer.header("x-amz-meta-color"), Some("blue"));
     assert_eq!(answer.header("content-type"), Some("text/html"));
@@ -190,17 +192,15 @@ async fn presigned_requests_carry_headers_in_their_query() {
         Some("attachment; filename=x")
     );
     let copy = Ask::put("/books/copy?x-amz-copy-source=%2Fbooks%2Fk", "").presign(ALICE, "60");
-    crate::objects::tests::s3::support::ask::send(&house.service, copy)
-        .await
-        .expect_error(501, "NotImplemented");
-    assert_eq!(house.gateway.object("copy"), None);
+    send(&house.service, copy).await.expect(200);
+    assert_eq!(house.gateway.object("copy").unwrap(), "hello");
 }
 
 #[tokio::test]
 async fn what_a_presigned_query_says_of_the_body_counts_or_is_refused_however_it_is_escaped() {
     let house = House::with_books();
     // The CRC32 of `hello`, and another one.
-    let (right, wrong) = ("NhCmhg%3D%3D", "AAAAAA%3D%3D");
+    let (right, wrong) = ("NhCmhg%3D%3D", "AAAAAQ%3D%3D");
     let put = |n: usize, name: &str, escaped: &str, value: &str| {
         let mut put = Ask::put(&format!("/books/k{n}?{name}={value}"), "hello").presign(ALICE, "60");
         // The signature is over what a name says, not over how it is written.
@@ -215,11 +215,11 @@ async fn what_a_presigned_query_says_of_the_body_counts_or_is_refused_however_it
     .into_iter()
     .enumerate()
     {
-        crate::objects::tests::s3::support::ask::send(&house.service, put(n, name, escaped, wrong))
+        send(&house.service, put(n, name, escaped, wrong))
             .await
             .expect_error(400, "BadDigest");
         assert_eq!(house.gateway.object(&format!("k{n}")), None, "{escaped}");
-        crate::objects::tests::s3::support::ask::send(&house.service, put(n, name, escaped, right))
+        send(&house.service, put(n, name, escaped, right))
             .await
             .expect(200);
     }
@@ -237,7 +237,7 @@ async fn what_a_presigned_query_says_of_the_body_counts_or_is_refused_however_it
             "5",
         ),
     ] {
-        crate::objects::tests::s3::support::ask::send(&house.service, put(9, name, escaped, value))
+        send(&house.service, put(9, name, escaped, value))
             .await
             .expect_error(501, "NotImplemented");
         assert_eq!(house.gateway.object("k9"), None, "{escaped}");
@@ -258,10 +258,7 @@ async fn hosts_below_the_domain_name_buckets() {
         .ask(&house)
         .await
         .expect(200);
-    assert_eq!(
-        crate::objects::tests::s3::support::xml::values(list.text(), "Key"),
-        ["dir/k"]
-    );
+    assert_eq!(super::support::xml::values(list.text(), "Key"), ["dir/k"]);
     Ask::get("/books/dir/k")
         .host("s3.test")
         .ask(&house)
@@ -347,7 +344,7 @@ async fn every_request_is_told_to_the_observer_once_it_is_over() {
         (Some(StatusCode::NOT_FOUND), Some(ErrorCode::NoSuchKey))
     );
 
-    crate::objects::tests::s3::support::ask::send(&house.service, Ask::get("/books/k").presign(BAD, "60"))
+    send(&house.service, Ask::get("/books/k").presign(BAD, "60"))
         .await
         .expect(403);
     let record = house.records.last();
@@ -356,7 +353,7 @@ async fn every_request_is_told_to_the_observer_once_it_is_over() {
         (Some(ErrorCode::InvalidAccessKeyId), Some("unknown_access_key"))
     );
     assert_eq!(record.user, None);
-    crate::objects::tests::s3::support::ask::send(&house.service, Ask::get("/books/k").unsigned())
+    send(&house.service, Ask::get("/books/k").unsigned())
         .await
         .expect(403);
     let record = house.records.last();
@@ -368,8 +365,7 @@ async fn every_request_is_told_to_the_observer_once_it_is_over() {
 
     // A read that breaks off, and one whose client leaves.
     house.gateway.store("books", "large", vec![1; 5000]);
-    house.gateway.state().broken_reads =
-        Some((2, crate::objects::tests::s3::support::faults::BrokenRead::Fails));
+    house.gateway.state().broken_reads = Some((2, super::support::faults::BrokenRead::Fails));
     let answer = Box::pin(house.service.handle(Ask::get("/books/large").sign(ALICE).request)).await;
     assert!(
         http_body_util::BodyExt::collect(answer.into_body())
@@ -385,7 +381,7 @@ async fn every_request_is_told_to_the_observer_once_it_is_over() {
     );
 }
 
-const BAD: crate::objects::tests::s3::support::ask::User = crate::objects::tests::s3::support::ask::User {
+const BAD: super::support::ask::User = super::support::ask::User {
     access_key: "AKNOBODY",
     secret: "x",
 };

@@ -3,10 +3,10 @@
 use api::s3::Ending;
 use http_body_util::BodyExt as _;
 
-use crate::objects::tests::s3::support::House;
-use crate::objects::tests::s3::support::ask::{ALICE, Answer, Ask};
-use crate::objects::tests::s3::support::faults::BrokenRead;
-use crate::objects::tests::s3::support::wire::{Wire, bytes};
+use super::support::House;
+use super::support::ask::{ALICE, Answer, Ask};
+use super::support::faults::BrokenRead;
+use super::support::wire::{Wire, bytes};
 
 async fn ten() -> House {
     let house = House::with_books();

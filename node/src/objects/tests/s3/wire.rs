@@ -2,9 +2,9 @@
 
 use api::s3::Ending;
 
-use crate::objects::tests::s3::support::ask::{ALICE, Ask, User};
-use crate::objects::tests::s3::support::wire::{Wire, bytes};
-use crate::objects::tests::s3::support::{House, chunks};
+use super::support::ask::{ALICE, Ask, User};
+use super::support::wire::{Wire, bytes};
+use super::support::{House, chunks};
 
 const MALLORY: User = User {
     access_key: "AKALICE",
@@ -143,7 +143,7 @@ async fn a_connection_is_closed_when_a_body_was_not_read() {
         ),
         (
             "not built",
-            bytes(&Ask::put("/books/k?acl", "new").sign(ALICE).request, b"new"),
+            bytes(&Ask::put("/books/k?retention", "new").sign(ALICE).request, b"new"),
         ),
         (
             "a body where none belongs",
@@ -472,7 +472,7 @@ async fn a_body_in_chunks_over_chunked_transfer_is_read_to_its_end() {
         .header("x-amz-decoded-content-length", "5")
         .header("x-amz-trailer", "x-amz-checksum-crc32")
         .header("transfer-encoding", "chunked")
-        .payload(crate::objects::tests::s3::support::ask::Payload::Literal(
+        .payload(super::support::ask::Payload::Literal(
             "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
         ));
     ask.headers.remove("content-length");

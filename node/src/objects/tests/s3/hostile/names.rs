@@ -146,7 +146,7 @@ async fn sec_11_a_path_never_reaches_another_bucket() {
 }
 
 #[tokio::test]
-async fn sec_13_a_copy_source_of_any_shape_is_501_and_never_a_plain_put() {
+async fn sec_13_a_copy_source_of_any_shape_is_never_a_plain_put() {
     let house = house();
     for source in [
         "",
@@ -164,7 +164,12 @@ async fn sec_13_a_copy_source_of_any_shape_is_501_and_never_a_plain_put() {
                 .header("x-amz-copy-source", source)
                 .ask(&house)
                 .await;
-            answer.expect_error(501, "NotImplemented");
+            answer.expect_error(400, "MaxMessageLengthExceeded");
+            let bodiless = Ask::put(target, "")
+                .header("x-amz-copy-source", source)
+                .ask(&house)
+                .await;
+            assert!(bodiless.status.is_client_error(), "{source}");
         }
     }
     untouched(&house);

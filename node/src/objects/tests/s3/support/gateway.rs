@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use api::port::{BucketName, CreateBucket, Credential, ObjectGateway as _, PutObject, SecretKey, Versioning};
 use bytes::Bytes;
+use futures_util::stream;
 use parking_lot::{Mutex, MutexGuard};
 use raft_machine::queries;
 use raft_types::records::{Content, Pieces};
@@ -13,7 +14,7 @@ use tokio::runtime::Runtime;
 use super::ask::{ALICE, BOB};
 use super::faults::Faults;
 use crate::objects::{AccessPolicy, CreateBuckets};
-use crate::testing::{Options, TestBody, World, caller_named, key_of};
+use crate::testing::{Options, World, bodies, caller_named, key_of};
 
 /// Wraps a [`World`]'s gateway; [`Faults`] can be injected in front of it. Clones share everything.
 #[derive(Clone)]
@@ -25,7 +26,7 @@ struct Inner {
     faults: Mutex<Faults>,
 }
 
-/// Every user may create buckets, and use those it owns.
+/// Every user may use the buckets that it owns. Alice and Bob may create buckets.
 #[derive(Debug, Default)]
 struct Users(Mutex<HashMap<String, Arc<Credential>>>);
 
@@ -38,8 +39,12 @@ impl AccessPolicy for Users {
         false
     }
 
-    fn create_buckets(&self, _access_key: &str) -> CreateBuckets {
-        CreateBuckets::Allowed
+    fn create_buckets(&self, access_key: &str) -> CreateBuckets {
+        if [ALICE.access_key, BOB.access_key].contains(&access_key) {
+            CreateBuckets::Allowed
+        } else {
+            CreateBuckets::Denied
+        }
     }
 
     fn is_configured(&self, _bucket: &str) -> bool {
@@ -116,7 +121,13 @@ impl TestGateway {
     }
 
     pub(crate) fn add_bucket(&self, name: &str, owner: &str) {
-        let (name, owner) = (BucketName::new(name).unwrap(), caller_named(owner));
+        let name = BucketName::new(name).unwrap();
+        // Alice's key may create buckets, whichever user it stands for.
+        let owner = api::port::Caller::verified(Arc::new(Credential {
+            access_key: ALICE.access_key.into(),
+            user: owner.into(),
+            secret: SecretKey::new(ALICE.secret.to_owned()),
+        }));
         self.run(|world| async move {
             world
                 .gateway
@@ -148,7 +159,8 @@ impl TestGateway {
 
     /// Stores an object without an HTTP request.
     pub(crate) fn store(&self, bucket: &str, key: &str, bytes: impl Into<Bytes>) {
-        let ((bucket, owner), body) = (self.bucket(bucket), TestBody::of(&bytes.into()));
+        let ((bucket, owner), bytes): (_, Bytes) = (self.bucket(bucket), bytes.into());
+        let body = bodies().copied(stream::iter([bytes.clone()]), bytes.len() as u64, None);
         let request = PutObject {
             bucket,
             key: key_of(key),
