@@ -48,8 +48,15 @@ fn command(data: &Path, ports: &Ports) -> Command {
 }
 
 impl Demo {
-    pub(crate) async fn start(data: &Path, ports: &Ports) -> Self {
+    async fn start(data: &Path, ports: &Ports) -> Self {
         Self::run(&mut command(data, ports), data, ports).await
+    }
+
+    /// A demo that deletes garbage at once, for tests that delete or replace objects before the final audit.
+    pub(crate) async fn start_collecting(home: &Path, ports: &Ports) -> Self {
+        let (data, overlay) = (home.join("data"), home.join("overlay.yaml"));
+        std::fs::write(&overlay, "garbage: {min_age: 0s, interval: 20ms}").unwrap();
+        Self::run(command(&data, ports).arg("--config").arg(overlay), &data, ports).await
     }
 
     async fn run(command: &mut Command, data: &Path, ports: &Ports) -> Self {

@@ -27,7 +27,7 @@ impl Desk {
     async fn with(test: &str, client: &str) -> Option<Self> {
         find_or_skip(test, client)?;
         let (home, ports) = (tempfile::tempdir().unwrap(), ports());
-        let demo = Demo::start(&home.path().join("data"), &ports).await;
+        let demo = Demo::start_collecting(home.path(), &ports).await;
         for bucket in ["/one", "/two"] {
             demo.client[0].put(bucket, "").await.expect(200);
         }
