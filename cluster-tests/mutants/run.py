@@ -1,7 +1,7 @@
 """Plants the bugs of bugs.toml in a copy of the tree and demands that each is caught by its test.
 
 run.py check          every bug still fits the source
-run.py build          prints the path of a test binary that has all of them
+run.py build          prints the paths of the test binaries that have all of them
 run.py judge BINARY   each test passes without its bug and fails with it
 """
 
@@ -53,10 +53,14 @@ def build():
     built = subprocess.run(command, cwd=tree, stdout=subprocess.PIPE, text=True, check=True)
     messages = map(json.loads, built.stdout.splitlines())
     tests = {message["target"]["name"]: message["executable"] for message in messages if message.get("executable")}
-    print(tests["node"])
+    print(os.pathsep.join(tests[name] for name in ("node_storage", "node")))
 
 
-def outcome(binary, test, bug):
+def outcome(binaries, test, bug):
+    listed = (b for b in binaries.split(os.pathsep) if b": test" in subprocess.check_output([b, "--list", test]))
+    binary = next(listed, None)
+    if binary is None:
+        return "is not exactly one test"
     try:
         environment = {**os.environ, SWITCH: bug}
         ran = subprocess.run([binary, test], env=environment, capture_output=True, text=True, timeout=PATIENCE)

@@ -32,6 +32,46 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-crypto",
             "node-backend",
             "node-planner",
+            "node-common",
+            "node-config",
+            "node-server",
+            "node-storage",
+        ],
+    ),
+    ("node-common", &["node-backend"]),
+    (
+        "node-config",
+        &[
+            "raft-types",
+            "api",
+            "node-backend",
+            "node-common",
+            "node-crypto",
+            "node-planner",
+        ],
+    ),
+    (
+        "node-server",
+        &[
+            "raft",
+            "raft-types",
+            "api",
+            "node-common",
+            "node-config",
+            "node-crypto",
+        ],
+    ),
+    (
+        "node-storage",
+        &[
+            "raft",
+            "raft-types",
+            "raft-machine",
+            "api",
+            "node-backend",
+            "node-common",
+            "node-crypto",
+            "node-planner",
         ],
     ),
     (
@@ -52,11 +92,18 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
 ];
 
 /// What tests may import beyond that, and why.
-const MAY_IMPORT_FOR_TESTS: &[(&str, &str, &str)] = &[(
-    "node-backend",
-    "cluster-tests-provider",
-    "the conformance suite runs against a server that others wrote",
-)];
+const MAY_IMPORT_FOR_TESTS: &[(&str, &str, &str)] = &[
+    (
+        "node-backend",
+        "cluster-tests-provider",
+        "the conformance suite runs against a server that others wrote",
+    ),
+    (
+        "node-config",
+        "node-server",
+        "tests of the cluster section issue real certificates",
+    ),
+];
 
 /// Libraries that only the named crates may use, and why.
 const RESERVED: &[(&str, &[&str], &str)] = &[
@@ -71,7 +118,11 @@ const RESERVED: &[(&str, &[&str], &str)] = &[
         &["node-backend", "cluster-tests"],
         "providers are reached through the Backend port",
     ),
-    ("figment", &["node"], "configuration is read once, by the process"),
+    (
+        "figment",
+        &["node-config"],
+        "configuration is read once, by the process",
+    ),
     (
         "fuser",
         &["cluster-tests-powercut"],

@@ -1,4 +1,4 @@
-//! One Holdfast process: configuration, assembly, object use cases, jobs, listeners, command line.
+//! The Holdfast program: wiring, cluster settings, administration, recovery and the command line.
 //!
 //! ```text
 //!  cli ──▶ config (whole or nothing) ──▶ http::bind ──▶ lifecycle::Assemble ──▶ supervisor::run
@@ -14,26 +14,21 @@
 //! Entry points: [`cli::run`] is the whole program; [`config::Loader`] reads a configuration;
 //! [`supervisor::run`] runs a process around anything that implements [`lifecycle::Assemble`].
 
+mod admin;
 pub mod assembly;
+mod attachment;
 pub mod backup;
 pub mod cli;
-pub mod config;
-pub mod http;
 pub mod identity_access;
-pub mod lifecycle;
-pub mod peers;
-pub mod pki;
-pub mod supervisor;
-pub mod telemetry;
-pub mod tls;
-
-mod admin;
-mod jobs;
-mod keys;
-mod metadata;
-mod node_report;
-mod objects;
+mod peering;
 mod rebuild;
-mod replicas;
+mod recovery;
+mod secret;
+mod settings;
+
+pub use node_config as config;
+pub use node_config::tls;
+pub use node_server::{http, lifecycle, peers, pki, supervisor, telemetry};
 #[cfg(test)]
-mod testing;
+use node_storage::testing;
+use node_storage::{jobs, keys, metadata, node_report, objects, replicas};

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::sample::Sample;
 use super::service::{AdminService, backend_named, fault, name_of, no_outcome, require};
 use super::status::is_recent;
-use crate::assembly::enter_backend;
+use crate::attachment::open::enter_backend;
 use crate::lifecycle::chain;
 
 /// Timeout for checking whether a supposedly failed backend responds. The admin's request waits for it.

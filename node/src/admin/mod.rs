@@ -23,7 +23,6 @@ mod gateway;
 mod incidents;
 mod jobs;
 mod local;
-mod local_status;
 mod losses;
 mod nodes;
 mod objects;
@@ -48,6 +47,5 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(crate) use gateway::Administrator;
 pub(crate) use local::connect;
-pub(crate) use local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
 pub(crate) use servers::AdminServers;
 pub(crate) use service::AdminService;

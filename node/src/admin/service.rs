@@ -11,14 +11,14 @@ use raft_types::records::{BackendRecord, Identity, NodeRecord};
 use raft_types::{BackendId, BackendName, Feature, NodeId};
 use tokio::time::timeout;
 
-use super::local_status::LocalNodeStatus;
-use crate::assembly::Agreement;
 use crate::backup::Backup;
+use crate::jobs::LocalNodeStatus;
 use crate::keys::BucketKeys;
 use crate::lifecycle::chain;
 use crate::metadata::Metadata;
 use crate::node_report::NodeReport;
 use crate::replicas::Backends;
+use crate::settings::agreement::Agreement;
 
 /// Timeout for one query of the metadata disk.
 const LONGEST_QUERY: Duration = Duration::from_secs(30);

@@ -12,9 +12,10 @@ use tokio::time::Instant;
 use super::service::{AdminService, fault, name_of, no_outcome};
 use super::status::is_recent;
 use super::{LONGEST_WAIT, LOOK_EVERY};
-use crate::assembly::{InvalidSettings, SettingsError};
 use crate::config::{ClusterSettings, SettingChange};
 use crate::lifecycle::chain;
+use crate::settings::agreement::SettingsError;
+use crate::settings::validator::InvalidSettings;
 
 impl AdminService {
     pub(super) async fn settings(&self) -> Result<Settings, Error> {

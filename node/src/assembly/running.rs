@@ -10,22 +10,22 @@ use raft::Node;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::adopted::{Adopted, KeepAdopted};
 use super::digests::Digests;
 use super::gauges::Gauges;
 use super::inventory::Inventory;
-use super::keep_attaching::KeepAttaching;
-use super::peering::Peers;
 use super::read_probe::ReadProbe;
-use super::settings::Agreed;
 use crate::admin::AdminServers;
+use crate::attachment::keep_attaching::KeepAttaching;
 use crate::backup::Backup;
 use crate::config::ClusterSettings;
 use crate::jobs::Jobs;
 use crate::keys::BucketKeys;
 use crate::lifecycle::{Failure, Lifecycle, Readiness, ReconfigureError};
 use crate::metadata::Metadata;
+use crate::peering::Peers;
 use crate::replicas::Epochs;
+use crate::settings::adopted::{Adopted, KeepAdopted};
+use crate::settings::agreement::Agreed;
 
 /// How long a node that stops tries to let another one lead.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);

@@ -21,20 +21,15 @@ use raft_types::records::{BackendState, Identity};
 use raft_types::{Command, Feature, Incarnation, Outcome};
 use tokio::sync::watch;
 
-use super::adopted::{Adopted, KeepAdopted};
 use super::digests::Digests;
-use super::existing_cluster::ExistingClusterCheck;
 use super::fatal_startup;
 use super::gauges::{GaugeParts, Gauges, clock_ahead};
 use super::inventory::Inventory;
-use super::keep_attaching::{AttachParts, KeepAttaching};
-use super::peering::Peers;
 use super::read_probe::ReadProbe;
 use super::running::{Parts, RunningNode};
-use super::settings::{Agreed, Agreement};
-use super::settings_validator::SettingsValidator;
-use super::{buckets, secret};
-use crate::admin::{AdminServers, AdminService, Administrator, LocalNodeStatus, SharedSettingsStatus};
+use crate::admin::{AdminServers, AdminService, Administrator};
+use crate::attachment::existing_cluster::ExistingClusterCheck;
+use crate::attachment::keep_attaching::{AttachParts, KeepAttaching};
 use crate::backup::Backup;
 use crate::config::{
     ClusterSettings, Config, EncryptionMode, JoinConfig, ListenHost, MasterKeySource, MetadataConfig,
@@ -43,13 +38,20 @@ use crate::config::{
 use crate::http::bind;
 use crate::identity_access::Grants;
 use crate::jobs::{JobParts, JobTimes, Jobs};
+use crate::jobs::{LocalNodeStatus, SharedSettingsStatus};
 use crate::keys::{BucketKeys, Master, Sealing};
 use crate::lifecycle::{Assemble, AssembleError, Assembled, Failure};
 use crate::metadata::Metadata;
+use crate::metadata::Reads;
 use crate::objects::{Access, BodyRoom, Gateway, GatewayParts, Granted, ObjectLimits};
-use crate::replicas::{
-    Backends, BlobReader, BlobWriter, Discards, EpochLimits, Epochs, Reads, StoragePolicy,
-};
+use crate::peering::Peers;
+use crate::replicas::{Backends, BlobReader, BlobWriter, Discards, EpochLimits, Epochs};
+use crate::secret;
+use crate::settings::adopted::{Adopted, KeepAdopted};
+use crate::settings::agreement::{Agreed, Agreement};
+use crate::settings::buckets;
+use crate::settings::storage_policy;
+use crate::settings::validator::SettingsValidator;
 
 /// How long a node may take to apply what it had applied before it stopped: minutes of log at the
 /// worst, on a slow disk.
@@ -244,7 +246,7 @@ impl Started<'_> {
 
         let memory = BodyMemory::new(local.server.body_memory);
         let backends = Arc::new(Backends::default());
-        backends.set_policy(StoragePolicy::of(settings));
+        backends.set_policy(storage_policy(settings));
         // Nothing is granted under these until `Adopted` has found out the revision.
         backends.quotas().adopt(0, settings.quotas());
         let attach = AttachParts {
@@ -549,7 +551,7 @@ fn invitation(join: &JoinConfig) -> Result<Join, AssembleError> {
     })
 }
 
-pub(crate) fn compaction(metadata: &MetadataConfig) -> CompactionLimits {
+pub(super) fn compaction(metadata: &MetadataConfig) -> CompactionLimits {
     CompactionLimits {
         snapshot_entries: metadata.snapshot_entries,
         snapshot_bytes: metadata.snapshot_size,

@@ -9,7 +9,6 @@ use raft_types::{BackendName, BlobId, BucketName, InvalidName, NodeName, Princip
 
 use super::recover::{LifeError, load, runtime, tell};
 use super::{CommandError, say};
-use crate::assembly;
 use crate::rebuild::{Choices, Progress, Summary, Unencrypted};
 
 #[derive(Args)]
@@ -71,7 +70,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     let show =
         |done: Progress| spinner.set_message(format!("{} replicas, {}", done.copies, HumanBytes(done.bytes)));
     let backup = arguments.backup.as_deref();
-    let rebuilt = runtime()?.block_on(assembly::rebuild(
+    let rebuilt = runtime()?.block_on(crate::rebuild::offline::rebuild(
         &config,
         backup,
         &arguments.dead,

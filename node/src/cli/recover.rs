@@ -8,9 +8,10 @@ use raft::{CopyAbout, NewLife, Survey};
 use raft_types::NodeName;
 
 use super::{CommandError, say};
-use crate::assembly::{LifeSign, NewLifeError, Others, Recovery, Restore};
+use crate::assembly::{LifeSign, Others, Recovery, Restore};
 use crate::config::{Config, Loader, NodeConfig, Problems};
 use crate::rebuild::RebuildError;
+use crate::recovery::incarnation::NewLifeError;
 
 /// Failure to start a new incarnation.
 #[derive(Debug, thiserror::Error)]

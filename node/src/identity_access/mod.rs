@@ -1,5 +1,8 @@
 //! Maps access keys to the configured users and their permissions. No IO.
 
+#[cfg(test)]
+mod bucket_tests;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@ use node_crypto::keys::{KeyringError, ProviderError};
 use raft_machine::Fault;
 use raft_types::{BackendName, ClusterId, InvalidName, Rejection};
 
-use crate::assembly::NewLifeError;
+use crate::recovery::incarnation::NewLifeError;
 
 /// Why no cluster was rebuilt. Nothing on a backend was changed, and the command may be run again.
 #[derive(Debug, thiserror::Error)]

@@ -15,6 +15,7 @@ mod catalog;
 mod draft;
 mod error;
 mod inspect;
+pub(crate) mod offline;
 mod remains;
 mod scan;
 mod source;

@@ -15,9 +15,10 @@ use std::sync::Arc;
 use node_crypto::ClusterSecret;
 
 use super::AdminService;
-use crate::assembly::{Agreement, SettingsValidator};
 use crate::backup::Backup;
 use crate::config::{ClusterSettings, Loader};
+use crate::settings::agreement::Agreement;
+use crate::settings::validator::SettingsValidator;
 use crate::testing::{World, bytes};
 
 /// What admins ask of a world.

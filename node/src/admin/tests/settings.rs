@@ -73,7 +73,7 @@ async fn settings_are_replaced_where_they_are_those_that_the_admin_has_seen() {
     assert!(office.settings().await.unwrap().yaml.contains("bob"));
     // A file that says the same as the admin is no drift.
     let own = office.agreement.reach(&bob()).await.unwrap();
-    assert!(matches!(own, crate::assembly::Agreed::Own), "{own:?}");
+    assert!(matches!(own, crate::settings::agreement::Agreed::Own), "{own:?}");
     drop(office);
     world.finish().await;
 }
@@ -130,7 +130,7 @@ async fn an_empty_backend_stays_in_the_settings_unless_it_never_became_active() 
     office.agreement.judge(&bob()).unwrap();
 
     office.agreement.reach(&all).await.unwrap();
-    crate::assembly::enter_backend(&world.metadata, &all.backends[2])
+    crate::attachment::open::enter_backend(&world.metadata, &all.backends[2])
         .await
         .unwrap();
     office

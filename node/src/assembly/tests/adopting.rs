@@ -9,13 +9,13 @@ use raft_types::commands::{ProposeSettings, SettingsProposal};
 use raft_types::{BucketName, Command, Outcome, SettingsVerdict};
 use tokio::sync::watch;
 
-use crate::admin::SharedSettingsStatus;
-use crate::assembly::adopted::Adopted;
-use crate::assembly::settings::Agreement;
-use crate::assembly::settings_validator::SettingsValidator;
 use crate::config::{ClusterSettings, Loader};
 use crate::identity_access::Grants;
+use crate::jobs::SharedSettingsStatus;
 use crate::objects::{Access, Granted};
+use crate::settings::adopted::Adopted;
+use crate::settings::agreement::Agreement;
+use crate::settings::validator::SettingsValidator;
 use crate::testing::{Fate, World, bytes};
 
 /// Settings with a bucket and its key.

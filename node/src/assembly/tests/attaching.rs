@@ -1,22 +1,19 @@
 //! Attaching backends, with failures injected along the way.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use node_backend::fault::{Fault, Faulty, Script, When};
 use node_backend::identity::{Identity, Verdict};
 use node_backend::memory::MemoryBackend;
-use node_backend::{
-    BackendKey, Body, BodyMemory, ErrorKind, GetOptions, KeyPrefix, Operation, PutMode, PutOptions,
-};
+use node_backend::{BackendKey, Body, ErrorKind, GetOptions, KeyPrefix, Operation, PutMode, PutOptions};
 use raft_machine::queries;
 use raft_types::records::BackendState;
 use raft_types::{BackendName, BackendNonce};
 
-use crate::assembly::Attacher;
-use crate::assembly::backends::AttachError;
-use crate::assembly::keep_attaching::needs_opening;
+use crate::attachment::keep_attaching::needs_opening;
 use crate::config::{BackendKind, BackendSettings, Sharing};
+use crate::replicas::AttachError;
+use crate::replicas::Attachment;
 use crate::replicas::Backends;
 use crate::testing::{Fate, World, bytes};
 
@@ -50,15 +47,14 @@ impl Disk {
         kind: &'static str,
     ) -> Result<(), AttachError> {
         let adapter = Arc::new(Faulty::new(self.memory.clone(), self.script.clone()));
-        let attacher = Attacher {
+        let attacher = Attachment {
             metadata: &world.metadata,
             identity: &world.identity,
             backends,
-            timeout: Duration::from_secs(30),
-            secrets: &crate::config::BackendSecrets::default(),
-            memory: &BodyMemory::unbounded(),
         };
-        attacher.attach_adapter(&self.name, kind, adapter).await
+        attacher
+            .attach(&self.name, kind, node_backend::KeyPrefix::root(), adapter)
+            .await
     }
 
     fn state(&self, world: &World) -> Option<BackendState> {

@@ -2,5 +2,6 @@
 
 mod adopting;
 mod attaching;
+mod credentials;
 mod settings;
 mod starting;

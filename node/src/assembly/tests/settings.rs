@@ -9,9 +9,9 @@ use raft_types::records::SettingsRecord;
 use raft_types::{Command, DiskId, FeatureLevel, NodeId, NodeName, Outcome};
 
 use crate::assembly::gauges::drifted;
-use crate::assembly::settings::{Agreed, Agreement, SettingsError};
-use crate::assembly::settings_validator::{InvalidSettings, SettingsValidator, judge_level};
 use crate::config::{ClusterSettings, Loader};
+use crate::settings::agreement::{Agreed, Agreement, SettingsError};
+use crate::settings::validator::{InvalidSettings, SettingsValidator, judge_level};
 use crate::testing::{Fate, World, bytes};
 
 fn file(users: &str) -> ClusterSettings {

@@ -228,3 +228,13 @@ async fn a_reload_reads_the_certificates_of_a_node_with_peers_anew() {
     node.reload_certificates().unwrap();
     node.stop().await;
 }
+
+#[test]
+fn the_default_compaction_limits_are_those_of_the_raft_crate() {
+    let loaded = Loader::new()
+        .text("test", "backends: [{name: disk, path: /srv/holdfast}]")
+        .load()
+        .unwrap();
+    let limits = crate::assembly::start::compaction(&loaded.config.node.metadata);
+    assert_eq!(limits, raft::CompactionLimits::default());
+}

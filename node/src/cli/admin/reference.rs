@@ -11,7 +11,7 @@ const INTRODUCTION: &str = "\
 # `holdfast admin`
 
 *Generated from the command definitions in `node/src/cli/admin`; a test checks that it is up to date. To regenerate:
-`UPDATE_REFERENCE=1 cargo test -p node reference_page`.*
+`make fix`.*
 
 Inspects and manages a running cluster. Any node can serve requests for the whole cluster.
 

@@ -1,0 +1,45 @@
+//! Replication settings, which the configuration builds and the storage layer applies.
+
+use std::time::Duration;
+
+/// Number of replicas per object, and their repair.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplicationSettings {
+    /// Number of replicas of each object.
+    pub factor: u32,
+    /// Number of replicas verified before a write is acknowledged.
+    pub write_copies: u32,
+    /// What happens to a write when fewer backends are usable.
+    pub shortage: Shortage,
+    /// Retry interval for replicas that could not be created or moved.
+    pub worker_interval: Duration,
+    /// Number of blobs that repair plans per batch.
+    pub batch_size: usize,
+    /// Number of replicas that repair creates concurrently.
+    pub concurrency: usize,
+    /// How long a backend can be unavailable before its replicas are re-created elsewhere.
+    pub unhealthy_threshold: Duration,
+}
+
+impl Default for ReplicationSettings {
+    fn default() -> Self {
+        Self {
+            factor: 1,
+            write_copies: 1,
+            shortage: Shortage::Recorded,
+            worker_interval: Duration::from_secs(5 * 60),
+            batch_size: 50,
+            concurrency: 5,
+            unhealthy_threshold: Duration::from_secs(10 * 60),
+        }
+    }
+}
+
+/// What becomes of a write when fewer backends are usable than `write_copies`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shortage {
+    /// It is acknowledged with those that there are, and repaired later.
+    Recorded,
+    /// It fails.
+    Refused,
+}

@@ -1,0 +1,174 @@
+//! Builds the node-local configuration.
+
+use std::path::Path;
+
+use raft_types::NodeName;
+
+use super::peers::{self, LocalNode};
+use super::{Diagnostics, climbs, invalid_name};
+use crate::field::Entry;
+use crate::schema::RootKeys;
+use crate::schema::server::TlsKeys;
+use crate::tls::TlsFile;
+use crate::tls::listener as tls;
+use crate::{
+    ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, ServerConfig, TlsConfig, master_key,
+};
+
+/// First segments of paths that the S3 listener answers itself while it is shared.
+const RESERVED: [&str; 3] = ["health", "admin", "ui"];
+
+pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeConfig> {
+    let server = ServerConfig::from_keys(&root.server, tls(&root.server.tls, findings));
+    let metrics = metrics(root, findings);
+    if let Some(address) = metrics.as_ref().and_then(|metrics| metrics.address.as_ref())
+        && address.collides_with(&server.listen_addr)
+    {
+        findings.problem(
+            root.metrics.address.path(),
+            format!(
+                "conflicts with the S3 listener on {}; omit it to serve metrics on that listener",
+                server.listen_addr
+            ),
+        );
+    }
+    let data_dir = root.data_dir.value();
+    if climbs(&data_dir) {
+        findings.problem(root.data_dir.path(), "must not contain `..`");
+    }
+    let master_key = master_key::find(&root.encryption, &mut findings.problems);
+    let name = root.node_name.checked().and_then(|name| {
+        NodeName::new(name.as_str())
+            .map_err(|invalid| findings.problem(root.node_name.path(), invalid_name(&invalid)))
+            .ok()
+    });
+    let itself = LocalNode {
+        name: name.as_ref(),
+        listeners: listeners(root, metrics.as_ref()),
+    };
+    let cluster = peers::build(root, &itself, findings);
+    let backend_secrets = super::s3::secrets(root, findings);
+    Some(NodeConfig {
+        name: name?,
+        data_dir,
+        metadata: MetadataConfig::from_keys(&root.metadata),
+        server,
+        metrics,
+        logging: LoggingConfig::from_keys(&root.logging),
+        master_key,
+        backend_secrets,
+        cluster,
+    })
+}
+
+/// The listeners that every node has, by their keys.
+fn listeners<'a>(root: &'a RootKeys, metrics: Option<&'a MetricsConfig>) -> Vec<(&'a str, &'a ListenAddr)> {
+    let s3 = (root.server.listen_addr.path(), &*root.server.listen_addr);
+    let metrics = metrics
+        .and_then(|metrics| metrics.address.as_ref())
+        .map(|address| (root.metrics.address.path(), address));
+    std::iter::once(s3).chain(metrics).collect()
+}
+
+fn tls(section: &Entry<TlsKeys>, findings: &mut Diagnostics) -> Option<TlsConfig> {
+    let (cert_file, key_file) = match (section.cert_file.value(), section.key_file.value()) {
+        (Some(cert), Some(key)) => (cert, key),
+        (Some(_), None) if !section.key_file.is_given() => {
+            findings.problem(section.key_file.path(), "is required when cert_file is set");
+            return None;
+        }
+        (None, Some(_)) if !section.cert_file.is_given() => {
+            findings.problem(section.cert_file.path(), "is required when key_file is set");
+            return None;
+        }
+        (None, None)
+            if section.min_version.is_given()
+                || section.protocols.is_given()
+                || section.client_ca_file.is_given() =>
+        {
+            findings.problem(
+                section.path(),
+                "cert_file and key_file are required to enable TLS",
+            );
+            return None;
+        }
+        _ => return None,
+    };
+    let config = TlsConfig::from_keys(section, cert_file, key_file);
+    if let Err(error) = tls::server_config(&config) {
+        let key = match error.file() {
+            TlsFile::Key => section.key_file.path(),
+            TlsFile::Certificate => section.cert_file.path(),
+            TlsFile::Authorities => section.client_ca_file.path(),
+        };
+        findings.problem(key, error.to_string());
+    }
+    Some(config)
+}
+
+fn metrics(root: &RootKeys, findings: &mut Diagnostics) -> Option<MetricsConfig> {
+    let (here, there) = (&root.metrics, &root.telemetry.metrics);
+    let both = [
+        here.enabled.given_at().zip(there.enabled.given_at()),
+        here.address.given_at().zip(there.listen.given_at()),
+        here.path.given_at().zip(there.path.given_at()),
+    ];
+    for (key, alias) in both.into_iter().flatten() {
+        findings.problem(alias, format!("is an alias of {key}; set only one of them"));
+    }
+    let path_key = there.path.given_at().unwrap_or(here.path.path());
+    let path = there
+        .path
+        .as_deref()
+        .or(here.path.as_deref())
+        .unwrap_or("/metrics");
+    if let Some(why) = wrong_metrics_path(path) {
+        findings.problem(path_key, why);
+    }
+    let enabled = there.enabled.or(*here.enabled).unwrap_or(true);
+    let address = there.listen.value().or_else(|| here.address.value());
+    enabled.then(|| MetricsConfig {
+        address,
+        path: path.to_owned(),
+    })
+}
+
+fn wrong_metrics_path(path: &str) -> Option<&'static str> {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'/' | b'-' | b'_' | b'.' | b'~');
+    if !path.starts_with('/') || path.len() < 2 {
+        return Some("must be a slash followed by a name, such as /metrics");
+    }
+    if !path.bytes().all(plain) || path.contains("//") {
+        return Some("must contain only letters, digits and -_.~ separated by single slashes");
+    }
+    (first_segment(path) == "health").then_some("is reserved for health checks")
+}
+
+fn first_segment(path: &str) -> &str {
+    path.trim_start_matches('/').split('/').next().unwrap_or_default()
+}
+
+/// Names that no bucket may bear, because the listener answers paths that begin with them itself.
+pub(super) fn reserved_bucket_names(root: &RootKeys) -> Vec<String> {
+    let mut ignored = Diagnostics::default();
+    let metrics = metrics(root, &mut ignored);
+    reserved_names(metrics.as_ref())
+}
+
+/// As [`reserved_bucket_names`], from the typed configuration.
+pub(crate) fn reserved_names(metrics: Option<&MetricsConfig>) -> Vec<String> {
+    let shared = metrics
+        .filter(|metrics| metrics.address.is_none())
+        .map(|metrics| first_segment(&metrics.path));
+    RESERVED
+        .iter()
+        .copied()
+        .chain([shared.unwrap_or("metrics")])
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Whether one of the two folders lies in the other, or both are the same.
+pub(super) fn overlap(one: &Path, other: &Path) -> bool {
+    one.starts_with(other) || other.starts_with(one)
+}

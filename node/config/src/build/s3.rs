@@ -1,0 +1,141 @@
+//! Backends of type s3.
+
+use std::collections::BTreeMap;
+
+use node_backend::KeyPrefix;
+use node_backend::s3::{AccessKey, Addressing, Checksums, Endpoint, Payload, S3Options, SdkHeaders};
+use raft_types::BackendName;
+use raft_types::address::FOLDER;
+
+use super::Diagnostics;
+use super::storage::reject_fs_keys;
+use crate::BackendSecrets;
+use crate::cluster::BackendType;
+use crate::field::Entry;
+use crate::schema::RootKeys;
+use crate::schema::storage::BackendKeys;
+
+const REQUIRED: &str = "is required for a backend of type s3";
+/// What providers without regions accept.
+const DEFAULT_REGION: &str = "us-east-1";
+/// Leaves room for every key of ours within the 1,024 bytes of S3.
+const LONGEST_PREFIX: usize = 255;
+
+/// What all nodes know of the backend.
+pub(super) fn options(section: &BackendKeys, findings: &mut Diagnostics) -> Option<S3Options> {
+    for key in [section.endpoint.missing_at(), section.bucket.missing_at()]
+        .into_iter()
+        .flatten()
+    {
+        findings.problem(key, REQUIRED);
+    }
+    reject_fs_keys(section, findings);
+    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    for key in [&section.region, &section.bucket] {
+        if key.as_deref().is_some_and(|text| !text.bytes().all(fits)) {
+            findings.problem(
+                key.path(),
+                "must contain only letters, digits, dots, hyphens and underscores",
+            );
+        }
+    }
+    let prefix = prefix(section, findings);
+    let endpoint = endpoint(section, findings)?;
+    let is_unsigned = section.unsigned_payload.unwrap_or(!endpoint.is_plain());
+    Some(S3Options {
+        endpoint,
+        region: section.region.as_deref().unwrap_or(DEFAULT_REGION).to_owned(),
+        bucket: section.bucket.value()?,
+        prefix: prefix?,
+        addressing: if *section.force_path_style == Some(true) {
+            Addressing::Path
+        } else {
+            Addressing::VirtualHost
+        },
+        payload: if is_unsigned {
+            Payload::Unsigned
+        } else {
+            Payload::Signed
+        },
+        checksums: if *section.disable_checksum == Some(true) {
+            Checksums::Disabled
+        } else {
+            Checksums::Probed
+        },
+        sdk_headers: if *section.strip_sdk_headers == Some(true) {
+            SdkHeaders::Stripped
+        } else {
+            SdkHeaders::Kept
+        },
+    })
+}
+
+fn endpoint(section: &BackendKeys, findings: &mut Diagnostics) -> Option<Endpoint> {
+    let key = section.endpoint.path();
+    let endpoint = section.endpoint.as_deref()?.parse::<Endpoint>();
+    let endpoint = endpoint
+        .map_err(|invalid| findings.problem(key, invalid.to_string()))
+        .ok()?;
+    if endpoint.is_plain() && !endpoint.is_loopback() {
+        findings.warning(
+            key,
+            "uses plain HTTP: anyone on the network path can read requests and forge responses",
+        );
+    }
+    Some(endpoint)
+}
+
+fn prefix(section: &BackendKeys, findings: &mut Diagnostics) -> Option<KeyPrefix> {
+    let text = section.prefix.as_deref().unwrap_or_default();
+    let is_allowed = text.len() <= LONGEST_PREFIX && text.split('/').all(|segment| segment != FOLDER);
+    let prefix = KeyPrefix::parse(text).ok().filter(|_| is_allowed);
+    if prefix.is_none() {
+        findings.problem(
+            section.prefix.path(),
+            format!(
+                "must be a path such as team/gateway, at most {LONGEST_PREFIX} bytes long, with no `.`, `..` \
+             or `{FOLDER}` segment"
+            ),
+        );
+    }
+    prefix
+}
+
+/// What only this node knows of its backends.
+pub(super) fn secrets(root: &RootKeys, findings: &mut Diagnostics) -> BackendSecrets {
+    let is_s3 = |section: &&Entry<BackendKeys>| {
+        section
+            .kind
+            .map_or(section.endpoint.is_given(), |kind| kind == BackendType::S3)
+    };
+    let mut secrets = BTreeMap::new();
+    for section in root.backends.iter().filter(is_s3) {
+        let missing = [
+            section.access_key_id.missing_at(),
+            section.secret_access_key.missing_at(),
+        ];
+        for key in missing.into_iter().flatten() {
+            findings.problem(key, REQUIRED);
+        }
+        if section
+            .access_key_id
+            .as_deref()
+            .is_some_and(|text| !text.bytes().all(|byte| byte.is_ascii_graphic()))
+        {
+            findings.problem(
+                section.access_key_id.path(),
+                "must contain only printable ASCII characters and no spaces",
+            );
+        }
+        let name = section
+            .name
+            .as_deref()
+            .and_then(|name| BackendName::new(name).ok());
+        let key = section
+            .access_key_id
+            .as_deref()
+            .zip(section.secret_access_key.as_ref());
+        secrets.extend(name.zip(key.map(|(id, secret)| AccessKey::new(id, secret.expose()))));
+    }
+    BackendSecrets::new(secrets)
+}

@@ -1,0 +1,214 @@
+//! Cluster-wide settings, which must be the same on every node.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use node_backend::KeyPrefix;
+use node_backend::breaker::BreakerSettings;
+use node_backend::s3::S3Options;
+use node_common::{ReplicationSettings, Shortage};
+use node_planner::RoutingStrategy;
+use raft_types::{BackendName, BucketName, Feature, PrincipalName};
+use zeroize::Zeroizing;
+
+use super::secret::Secret;
+use super::{BackendSettings, EncryptionSettings, GarbageSettings, SessionSettings, UploadSettings};
+
+/// Owner of the buckets that the configuration names. No user may bear this name, since it would own
+/// all of them.
+pub const OPERATOR: &str = "operator";
+
+/// The cluster-wide part of a configuration.
+#[derive(Clone, Debug)]
+pub struct ClusterSettings {
+    /// The region that signatures must name; any when `None`.
+    pub region: Option<String>,
+    /// Domain of virtual-hosted requests, in lower case.
+    pub domain: Option<String>,
+    /// Most bytes of one PUT or part.
+    pub max_object_size: u64,
+    /// Longest time that a request to a backend may go without progress.
+    pub backend_timeout: Duration,
+    /// Buckets that exist from the first start on.
+    pub buckets: Vec<BucketSettings>,
+    /// Users.
+    pub users: Vec<UserSettings>,
+    /// Backends, at least one, in the order of the file.
+    pub backends: Vec<BackendSettings>,
+    /// Which backend a new object goes to.
+    pub routing: RoutingStrategy,
+    /// Encryption of what goes to a backend.
+    pub encryption: EncryptionSettings,
+    /// Copies.
+    pub replication: ReplicationSettings,
+    /// When a failing backend is left alone.
+    pub breaker: BreakerSettings,
+    /// When dead bytes are deleted.
+    pub garbage: GarbageSettings,
+    /// When what a silent node left is given up.
+    pub sessions: SessionSettings,
+    /// Multipart uploads.
+    pub uploads: UploadSettings,
+    pub(super) statement: Statement,
+    pub(super) document: Statement,
+}
+
+/// A bucket of the configuration.
+#[derive(Clone, Debug)]
+pub struct BucketSettings {
+    /// Its name.
+    pub name: BucketName,
+    /// Keys that may use this bucket and nothing else.
+    pub credentials: Vec<CredentialSettings>,
+}
+
+/// An access key with its secret.
+#[derive(Clone, Debug)]
+pub struct CredentialSettings {
+    /// The access key, public.
+    pub access_key_id: String,
+    /// The secret that signs.
+    pub secret_access_key: Secret,
+}
+
+/// A user of the configuration.
+#[derive(Clone, Debug)]
+pub struct UserSettings {
+    /// Its name; the access key where none is given.
+    pub name: PrincipalName,
+    /// Its key.
+    pub credential: CredentialSettings,
+    /// The buckets that it may use beside its own.
+    pub allowed: AllowedBuckets,
+    /// Whether it may create buckets.
+    pub creation: BucketCreation,
+}
+
+/// The buckets that a user may use, whoever owns them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AllowedBuckets {
+    /// Every bucket.
+    All,
+    /// These.
+    Named(Vec<BucketName>),
+}
+
+/// Whether a user may create buckets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BucketCreation {
+    /// It may, and owns what it creates.
+    Allowed,
+    /// It may not.
+    Denied,
+}
+
+impl BackendSettings {
+    /// Whether every node of a cluster sees the same there.
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        match &self.kind {
+            BackendKind::Fs { sharing, .. } => *sharing == Sharing::Shared,
+            BackendKind::S3(_) => true,
+            BackendKind::Memory => false,
+        }
+    }
+
+    /// What stands before every key of ours there.
+    #[must_use]
+    pub fn prefix(&self) -> KeyPrefix {
+        match &self.kind {
+            BackendKind::S3(options) => options.prefix.clone(),
+            BackendKind::Fs { .. } | BackendKind::Memory => KeyPrefix::root(),
+        }
+    }
+}
+
+/// The `type` key of a backend.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BackendType {
+    Fs,
+    S3,
+    Memory,
+}
+
+/// The kinds of backends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BackendKind {
+    /// A directory.
+    Fs {
+        /// The directory; absolute.
+        path: PathBuf,
+        /// Who sees it.
+        sharing: Sharing,
+    },
+    /// A bucket at a provider.
+    S3(Box<S3Options>),
+    /// Memory of the process; for tests.
+    Memory,
+}
+
+/// Who sees the directory of an `fs` backend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sharing {
+    /// Every node.
+    Shared,
+    /// This node alone.
+    NodeLocal,
+}
+
+/// Whether encryption is on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EncryptionMode {
+    /// Everything is encrypted; there is a master key.
+    On,
+    /// Nothing is.
+    Off,
+}
+
+impl ClusterSettings {
+    /// What the feature level must have switched on, because earlier releases refuse such settings.
+    pub fn features(&self) -> Vec<Feature> {
+        let copies = self.replication.factor > 1
+            || self.replication.shortage == Shortage::Refused
+            || (self.routing == RoutingStrategy::Spread && self.backends.len() > 1)
+            || self.backends.iter().any(|backend| backend.domain.is_some());
+        let mut features = Vec::new();
+        features.extend(copies.then_some(Feature::Copies));
+        features.extend((!self.quotas().is_empty()).then_some(Feature::Quotas));
+        let is_s3 = |backend: &BackendSettings| matches!(backend.kind, BackendKind::S3(_));
+        features.extend(self.backends.iter().any(is_s3).then_some(Feature::S3Backends));
+        features
+    }
+
+    /// The backends that have a quota, with it.
+    pub fn quotas(&self) -> BTreeMap<BackendName, u64> {
+        self.backends
+            .iter()
+            .filter_map(|backend| Some((backend.name.clone(), backend.quota?)))
+            .collect()
+    }
+
+    /// Tells two settings apart without telling what they are: `mac` over everything in them that is
+    /// not a default, secrets included, so it must be keyed with a secret of the cluster. A key that
+    /// a later version adds does not change it until somebody sets that key.
+    pub fn fingerprint(&self, mac: impl FnOnce(&[u8]) -> [u8; 32]) -> Fingerprint {
+        Fingerprint(mac(self.statement.0.as_slice()))
+    }
+}
+
+/// See [`ClusterSettings::fingerprint`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Fingerprint(pub [u8; 32]);
+
+/// The canonical text that a fingerprint is made from; secret.
+#[derive(Clone, Default)]
+pub(super) struct Statement(pub(super) Arc<Zeroizing<Vec<u8>>>);
+
+impl fmt::Debug for Statement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Statement(..)")
+    }
+}

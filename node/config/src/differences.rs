@@ -1,0 +1,146 @@
+//! Key-by-key diff of two cluster settings documents, with secrets redacted.
+//!
+//! List items are matched by name, so adding a user is one difference instead of a change to the whole list.
+
+use super::effective::{REDACTED, written};
+use super::schema::{Change, Key, Scope};
+use super::statement::{matters, works};
+use super::tree::{Section, Value};
+
+/// Longest value that is told whole: a line on a screen and a bit.
+const LONGEST_VALUE: usize = 160;
+
+/// A key that was or would be changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SettingChange {
+    /// Dotted path; items of lists by their names.
+    pub key: String,
+    /// `None` where it was not set.
+    pub before: Option<String>,
+    /// `None` where it is not set any more.
+    pub after: Option<String>,
+    /// Whether nodes take it over only when they start.
+    pub at_restart: bool,
+}
+
+/// What `new` says otherwise than `old`.
+pub(super) fn changes(old: &Section, new: &Section) -> Vec<SettingChange> {
+    let mut found = Found::default();
+    found.sections(old, new, "", None);
+    found.0
+}
+
+#[derive(Default)]
+struct Found(Vec<SettingChange>);
+
+impl Found {
+    /// `within` is the key of the list that the sections are items of: it says when a change takes effect.
+    fn sections(&mut self, old: &Section, new: &Section, path: &str, within: Option<&Key>) {
+        for key in old.keys.iter().filter(|key| works(key)) {
+            let value = |section: &Section| section.values.get(key.name).map(|(value, _)| value.clone());
+            let path = match path {
+                "" => key.name.to_owned(),
+                path => format!("{path}.{}", key.name),
+            };
+            let decisive = within.unwrap_or(key);
+            match (value(old), value(new)) {
+                (Some(Value::Section(old)), Some(Value::Section(new))) => {
+                    self.sections(&old, &new, &path, within);
+                }
+                _ if key.scope == Scope::Node => {}
+                (Some(Value::Sections(old)), Some(Value::Sections(new))) => {
+                    self.items(&old, &new, &path, decisive);
+                }
+                (Some(Value::Sections(old)), None) => self.items(&old, &[], &path, decisive),
+                (None, Some(Value::Sections(new))) => self.items(&[], &new, &path, decisive),
+                (old, new) if old != new => {
+                    let after = match (&old, &new) {
+                        // Both would look the same.
+                        (Some(Value::Secret(_)), Some(Value::Secret(_))) => {
+                            Some("<another secret>".to_owned())
+                        }
+                        (_, new) => new.as_ref().map(told),
+                    };
+                    self.add(path, old.as_ref().map(told), after, decisive);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn items(&mut self, old: &[Section], new: &[Section], path: &str, key: &Key) {
+        let find = |items: &[Section], name: &str| items.iter().find(|item| name_of(item) == name).cloned();
+        for item in old {
+            let name = name_of(item);
+            let path = format!("{path}[{name}]");
+            match find(new, name) {
+                Some(other) => self.sections(item, &other, &path, Some(key)),
+                None => self.add(path, Some(summary(item)), None, key),
+            }
+        }
+        for item in new.iter().filter(|item| find(old, name_of(item)).is_none()) {
+            self.add(
+                format!("{path}[{}]", name_of(item)),
+                None,
+                Some(summary(item)),
+                key,
+            );
+        }
+        let order = |items: &[Section], others: &[Section]| -> Vec<String> {
+            let common = items.iter().filter(|item| find(others, name_of(item)).is_some());
+            common.map(|item| name_of(item).to_owned()).collect()
+        };
+        let (before, after) = (order(old, new), order(new, old));
+        if before != after {
+            let told = |names: &[String]| Some(shortened(format!("in the order {}", names.join(", "))));
+            self.add(path.to_owned(), told(&before), told(&after), key);
+        }
+    }
+
+    fn add(&mut self, key: String, before: Option<String>, after: Option<String>, decisive: &Key) {
+        self.0.push(SettingChange {
+            key,
+            before,
+            after,
+            at_restart: decisive.change == Change::Restart,
+        });
+    }
+}
+
+/// What an item of a list is known by.
+fn name_of(item: &Section) -> &str {
+    ["name", "access_key_id"]
+        .into_iter()
+        .filter(|name| item.keys.iter().any(|key| key.name == *name))
+        .find_map(|name| item.text(name))
+        .unwrap_or_default()
+}
+
+/// An item in one line.
+fn summary(item: &Section) -> String {
+    let mut keys = Vec::new();
+    for key in item.keys {
+        match item.values.get(key.name) {
+            Some((Value::Sections(items), _)) => keys.push(format!("{}: {} items", key.name, items.len())),
+            Some((value, _)) if matters(key, value) => keys.push(format!("{}: {}", key.name, told(value))),
+            _ => {}
+        }
+    }
+    shortened(format!("{{{}}}", keys.join(", ")))
+}
+
+fn told(value: &Value) -> String {
+    match value {
+        Value::Texts(texts) => shortened(format!("[{}]", texts.join(", "))),
+        Value::Text(text) => shortened(text.clone()),
+        Value::Secret(_) => REDACTED.to_owned(),
+        other => shortened(written(other)),
+    }
+}
+
+fn shortened(text: String) -> String {
+    match text.char_indices().nth(LONGEST_VALUE) {
+        Some((end, _)) => format!("{}…", text.get(..end).unwrap_or_default()),
+        None => text,
+    }
+}

@@ -1,0 +1,181 @@
+//! Generates the configuration reference page from the schema.
+
+use std::fmt::Write;
+
+use super::forms::{format_duration, format_size};
+use super::schema::{Change, Form, Key, KeySupport, Presence, ROOT, Scope};
+
+const INTRODUCTION: &str = "\
+# Configuration
+
+*Generated from the schema in `node/config/src/schema`; a test keeps the two in sync. To regenerate:
+`make fix`.*
+
+Each node reads one YAML file: `holdfast serve --config FILE`. `holdfast config check FILE` reports all problems at once.
+`holdfast config print FILE` shows the effective configuration, with defaults filled in and secrets redacted.
+
+- `${VAR}` in a value expands to the environment variable; an unset variable is an error. `$$` is a literal dollar sign,
+  as is a dollar sign before anything but `{` or `$`. A variable cannot change the structure of the file, and can supply
+  a numeric value.
+- Sizes: `10737418240`, `256MB`, `10GiB`. `KB`, `MB`, `GB`, `TB` are powers of 1024, like `KiB`, `MiB`, `GiB`, `TiB`.
+- Durations: `500ms`, `30s`, `5m`, `1h30m`, `768h`, `7d`.
+- Addresses: `:9000` (every interface), `127.0.0.1:9000`, `[::1]:9000`.
+- Access keys, secrets and names are strings: quote them in YAML if they consist of digits.
+- An unknown key is an error, and the message suggests the closest known key. A key without a value counts as absent.
+
+Some keys belong to features that are not implemented yet. Setting one is an error (**not built**) if ignoring it could
+cost data, money or protection, and a warning (**no effect**) if it costs only speed, convenience or visibility.
+
+*Scope*: **node** keys apply to the node that reads the file; **cluster** keys must be the same on every node. Keys
+marked ↻ take effect on reload (SIGHUP), all others at the next start. The files in `server.tls` and `cluster.tls` are
+re-read on every reload.
+";
+
+/// The text of `docs/reference/configuration.md`.
+#[must_use]
+pub fn reference_page() -> String {
+    let mut page = INTRODUCTION.to_owned();
+    let is_section = |key: &&Key| !key.children().is_empty();
+    table(
+        "Top level",
+        "",
+        ROOT.iter().filter(|key| !is_section(key)),
+        &mut page,
+    );
+    for key in ROOT.iter().filter(is_section) {
+        section(key, key.name, &mut page);
+    }
+    page
+}
+
+fn section(key: &'static Key, path: &str, page: &mut String) {
+    let prefix = match key.form {
+        Form::Sections(_) => format!("{path}[]"),
+        _ => path.to_owned(),
+    };
+    let inline = |child: &&Key| matches!(child.form, Form::Section(_) | Form::Sections(_));
+    table(
+        &format!("`{prefix}`"),
+        key.doc,
+        key.children().iter().filter(|child| !inline(child)),
+        page,
+    );
+    if let KeySupport::NoEffect(why) = key.standing {
+        // Directly below the heading's sentence, so that no table is read without it.
+        let _ = writeln!(page, "\n**No effect**: {why}.");
+    }
+    for child in key.children().iter().filter(inline) {
+        section(child, &format!("{prefix}.{}", child.name), page);
+    }
+}
+
+fn table(title: &str, doc: &str, keys: impl Iterator<Item = &'static Key>, page: &mut String) {
+    let _ = write!(page, "\n## {title}\n\n");
+    if !doc.is_empty() {
+        let _ = write!(page, "{doc}\n\n");
+    }
+    page.push_str("| key | type | default | scope | description |\n|---|---|---|---|---|\n");
+    for key in keys {
+        let _ = writeln!(
+            page,
+            "| {} | {} | {} | {} | {}{} |",
+            names(key),
+            form(key.form),
+            default(key),
+            place(key),
+            key.doc,
+            standing(key.standing)
+        );
+    }
+}
+
+fn names(key: &Key) -> String {
+    let aliases: String = key
+        .aliases
+        .iter()
+        .map(|alias| format!(" (or `{alias}`)"))
+        .collect();
+    format!("`{}`{aliases}", key.name)
+}
+
+fn form(form: Form) -> String {
+    match form {
+        Form::Text => "text".to_owned(),
+        Form::Secret => "secret text".to_owned(),
+        Form::Flag => "true, false".to_owned(),
+        Form::Count(low, u64::MAX) => format!("number from {low}"),
+        Form::Count(low, high) => format!("number, {low} to {high}"),
+        Form::Ratio => "number, 0 to 1".to_owned(),
+        Form::Size(low, u64::MAX) => format!("size from {}", format_size(low)),
+        Form::Size(low, high) => format!("size, {} to {}", format_size(low), format_size(high)),
+        Form::Time(low, high) => format!("duration, {} to {}", format_duration(low), format_duration(high)),
+        Form::Address => "address".to_owned(),
+        Form::Endpoint => "host and port".to_owned(),
+        Form::Path => "absolute path".to_owned(),
+        Form::Choice(choices) => choices
+            .iter()
+            .map(|choice| format!("`{choice}`"))
+            .collect::<Vec<_>>()
+            .join(", "),
+        Form::Texts => "list of strings".to_owned(),
+        Form::Section(_) => "section".to_owned(),
+        Form::Sections(_) => "list of sections".to_owned(),
+        Form::Any => "any".to_owned(),
+    }
+}
+
+fn default(key: &Key) -> String {
+    match (key.default, key.presence) {
+        (Some(text), _) => format!("`{text}`"),
+        (None, Presence::Required) => "required".to_owned(),
+        (None, Presence::Optional | Presence::Switch) => String::new(),
+    }
+}
+
+fn place(key: &Key) -> String {
+    let scope = match key.scope {
+        Scope::Node => "node",
+        Scope::Cluster => "cluster",
+    };
+    match key.change {
+        Change::Reload => format!("{scope} ↻"),
+        Change::Restart => scope.to_owned(),
+    }
+}
+
+fn standing(standing: KeySupport) -> String {
+    match standing {
+        KeySupport::Works => String::new(),
+        KeySupport::NoEffect(why) => format!(" **No effect**: {why}."),
+        KeySupport::GoesWith(what) => format!(" It {what}."),
+        KeySupport::NotBuilt { harmless: [], why } => format!(" **Not built**: {why}."),
+        KeySupport::NotBuilt { harmless, why } => {
+            let values: Vec<_> = harmless.iter().map(|value| format!("`{value}`")).collect();
+            format!(
+                " **Not built**, so only {} is accepted: {why}.",
+                values.join(", ")
+            )
+        }
+        KeySupport::Gone(instead) => format!(" **Rejected**: {instead}."),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn reference_page_is_the_one_in_the_repository() {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");
+        if std::env::var_os("UPDATE_REFERENCE").is_some() {
+            std::fs::write(&path, reference_page()).unwrap();
+        }
+        let stored = std::fs::read_to_string(&path).unwrap_or_default();
+        assert!(
+            stored == reference_page(),
+            "docs/reference/configuration.md differs from the schema; regenerate it with UPDATE_REFERENCE=1"
+        );
+    }
+}

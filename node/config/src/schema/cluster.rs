@@ -1,0 +1,85 @@
+//! Schema of `cluster`: membership, addresses and certificates.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::{Form, hours, key, millis};
+use crate::field::List;
+use crate::tls::credentials::PeerFiles;
+use crate::{JoinConfig, ListenAddr, PeerConfig, Secret};
+
+section! {
+    struct ClusterKeys {
+        /// Cluster name; must be the same on every node. Nodes with a different cluster name are rejected.
+        pub name: String = key(Form::Text).default("holdfast").local();
+        /// Listen address for connections from other nodes (mutual TLS).
+        pub peer_addr: ListenAddr = key(Form::Address).default("0.0.0.0:9100").local();
+        /// Address at which other nodes reach this one; a host name is resolved on every connect. Defaults to this
+        /// node's entry in `peers` or, without `peers`, to `peer_addr` if that has a specific host.
+        advertise_addr: Option<ListenAddr> = key(Form::Endpoint).local();
+        /// Listen address for `holdfast admin` (mutual TLS; requires an admin certificate).
+        pub admin_addr: ListenAddr = key(Form::Address).default("0.0.0.0:9200").local();
+        /// The founding nodes, including this one; must be the same on every node. More than one requires
+        /// `secret_file` and backends that all nodes can access. After the cluster is created, its Raft log
+        /// determines membership.
+        peers: List<PeerKeys> = key(Form::Sections(PeerKeys::KEYS)).local();
+        /// Certificates created by `holdfast pki`; required in this section. The files are re-read on reload.
+        tls: PeerTlsKeys = key(Form::Section(PeerTlsKeys::KEYS)).local().required();
+        /// File with the cluster secret, the same on every node: 32 bytes, raw or base64, as created by `holdfast
+        /// pki init`. Rejected if other users can read it. Required in a multi-node cluster; a single node keeps
+        /// its own in `data_dir`.
+        pub secret_file: Option<PathBuf> = key(Form::Path).local();
+        /// How long a request waits for a leader before it fails with 503.
+        pub leader_wait: Duration = key(Form::Time(millis(0), hours(1))).default("5s").local();
+        /// Maximum number of nodes promoted to voter automatically; must be odd. Additional nodes replicate and
+        /// serve requests without voting. The leader's value applies.
+        pub voters: usize = key(Form::Count(1, 9)).default("3").local();
+        /// Joins an existing cluster; use instead of `peers`. Applies while `data_dir` is empty. Requires
+        /// `secret_file` and backends that all nodes can access.
+        join: JoinKeys = key(Form::Section(JoinKeys::KEYS)).local().switch();
+    }
+
+    /// The `cluster` section of a node.
+    #[derive(Clone, Debug)]
+    pub struct ClusterConfig {
+        /// Where other nodes reach this one, `host:port`.
+        pub advertise_addr: String,
+        /// The founding nodes, including this one; empty if the file lists none.
+        pub peers: Vec<PeerConfig>,
+        /// This node's certificate files. They were read once when the configuration was checked.
+        pub tls: PeerFiles,
+        /// How this node joins a cluster, unless it belongs to one.
+        pub join: Option<JoinConfig>,
+    }
+}
+
+section! {
+    struct PeerKeys {
+        /// The peer's `node_name`, as in its certificate.
+        name: Option<String> = key(Form::Text).required().local();
+        /// Address at which the peer's `peer_addr` is reachable; a host name is resolved on every connect.
+        addr: Option<ListenAddr> = key(Form::Endpoint).required().local();
+    }
+}
+
+section! {
+    struct PeerTlsKeys {
+        /// CA certificates trusted for peers (PEM): one, or two during a CA rotation.
+        ca_file: Option<PathBuf> = key(Form::Path).required().local();
+        /// This node's certificate (PEM). Its name must match `node_name`.
+        cert_file: Option<PathBuf> = key(Form::Path).required().local();
+        /// This node's private key (PEM). Rejected if other users can read it.
+        key_file: Option<PathBuf> = key(Form::Path).required().local();
+    }
+}
+
+section! {
+    struct JoinKeys {
+        /// Join token from `holdfast admin nodes token`. Set either this or `token_file`.
+        token: Option<Secret> = key(Form::Secret).local();
+        /// File containing the join token. Read when the node joins; it can be deleted afterwards.
+        token_file: Option<PathBuf> = key(Form::Path).local();
+        /// Addresses (`host:port`) of existing cluster nodes. One reachable node is enough.
+        addresses: Option<Vec<String>> = key(Form::Texts).required().local();
+    }
+}

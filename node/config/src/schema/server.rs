@@ -1,0 +1,106 @@
+//! Schema of `server`: the S3 listener.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::{ANY_COUNT, ANY_TIME, Form, POSITIVE_TIME, hours, key, seconds};
+use crate::field::FieldType;
+use crate::{HttpProtocols, ListenAddr, RootAnswer, TlsVersion};
+
+const BESIDE_FILES: &str = "requires cert_file and key_file, and is rejected without them";
+const ADMISSION: &str = "in-flight requests cannot be limited yet (see server.max_connections)";
+
+section! {
+    struct ServerKeys {
+        /// Listen address for S3; `:9000` listens on every interface.
+        pub listen_addr: ListenAddr = key(Form::Address).default("0.0.0.0:9000").local();
+        /// Region that signatures must use and that responses report. If unset, any region is accepted and
+        /// `us-east-1` is reported.
+        region: Option<String> = key(Form::Text);
+        /// Domain for virtual-hosted-style requests (`bucket.DOMAIN`). Path-style requests always work.
+        domain: Option<String> = key(Form::Text);
+        /// Maximum size of a single PUT or part. Multipart objects can be larger.
+        max_object_size: u64 = key(Form::Size(1, 5 << 30)).default("5GiB");
+        /// How long a backend request can go without progress (on a hung disk, for example) before it fails. Limits
+        /// stalls, not total transfer time.
+        backend_timeout: Duration = key(Form::Time(seconds(1), hours(1))).default("30s");
+        /// How long a client sending a body can send nothing, or average less than 256 bytes per second. Limits
+        /// stalls, not total transfer time.
+        pub read_timeout: Duration = key(POSITIVE_TIME).default("60s").local();
+        /// How long a client receiving a response can read nothing, or average less than 256 bytes per second.
+        /// Limits stalls, not total transfer time.
+        pub write_timeout: Duration = key(POSITIVE_TIME).default("60s").local();
+        /// Maximum idle time between requests on a connection. Set it higher than the idle timeout of any proxy in
+        /// front.
+        pub idle_timeout: Duration = key(POSITIVE_TIME).default("120s").local();
+        /// Maximum time from the first to the last byte of the request headers.
+        pub read_header_timeout: Duration = key(POSITIVE_TIME).default("10s").local();
+        /// Maximum size of the request headers; larger requests get 431. S3 requests are limited to 16 KiB
+        /// regardless of this value.
+        pub max_header_bytes: usize = key(Form::Size(8 << 10, 2 << 20)).default("64KiB").local();
+        /// Maximum number of open connections. Additional connections wait until one closes.
+        pub max_connections: usize = key(Form::Count(1, 1_000_000)).default("4096").local();
+        /// Memory budget for all request and response bodies in flight. When it is exhausted, requests wait and
+        /// fail with 503 SlowDown after 5 s. One user can take at most three quarters of it. A streaming body takes
+        /// about 1.5 MiB regardless of its size and speed; a small body takes its own length.
+        pub body_memory: u64 = key(Form::Size(16 << 20, 1 << 40)).default("256MiB").local();
+        /// How long the node keeps serving after SIGTERM while `/health/ready` returns 503, so that load balancers
+        /// can stop routing to it.
+        pub shutdown_delay: Duration = key(ANY_TIME).default("0s").local();
+        /// How long in-flight requests have to finish after `shutdown_delay`.
+        pub drain_timeout: Duration = key(ANY_TIME).default("20s").local();
+        /// Serve URLs presigned with Signature Version 2, the default of boto3, aws-cli 1 and `s3cmd signurl`.
+        pub presigned_v2: bool = key(Form::Flag).default("true").local();
+        /// Return 200 instead of an error for an unsigned `GET /`, for health checks that cannot use another path.
+        pub root: RootAnswer = key(Form::Flag).named("root_health").default("false").local();
+        /// TLS for the S3 listener. The certificate and key are re-read on reload.
+        tls: TlsKeys = key(Form::Section(TlsKeys::KEYS)).local();
+        /// Maximum requests in flight.
+        max_concurrent_requests = key(ANY_COUNT).not_built(&["0"], ADMISSION);
+        /// Maximum reads in flight.
+        max_concurrent_reads = key(ANY_COUNT).not_built(&["0"], ADMISSION);
+        /// Maximum writes in flight.
+        max_concurrent_writes = key(ANY_COUNT).not_built(&["0"], ADMISSION);
+        /// Fraction of the limit above which requests are shed at random.
+        load_shed_threshold = key(Form::Ratio).not_built(&["0"], ADMISSION);
+        /// How long a request waits for admission.
+        admission_wait = key(ANY_TIME).not_built(&["0s"], ADMISSION);
+        /// The log level.
+        log_level = key(Form::Any).gone("use logging.level instead");
+    }
+
+    /// The S3 listener.
+    #[derive(Clone, Debug)]
+    pub struct ServerConfig {
+        /// TLS, if enabled.
+        pub tls: Option<TlsConfig>,
+    }
+}
+
+section! {
+    struct TlsKeys {
+        /// Certificate chain (PEM), server certificate first.
+        cert_file: Option<PathBuf> = key(Form::Path).local();
+        /// Private key (PEM). Rejected if other users can read it.
+        key_file: Option<PathBuf> = key(Form::Path).local();
+        /// Minimum TLS version.
+        pub min_version: TlsVersion =
+            key(Form::Choice(TlsVersion::WORDS)).default("1.2").local().goes_with(BESIDE_FILES);
+        /// Offer HTTP/2. Off by default because S3 clients gain nothing from it. Each HTTP/2 connection can use 1
+        /// MiB in addition to `server.body_memory`.
+        pub protocols: HttpProtocols =
+            key(Form::Flag).named("http2").default("false").local().goes_with(BESIDE_FILES);
+        /// CA certificates for client authentication (PEM). If set, every client must present a certificate,
+        /// including for `/health`.
+        pub client_ca_file: Option<PathBuf> = key(Form::Path).local().goes_with(BESIDE_FILES);
+    }
+
+    /// TLS settings of a listener.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct TlsConfig {
+        /// Certificate chain.
+        pub cert_file: PathBuf,
+        /// Private key.
+        pub key_file: PathBuf,
+    }
+}

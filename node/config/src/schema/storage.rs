@@ -1,0 +1,129 @@
+//! Schema of `backends`, `encryption`, `replication` and the backend circuit breaker.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use raft_types::BackendName;
+
+use super::{ANY_COUNT, ANY_SIZE, Form, POSITIVE_TIME, key};
+use crate::cluster::BackendType;
+use crate::field::{FieldType, Unparsed};
+use crate::{BackendKind, EncryptionMode, Secret, Sharing, Shortage};
+
+const BUDGETS: &str = "monthly budgets are not enforced yet";
+const S3_ONLY: &str = "applies only to backends of type s3";
+
+section! {
+    struct BackendKeys {
+        /// Unique backend name. Objects refer to it, so it cannot be changed.
+        name: Option<String> = key(Form::Text).required();
+        /// `fs` is a directory, `s3` is a bucket at a provider, and `memory` is non-persistent, for tests. Defaults
+        /// to `s3` if `endpoint` is set and to `fs` if `path` is set.
+        kind: Option<BackendType> = key(Form::Choice(BackendType::WORDS)).named("type");
+        /// Directory of an `fs` backend. It is not created automatically, because a missing directory may be an
+        /// unmounted disk. While it is missing the node runs without this backend; with no usable backend the node
+        /// does not start.
+        path: Option<PathBuf> = key(Form::Path);
+        /// Whether `path` is the same shared directory on every node. Must be true in a multi-node cluster.
+        shared: Sharing = key(Form::Flag).default("false");
+        /// Provider URL, including the scheme. TLS is used unless the scheme is `http://`.
+        endpoint: Option<String> = key(Form::Text).goes_with(S3_ONLY);
+        /// Signing region; defaults to `us-east-1`.
+        region: Option<String> = key(Form::Text).goes_with(S3_ONLY);
+        /// Bucket at the provider; must already exist.
+        bucket: Option<String> = key(Form::Text).goes_with(S3_ONLY);
+        /// Access key ID for the provider. Set per node; a new key takes effect on reload.
+        access_key_id: Option<String> = key(Form::Text).local().goes_with(S3_ONLY);
+        /// Secret access key for the provider.
+        secret_access_key: Option<Secret> = key(Form::Secret).local().goes_with(S3_ONLY);
+        /// Use path-style instead of virtual-hosted-style addressing.
+        force_path_style: Option<bool> = key(Form::Flag).goes_with(S3_ONLY);
+        /// Exclude bodies from request signatures. Defaults to true over TLS and false over plain HTTP.
+        unsigned_payload: Option<bool> = key(Form::Flag).goes_with(S3_ONLY);
+        /// Do not send `x-amz-checksum-*` headers; writes are verified by ETag.
+        disable_checksum: Option<bool> = key(Form::Flag).goes_with(S3_ONLY);
+        /// Omit the headers and query parameter that identify the AWS SDK.
+        strip_sdk_headers: Option<bool> = key(Form::Flag).goes_with(S3_ONLY);
+        /// Prefix for every key on the backend; cannot be changed once the backend is attached.
+        prefix: Option<String> = key(Form::Text).goes_with(S3_ONLY);
+        /// Failure domain: give the same name to backends that can fail together. Replicas share a domain only if
+        /// no other is available. If unset, the backend is its own domain.
+        pub domain: Option<String> = key(Form::Text).live();
+        /// Storage quota in bytes; 0 means no limit. Counts stored data, pending deletions and reservations for
+        /// writes.
+        quota_bytes: Option<u64> = key(ANY_SIZE);
+        /// Maximum requests per month; 0 means no limit.
+        api_request_limit = key(ANY_COUNT).not_built(&["0"], BUDGETS);
+        /// Maximum bytes read per month; 0 means no limit.
+        egress_byte_limit = key(ANY_SIZE).not_built(&["0"], BUDGETS);
+        /// Maximum bytes written per month; 0 means no limit.
+        ingress_byte_limit = key(ANY_SIZE).not_built(&["0"], BUDGETS);
+    }
+
+    /// A storage backend.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct BackendSettings {
+        /// Unique name.
+        pub name: BackendName,
+        /// Type and type-specific options.
+        pub kind: BackendKind,
+        /// Storage quota in bytes, if there is one.
+        pub quota: Option<u64>,
+    }
+}
+
+section! {
+    struct EncryptionKeys {
+        /// Encrypt bodies and footers before they leave the node. Must be set explicitly if a master key is
+        /// configured. A bucket that already has a key stays encrypted: `false` affects only buckets without one,
+        /// and the master key is required as long as encrypted buckets exist.
+        pub mode: EncryptionMode = key(Form::Flag).named("enabled").default("false");
+        /// Master key: 32 random bytes in base64 (`openssl rand -base64 32`).
+        master_key: Option<Secret> = key(Form::Secret).local();
+        /// File containing the master key: 32 bytes, raw or base64. Rejected if other users can read it.
+        master_key_file: Option<PathBuf> = key(Form::Path).local();
+        /// Size of each encrypted chunk; must be a power of two. Range reads fetch whole chunks.
+        pub chunk_size: u32 = key(Form::Size(1 << 12, 1 << 20)).default("64KiB");
+        /// Previous master keys.
+        previous_keys = key(Form::Any).not_built(&[], "master keys cannot be rotated yet");
+        /// A master key held by Vault Transit.
+        vault: Unparsed = key(Form::Any).not_built(&[], "Vault is not supported; use master_key_file");
+    }
+
+    /// Encryption of data written to backends.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct EncryptionSettings {}
+}
+
+section! {
+    struct ReplicationKeys {
+        /// Number of replicas of each object, each on a different backend.
+        factor: u32 = key(Form::Count(1, 16)).default("1").live();
+        /// Number of replicas verified before a write is acknowledged; at most `factor`. Defaults to 2, or 1 if
+        /// `factor` is 1.
+        write_copies: Option<u32> = key(Form::Count(1, 16)).live();
+        /// Fail writes with 503 when fewer than `write_copies` backends are usable. If false, such writes are
+        /// acknowledged with fewer replicas and repaired later.
+        shortage: Shortage = key(Form::Flag).named("write_copies_strict").default("false").live();
+        /// Retry interval for replicas that could not be created or moved.
+        worker_interval: Duration = key(POSITIVE_TIME).default("5m").live();
+        /// Number of blobs that repair plans per batch.
+        batch_size: usize = key(Form::Count(1, 10_000)).default("50").live();
+        /// Number of replicas that repair creates concurrently.
+        concurrency: usize = key(Form::Count(1, 256)).default("5").live();
+        /// How long a backend can be unavailable before its replicas are re-created elsewhere.
+        unhealthy_threshold: Duration = key(POSITIVE_TIME).default("10m").live();
+    }
+}
+
+section! {
+    struct BreakerKeys {
+        /// Track backend failures and latency. If false, every request tries backends in a fixed order and a
+        /// failing backend is never considered unavailable.
+        enabled: bool = key(Form::Flag).default("true").live();
+        /// Consecutive failures that open the breaker. The backend is then used only as a last resort.
+        failure_threshold: u32 = key(Form::Count(1, 1_000_000)).default("5").live();
+        /// Interval between probes of a backend whose breaker is open, plus up to 25% jitter.
+        open_timeout: Duration = key(POSITIVE_TIME).default("15s").live();
+    }
+}

@@ -1,0 +1,296 @@
+//! TLS credentials of a node, loaded from its CA, certificate and key files.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock};
+
+use raft_types::NodeName;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::sign::CertifiedKey;
+use rustls::version::TLS13;
+use rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig};
+
+use super::PEER_HOST;
+use super::expiry::Expiry;
+use super::identity::{Identity, parse};
+use super::verifier::RoleVerifier;
+use crate::tls::{FromFiles, Reloadable, TlsError, TlsFile, read_chain, read_key};
+
+/// The files, and whose they must be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerFiles {
+    /// The node that they are for.
+    pub name: NodeName,
+    /// Certificates of the authorities whose peers are trusted, at least one; two while one replaces the
+    /// other.
+    pub ca_file: PathBuf,
+    /// The node's certificate, with those between it and an authority behind it.
+    pub cert_file: PathBuf,
+    /// Its private key.
+    pub key_file: PathBuf,
+}
+
+/// Certificates that were read and found to fit: to each other, to the authorities, to the node.
+#[derive(Debug)]
+pub struct Credentials {
+    server: Arc<ServerConfig>,
+    server_of_admins: Arc<ServerConfig>,
+    client: Arc<ClientConfig>,
+    host: ServerName<'static>,
+    expiry: Expiry,
+}
+
+/// What peers verify each other by.
+pub struct Trust {
+    clients: Arc<dyn ClientCertVerifier>,
+    /// Verifies the certificates of admins.
+    pub admins: Arc<dyn ClientCertVerifier>,
+    servers: Arc<WebPkiServerVerifier>,
+    /// When the first authority ends.
+    until: u64,
+}
+
+/// One for all: it is nothing but a table of algorithms.
+static PROVIDER: LazyLock<Arc<CryptoProvider>> =
+    LazyLock::new(|| Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+
+/// [`PEER_HOST`] as TLS takes it.
+pub fn peer_server() -> Result<ServerName<'static>, Error> {
+    ServerName::try_from(PEER_HOST).map_err(|error| Error::General(error.to_string()))
+}
+
+impl Credentials {
+    /// What the next connection that is accepted gets.
+    pub fn server(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.server)
+    }
+
+    /// The same, on the port of the admins.
+    pub fn server_of_admins(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.server_of_admins)
+    }
+
+    /// What the next connection that is opened gets.
+    pub fn client(&self) -> Arc<ClientConfig> {
+        Arc::clone(&self.client)
+    }
+
+    /// What should be told of them, though they can be used.
+    pub fn warnings(&self) -> Vec<String> {
+        let ending = self.expiry.ending(UnixTime::now());
+        ending.map(|ending| format!("{ending}; renew it")).collect()
+    }
+
+    /// The name by which whoever answers is verified.
+    pub fn host(&self) -> ServerName<'static> {
+        self.host.clone()
+    }
+
+    /// Reads the files and judges them as of `now`.
+    ///
+    /// # Errors
+    /// Which file cannot be used, and why.
+    fn at(files: &PeerFiles, now: UnixTime) -> Result<Self, TlsError> {
+        let trust = Trust::read(&files.ca_file)?;
+        let own = |why: String| TlsError::new(TlsFile::Certificate, &files.cert_file, why);
+        let chain = read_chain(TlsFile::Certificate, &files.cert_file)?;
+        let key = read_key(&files.key_file)?;
+        fits(&chain, &key, &files.key_file)?;
+        let until = bears(&chain, &files.name).map_err(own)?;
+        trust
+            .judge(&chain, now)
+            .map_err(|error| own(judgement(&error, &files.ca_file)))?;
+        let expiry = Expiry {
+            own: until,
+            authority: trust.until,
+        };
+        let wrong = |error: Error| own(error.to_string());
+        Ok(Self {
+            server: Arc::new(server(&trust.clients, chain.clone(), key.clone_key()).map_err(wrong)?),
+            server_of_admins: Arc::new(server(&trust.admins, chain.clone(), key.clone_key()).map_err(wrong)?),
+            client: Arc::new(client(trust, chain, key).map_err(wrong)?),
+            host: peer_server().map_err(wrong)?,
+            expiry,
+        })
+    }
+}
+
+impl FromFiles for Credentials {
+    type Files = PeerFiles;
+
+    fn read(files: &PeerFiles) -> Result<Self, TlsError> {
+        Self::at(files, UnixTime::now())
+    }
+}
+
+/// The key belongs to the first certificate.
+pub fn fits(
+    chain: &[CertificateDer<'static>],
+    key: &PrivateKeyDer<'static>,
+    path: &Path,
+) -> Result<(), TlsError> {
+    match CertifiedKey::from_der(chain.to_vec(), key.clone_key(), &PROVIDER) {
+        Ok(_) => Ok(()),
+        Err(Error::InconsistentKeys(_)) => Err(TlsError::new(
+            TlsFile::Key,
+            path,
+            "does not match the certificate",
+        )),
+        Err(other) => Err(TlsError::new(TlsFile::Key, path, other)),
+    }
+}
+
+/// The first certificate stands for the node of this name; until when.
+fn bears(chain: &[CertificateDer<'_>], name: &NodeName) -> Result<u64, String> {
+    let found = Identity::of_peer(Some(chain)).map_err(|error| error.to_string())?;
+    if found != *name {
+        return Err(format!("issued for node {found}, but this node is {name}"));
+    }
+    let first = chain.first().ok_or("it is empty")?;
+    end_of(first)
+}
+
+fn end_of(certificate: &CertificateDer<'_>) -> Result<u64, String> {
+    let parsed = parse(certificate).map_err(|error| error.to_string())?;
+    // Whatever ended before 1970 has ended.
+    Ok(u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or_default())
+}
+
+impl Trust {
+    /// Reads the CA certificates in a PEM file.
+    pub fn read(path: &Path) -> Result<Self, TlsError> {
+        let wrong = |why: String| TlsError::new(TlsFile::Authorities, path, why);
+        let mut roots = RootCertStore::empty();
+        let mut until = u64::MAX;
+        for certificate in read_chain(TlsFile::Authorities, path)? {
+            let parsed = parse(&certificate).map_err(|error| wrong(error.to_string()))?;
+            // Else the key of one node, trusted by mistake, could make every other.
+            if !parsed.is_ca() {
+                let subject = parsed.subject();
+                return Err(wrong(format!(
+                    "the certificate of {subject} is not a CA certificate"
+                )));
+            }
+            until = until.min(end_of(&certificate).map_err(wrong)?);
+            roots.add(certificate).map_err(|error| wrong(error.to_string()))?;
+        }
+        let roots = Arc::new(roots);
+        let provider = || Arc::clone(&PROVIDER);
+        let chain = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider())
+            .build()
+            .map_err(|error| wrong(error.to_string()))?;
+        let servers = WebPkiServerVerifier::builder_with_provider(roots, provider())
+            .build()
+            .map_err(|error| wrong(error.to_string()))?;
+        Ok(Self {
+            clients: Arc::new(RoleVerifier::peers(Arc::clone(&chain))),
+            admins: Arc::new(RoleVerifier::admins(chain)),
+            servers,
+            until,
+        })
+    }
+
+    /// Judges a certificate as peers will, in both of its roles.
+    fn judge(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Error> {
+        let (first, rest) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+        self.clients.verify_client_cert(first, rest, now)?;
+        self.servers
+            .verify_server_cert(first, rest, &peer_server()?, &[], now)?;
+        Ok(())
+    }
+}
+
+/// What to tell of a judgement. The library's own words count seconds since 1970.
+pub fn judgement(error: &Error, authorities: &Path) -> String {
+    let Error::InvalidCertificate(error) = error else {
+        return error.to_string();
+    };
+    match error {
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired".to_owned(),
+        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
+            "it is not valid yet; check this machine's clock".to_owned()
+        }
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            format!("not issued by any CA in {}", authorities.display())
+        }
+        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
+            "a peer certificate must allow both server and client authentication".to_owned()
+        }
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+            format!("a peer certificate must include the DNS name {PEER_HOST}")
+        }
+        other => other.to_string(),
+    }
+}
+
+fn server(
+    clients: &Arc<dyn ClientCertVerifier>,
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<ServerConfig, Error> {
+    let mut server = ServerConfig::builder_with_provider(Arc::clone(&PROVIDER))
+        .with_protocol_versions(&[&TLS13])?
+        .with_client_cert_verifier(Arc::clone(clients))
+        .with_single_cert(chain, key)?;
+    // A resumed session repeats what was found of a certificate before: it would outlive the certificate's
+    // end and the removal of its CA. Peers keep their connections, so there is nothing to save.
+    server.session_storage = Arc::new(NoServerSessionStorage {});
+    server.send_tls13_tickets = 0;
+    Ok(server)
+}
+
+/// The TLS client configuration that presents this certificate.
+pub fn client(
+    trust: Trust,
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<ClientConfig, Error> {
+    let mut client = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))
+        .with_protocol_versions(&[&TLS13])?
+        .with_webpki_verifier(trust.servers)
+        .with_client_auth_cert(chain, key)?;
+    client.resumption = Resumption::disabled();
+    Ok(client)
+}
+
+/// The certificates that a node goes by, which can be read again while its connections live. Those that
+/// live keep what they have.
+#[derive(Debug)]
+pub struct PeerTls(Reloadable<Credentials>);
+
+impl PeerTls {
+    /// Reads the files for the first time.
+    ///
+    /// # Errors
+    /// Which file cannot be used, and why.
+    pub fn load(files: PeerFiles) -> Result<Self, TlsError> {
+        let tls = Self(Reloadable::load(files)?);
+        tls.expiry().tell();
+        Ok(tls)
+    }
+
+    /// Reads the files again. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Which file cannot be used; what was in use stays in use.
+    pub fn reload(&self) -> Result<(), TlsError> {
+        self.0.reload()?;
+        self.expiry().tell();
+        Ok(())
+    }
+
+    /// When what is in use ends.
+    #[must_use]
+    pub fn expiry(&self) -> Expiry {
+        self.0.current().expiry
+    }
+
+    /// What the next connection gets.
+    pub fn current(&self) -> Arc<Credentials> {
+        self.0.current()
+    }
+}

@@ -1,0 +1,19 @@
+//! Loads and validates the TLS files that a configuration names: those of the S3 listener and of the cluster peers.
+//!
+//! Errors name the file and the reason but never include key material.
+
+pub mod credentials;
+pub mod expiry;
+mod files;
+pub mod identity;
+pub mod listener;
+mod reload;
+mod verifier;
+
+pub use files::{TlsError, TlsFile};
+pub use files::{read_chain, read_key};
+pub use reload::{FromFiles, Reloadable};
+
+/// What every peer's certificate bears as a DNS name, and what clients verify it by. Its own name stands in
+/// a URI, since a node keeps its name while its addresses change.
+pub const PEER_HOST: &str = "peer.holdfast.internal";

@@ -1,0 +1,43 @@
+//! HTTP listeners: sockets, TLS, connections and the few non-S3 routes.
+//!
+//! ```text
+//!  bind ──▶ Listener ──▶ accept loop ──▶ TLS ──▶ connection (deadlines, hyper)
+//!                        connection cap,          │ one request
+//!                        back-off                 ▼
+//!                                              Routes: /health, /health/ready, metrics, unsigned GET /
+//!                                                 │ everything else
+//!                                                 ▼
+//!                                              S3Surface, once the node is assembled
+//! ```
+//!
+//! This module knows nothing of S3, authentication or metadata. Its timeouts limit time without progress, not
+//! total transfer time. The consumer of a request body enforces the stall timeout for reading it.
+//!
+//! [`bind`] opens a port, [`Server::start`] serves it and [`Server::drain`] shuts it down.
+
+mod accept_queue;
+mod activity;
+mod answer;
+mod back_off;
+mod bind;
+mod connection;
+mod health;
+mod linger;
+mod offers;
+mod phase;
+mod request;
+mod routes;
+mod server;
+mod stalls;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use crate::surface::BoxError;
+pub use crate::surface::S3Surface;
+pub use answer::AnswerBody;
+pub(crate) use back_off::{BackOff, is_of_one_connection};
+pub use bind::{BindError, Listener, bind, try_bind};
+pub use health::{Health, HealthState};
+pub use node_config::tls::listener as tls;
+pub use routes::{NoSurface, Routes};
+pub use server::{Drained, Server, ServerOptions};

@@ -1,0 +1,39 @@
+//! Mutual TLS streams between cluster nodes and from admins.
+//!
+//! ```text
+//!  CA file, certificate, key ──▶ Credentials (checked as a whole) ──▶ PeerTls (read again at a reload)
+//!                                                                       │
+//!              Dialer: resolve, connect, handshake ◀──── client ────────┤
+//!   ProvenListener<Door>: accept, handshake, bounds ◀── server ─────────┘
+//!                    │
+//!                    ├▶ PeerDoor:  raft::PeerStream { name, io }
+//!                    └▶ AdminDoor: api::admin::AdminStream { admin, io }
+//! ```
+//!
+//! This module handles certificates, names and sockets; `raft` owns the protocol and cluster membership.
+//! Every handshake requires a certificate from the cluster CA with the role that the port accepts. TLS
+//! sessions are never resumed.
+//!
+//! [`PeerTls`] holds the certificates, [`Dialer`] opens streams and [`ProvenListener`] accepts them.
+
+mod accepted;
+mod admin;
+mod cert_policy;
+mod dial;
+mod expiry_watch;
+mod listener;
+mod resolve;
+mod socket;
+
+#[cfg(test)]
+mod tests;
+
+pub use accepted::Accepted;
+pub use admin::{AdminCredentials, AdminFiles};
+pub use cert_policy::{AdminDoor, Door, PeerDoor};
+pub use dial::{Dialer, dial_as_admin, is_listening};
+pub use expiry_watch::ExpiryWatch;
+pub use listener::{ListenerLimits, PeerListener, ProvenListener};
+pub use node_config::tls::credentials::{Credentials, PeerFiles, PeerTls};
+pub use node_config::tls::expiry::Expiry;
+pub use node_config::tls::identity::{AdminName, Identity, IdentityError};

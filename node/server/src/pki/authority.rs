@@ -1,0 +1,193 @@
+//! Issues certificates.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use node_config::tls::PEER_HOST;
+use node_config::tls::{TlsError, TlsFile, read_chain, read_key};
+use raft_types::NodeName;
+use rcgen::string::Ia5String;
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber,
+};
+use time::OffsetDateTime;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::prelude::FromDer;
+use zeroize::Zeroizing;
+
+use super::{PkiError, Validity};
+use crate::peers::{AdminName, Identity};
+
+/// Random bytes of a serial number: twice what guessing would need, and below the 20 that a certificate
+/// can hold.
+const SERIAL_BYTES: usize = 16;
+
+/// Random bytes that tell two authorities of one cluster apart.
+const TAG_BYTES: usize = 4;
+
+/// A certificate authority with its key.
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    validity: Validity,
+}
+
+/// A certificate and its key, in PEM.
+pub struct Issued {
+    /// The certificate. Public.
+    pub certificate: String,
+    /// The key. Secret.
+    pub key: Zeroizing<String>,
+}
+
+/// Whom a certificate is for.
+#[derive(Clone, Debug)]
+pub enum Subject {
+    /// A node.
+    Peer {
+        /// Its name.
+        name: NodeName,
+        /// Host names that it bears beside the one that all peers bear.
+        hosts: Vec<String>,
+        /// Addresses that it bears.
+        addresses: Vec<IpAddr>,
+    },
+    /// Somebody who administers the cluster.
+    Admin(AdminName),
+}
+
+impl Authority {
+    /// Makes an authority for a cluster. It certifies peers and admins, and no further authority.
+    ///
+    /// # Errors
+    /// There is no randomness, or the library refuses.
+    pub fn create(cluster: &str, validity: Validity) -> Result<(Self, Issued), PkiError> {
+        // One that takes the place of another must not bear its name, or chains lead to the wrong key.
+        let mut tag = [0; TAG_BYTES];
+        getrandom::fill(&mut tag)?;
+        let name = format!("Holdfast CA of {cluster} {}", hex::encode(tag));
+        let mut params = params(&name, validity)?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let issued = Issued {
+            certificate: params.self_signed(&key)?.pem(),
+            key: Zeroizing::new(key.serialize_pem()),
+        };
+        let issuer = Issuer::new(params, key);
+        Ok((Self { issuer, validity }, issued))
+    }
+
+    /// Reads an authority from its files. The one of the certificates that is the key's counts.
+    ///
+    /// # Errors
+    /// They cannot be read, or do not belong together.
+    pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, PkiError> {
+        let chain = read_chain(TlsFile::Authorities, certificate)?;
+        let der = read_key(key)?;
+        let pair =
+            KeyPair::try_from(&der).map_err(|_| TlsError::new(TlsFile::Key, key, "unsupported key type"))?;
+        let own = chain.iter().find_map(|der| {
+            let (_, parsed) = X509Certificate::from_der(der).ok()?;
+            let is_own = parsed.is_ca() && parsed.public_key().subject_public_key.data == pair.der_bytes();
+            is_own.then(|| (der, validity_of(&parsed)))
+        });
+        let Some((der, validity)) = own else {
+            return Err(PkiError::Strangers {
+                key: key.to_owned(),
+                certificate: certificate.to_owned(),
+            });
+        };
+        Ok(Self {
+            issuer: Issuer::from_ca_cert_der(der, pair)?,
+            validity: validity?,
+        })
+    }
+
+    /// Makes a certificate and a key for it.
+    ///
+    /// # Errors
+    /// The authority is not valid for as long, there is no randomness, or the library refuses.
+    pub fn issue(&self, subject: &Subject, validity: Validity) -> Result<Issued, PkiError> {
+        if validity.until > self.validity.until {
+            return Err(PkiError::Outlives {
+                until: self.validity.until.date(),
+            });
+        }
+        let mut params = match subject {
+            Subject::Peer { name, .. } => self::params(name.as_str(), validity)?,
+            Subject::Admin(name) => self::params(name.as_str(), validity)?,
+        };
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = usages(subject);
+        params.subject_alt_names = names(subject)?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        Ok(Issued {
+            certificate: params.signed_by(&key, &self.issuer)?.pem(),
+            key: Zeroizing::new(key.serialize_pem()),
+        })
+    }
+
+    /// Refuses where the authority is not valid at `now`.
+    pub(super) fn is_valid_at(&self, now: OffsetDateTime) -> Result<(), PkiError> {
+        let Validity { from, until } = self.validity;
+        if (from..=until).contains(&now) {
+            return Ok(());
+        }
+        Err(PkiError::NotValidNow {
+            from: from.date(),
+            until: until.date(),
+        })
+    }
+}
+
+fn params(common_name: &str, validity: Validity) -> Result<CertificateParams, PkiError> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    params.not_before = validity.from;
+    params.not_after = validity.until;
+    let mut serial = [0; SERIAL_BYTES];
+    getrandom::fill(&mut serial)?;
+    params.serial_number = Some(SerialNumber::from_slice(&serial));
+    Ok(params)
+}
+
+/// Peers connect to each other both ways; admins are nobody's server.
+fn usages(subject: &Subject) -> Vec<ExtendedKeyUsagePurpose> {
+    match subject {
+        Subject::Peer { .. } => vec![
+            ExtendedKeyUsagePurpose::ServerAuth,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        ],
+        Subject::Admin(_) => vec![ExtendedKeyUsagePurpose::ClientAuth],
+    }
+}
+
+fn names(subject: &Subject) -> Result<Vec<SanType>, PkiError> {
+    let text = |text: &str| Ia5String::try_from(text).map_err(|_| PkiError::Host(text.to_owned()));
+    let identity = match subject {
+        Subject::Peer { name, .. } => Identity::Peer(name.clone()),
+        Subject::Admin(name) => Identity::Admin(name.clone()),
+    };
+    let mut names = vec![SanType::URI(text(&identity.to_string())?)];
+    if let Subject::Peer { hosts, addresses, .. } = subject {
+        names.push(SanType::DnsName(text(PEER_HOST)?));
+        for host in hosts {
+            names.push(SanType::DnsName(text(host)?));
+        }
+        names.extend(addresses.iter().copied().map(SanType::IpAddress));
+    }
+    Ok(names)
+}
+
+fn validity_of(parsed: &X509Certificate<'_>) -> Result<Validity, PkiError> {
+    let moment = |seconds| OffsetDateTime::from_unix_timestamp(seconds).map_err(|_| PkiError::Clock);
+    let validity = parsed.validity();
+    Ok(Validity {
+        from: moment(validity.not_before.timestamp())?,
+        until: moment(validity.not_after.timestamp())?,
+    })
+}

@@ -1,0 +1,171 @@
+//! The serving phase: reloads and the shutdown sequence.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use node_config::{BackendSecrets, Effective, Loaded, TakesEffect};
+use tokio::time::{sleep, timeout};
+
+use super::Reload;
+use super::announce::Announcer;
+use super::signals::{Signal, Signals};
+use crate::http::tls::ReloadableTls;
+use crate::lifecycle::{Failure, Lifecycle};
+use crate::telemetry::{Logs, names};
+
+/// Longest time that giving leadership away may take; without it the cluster elects anew.
+const PREPARE_LIMIT: Duration = Duration::from_secs(10);
+
+/// Longest time that a node may take to end in order. What it does then only saves work later.
+pub(super) const STOP_LIMIT: Duration = Duration::from_secs(30);
+
+/// A node that serves.
+pub(super) struct Running<'a> {
+    pub(super) started_with: Effective,
+    /// Shared with the node that was assembled.
+    pub(super) backend_secrets: BackendSecrets,
+    pub(super) lifecycle: Arc<dyn Lifecycle>,
+    pub(super) reload: Reload,
+    pub(super) tls: Option<Arc<ReloadableTls>>,
+    pub(super) logs: Option<&'a Logs>,
+    pub(super) announcer: Announcer,
+}
+
+impl Running<'_> {
+    /// Reloads when told to; returns when told to stop, or with what keeps the node from going on.
+    pub(super) async fn until_stopped(&self, signals: &mut Signals) -> Result<(), Failure> {
+        // One future for the whole time, so that a failure during a reload is not missed.
+        let mut failed = self.lifecycle.failed();
+        loop {
+            tokio::select! {
+                failure = &mut failed => return Err(logged(failure)),
+                signal = signals.next() => match signal {
+                    Signal::Stop => return Ok(()),
+                    Signal::Reload => tokio::select! {
+                        failure = &mut failed => return Err(logged(failure)),
+                        () = self.reload() => {}
+                    },
+                    Signal::TellDigest => self.lifecycle.tell_digest(),
+                },
+            }
+        }
+    }
+
+    async fn reload(&self) {
+        tracing::info!("reloading");
+        self.announcer.reloading();
+        // Each is tried whatever became of the others: a renewed certificate must not wait for a typo.
+        let shown_to_clients = self.reload_certificate().await;
+        let shown_to_peers = self.reload_peer_certificates().await;
+        let settings = self.reload_settings().await;
+        let whole = shown_to_clients && shown_to_peers && settings;
+        let status = if whole { "ok" } else { "refused" };
+        metrics::counter!(names::CONFIG_RELOADS, "status" => status).increment(1);
+        tracing::info!(status, "reload finished");
+        self.announcer.ready();
+    }
+
+    /// Takes over what can be taken over; what is refused leaves what there was.
+    async fn reload_settings(&self) -> bool {
+        let reload = Arc::clone(&self.reload);
+        let loaded = match tokio::task::spawn_blocking(move || reload()).await {
+            Ok(Ok(loaded)) => loaded,
+            Ok(Err(problems)) => {
+                for problem in problems.iter() {
+                    tracing::error!(%problem, "reload failed; keeping the current configuration");
+                }
+                return false;
+            }
+            Err(error) => {
+                tracing::error!(%error, "reload failed; keeping the current configuration");
+                return false;
+            }
+        };
+        self.report(&loaded);
+        // First: the settings may name a backend that needs one.
+        self.backend_secrets.update(&loaded.config.node.backend_secrets);
+        if let Err(error) = self.lifecycle.reconfigure(&loaded.config.cluster).await {
+            tracing::error!(%error, "reload failed; keeping the current settings");
+            return false;
+        }
+        if let Some(logs) = self.logs {
+            logs.set_level(loaded.config.node.logging.level);
+        }
+        true
+    }
+
+    fn report(&self, loaded: &Loaded) {
+        for warning in &loaded.warnings {
+            tracing::warn!(%warning, "configuration");
+        }
+        for difference in self.started_with.differences(&loaded.effective) {
+            if difference.takes_effect == TakesEffect::AtRestart {
+                tracing::warn!(
+                    key = difference.path,
+                    "this change takes effect at the next start"
+                );
+            }
+        }
+    }
+
+    async fn reload_certificate(&self) -> bool {
+        match self.tls.clone() {
+            Some(tls) => renewed(move || tls.reload()).await,
+            None => true,
+        }
+    }
+
+    async fn reload_peer_certificates(&self) -> bool {
+        let lifecycle = Arc::clone(&self.lifecycle);
+        renewed(move || lifecycle.reload_certificates()).await
+    }
+
+    /// Goes on serving for a while, so that balancers look elsewhere.
+    pub(super) async fn leave(&self, signals: &mut Signals, delay: Duration) {
+        let prepared = async {
+            if timeout(PREPARE_LIMIT, self.lifecycle.prepare_stop())
+                .await
+                .is_err()
+            {
+                tracing::warn!("leadership transfer timed out");
+            }
+        };
+        tokio::select! {
+            ((), ()) = async { tokio::join!(sleep(delay), prepared) } => {}
+            () = signals.stop() => tracing::warn!("received another stop signal: skipping the wait"),
+        }
+    }
+
+    /// Ends the node; the process can exit afterwards, whatever became of it.
+    pub(super) async fn stop(&self, signals: &mut Signals) {
+        tokio::select! {
+            stopped = timeout(STOP_LIMIT, self.lifecycle.stop()) => if stopped.is_err() {
+                tracing::error!("clean shutdown timed out; the node will recover at the next start");
+            },
+            () = signals.stop() => tracing::warn!("received another stop signal: the node will recover at the next start"),
+        }
+    }
+}
+
+/// Whether certificates could be read anew.
+async fn renewed<E>(reload: impl FnOnce() -> Result<(), E> + Send + 'static) -> bool
+where
+    E: Display + Send + 'static,
+{
+    let why = match tokio::task::spawn_blocking(reload).await {
+        Ok(Ok(())) => return true,
+        Ok(Err(error)) => error.to_string(),
+        Err(error) => error.to_string(),
+    };
+    tracing::error!(
+        error = why,
+        "certificate reload failed; keeping the current certificate"
+    );
+    false
+}
+
+fn logged(failure: Failure) -> Failure {
+    tracing::error!(%failure, "the node cannot continue");
+    failure
+}

@@ -1,0 +1,169 @@
+//! Attaches configured backends in the background, as soon as they are in the settings and reachable.
+//!
+//! Each backend has its own task, so a hung backend does not block the others. A task runs one check at a
+//! time, so a hung disk ties up only one thread.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use node_backend::BodyMemory;
+use raft_types::BackendName;
+use raft_types::records::Identity;
+use tokio::task::JoinSet;
+
+use crate::attachment::open::{Attacher, found_on};
+use crate::config::{BackendKind, BackendSecrets, BackendSettings};
+use crate::lifecycle::chain;
+use crate::metadata::Metadata;
+use crate::replicas::Backends;
+use crate::replicas::{AttachError, was_removed};
+use crate::settings::agreement::Agreement;
+
+/// How often a backend that cannot be used is looked at. A disk is mounted by a person or a machine that
+/// starts; neither waits for a second.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// How seldom at last, where a provider answers and bills each look: within the minute that `admin backends attach` waits.
+const LONGEST_INTERVAL: Duration = Duration::from_secs(30);
+
+/// What it takes to attach a backend.
+#[derive(Debug, Clone)]
+pub(crate) struct AttachParts {
+    pub(crate) metadata: Metadata,
+    pub(crate) identity: Identity,
+    pub(crate) backends: Arc<Backends>,
+    pub(crate) secrets: BackendSecrets,
+    /// Longest time that a request to a backend may go without progress.
+    pub(crate) timeout: Duration,
+    /// What bodies under way may hold together.
+    pub(crate) memory: BodyMemory,
+}
+
+impl AttachParts {
+    pub(crate) fn attacher(&self) -> Attacher<'_> {
+        Attacher {
+            metadata: &self.metadata,
+            identity: &self.identity,
+            backends: &self.backends,
+            secrets: &self.secrets,
+            timeout: self.timeout,
+            memory: &self.memory,
+        }
+    }
+}
+
+/// Keeps the configured backends attached until it is dropped.
+#[derive(Debug)]
+pub(crate) struct KeepAttaching {
+    _tasks: JoinSet<()>,
+}
+
+impl KeepAttaching {
+    /// `backends` are those that the node has started with.
+    pub(crate) fn start(
+        parts: &AttachParts,
+        agreement: Arc<Agreement>,
+        backends: &[BackendSettings],
+    ) -> Self {
+        let keepers = backends.iter().map(|settings| {
+            (
+                settings.name.clone(),
+                Keeper::start(parts, settings, Adapter::Current),
+            )
+        });
+        let mut tasks = JoinSet::new();
+        tasks.spawn(follow(parts.clone(), agreement, keepers.collect()));
+        Self { _tasks: tasks }
+    }
+}
+
+/// Keeps one backend attached until it is dropped.
+struct Keeper {
+    settings: BackendSettings,
+    _task: JoinSet<()>,
+}
+
+/// By which settings the adapter in use was opened, if there is one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Adapter {
+    Current,
+    /// It serves until the identity is found by the new ones.
+    Outdated,
+}
+
+impl Keeper {
+    fn start(parts: &AttachParts, settings: &BackendSettings, adapter: Adapter) -> Self {
+        let mut task = JoinSet::new();
+        task.spawn(keep(parts.clone(), settings.clone(), adapter));
+        Self {
+            settings: settings.clone(),
+            _task: task,
+        }
+    }
+}
+
+/// Lets the keepers follow the settings. A backend that these drop keeps its adapter, for an upload that was under way.
+async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTreeMap<BackendName, Keeper>) {
+    let mut followed = None;
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if agreement.revision().ok() == followed {
+            continue;
+        }
+        // Settings that cannot be read are reported by `Adopted`.
+        let Ok((revision, settings)) = agreement.present() else {
+            continue;
+        };
+        followed = Some(revision);
+        let mut earlier = std::mem::take(&mut keepers);
+        for backend in &settings.backends {
+            let same = earlier
+                .remove(&backend.name)
+                .filter(|keeper| keeper.settings.kind == backend.kind);
+            let keeper = same.unwrap_or_else(|| Keeper::start(&parts, backend, Adapter::Outdated));
+            keepers.insert(backend.name.clone(), keeper);
+        }
+    }
+}
+
+async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapter) {
+    let (mut told, mut pause) = (None, INTERVAL);
+    loop {
+        tokio::time::sleep(pause).await;
+        let waited = std::mem::replace(&mut pause, INTERVAL);
+        if adapter == Adapter::Current && !needs_opening(&parts.backends, &settings) {
+            told = None;
+            continue;
+        }
+        let Err(error) = attach(&parts, &settings).await else {
+            adapter = Adapter::Current;
+            continue;
+        };
+        if matches!(settings.kind, BackendKind::S3(_)) && error.is_an_answer() {
+            pause = (waited * 2).min(LONGEST_INTERVAL);
+        }
+        // Said once, and again when it is something else.
+        let why = chain(&error);
+        if told.as_ref() != Some(&why) {
+            tracing::warn!(backend = %settings.name, error = why, "backend cannot be used yet");
+            told = Some(why);
+        }
+    }
+}
+
+/// A directory's adapter holds its root open, and that descriptor stays dead when the disk is mounted again.
+pub(crate) fn needs_opening(backends: &Backends, settings: &BackendSettings) -> bool {
+    let is_directory = matches!(settings.kind, BackendKind::Fs { .. });
+    !backends.takes_writes(&settings.name) || (is_directory && backends.is_cut_off(&settings.name))
+}
+
+async fn attach(parts: &AttachParts, settings: &BackendSettings) -> Result<(), AttachError> {
+    // Before any request: it is not ours to ask any more.
+    if was_removed(&parts.metadata, &settings.name)? {
+        return Err(AttachError::Removed(settings.name.clone()));
+    }
+    // Without a limit: a disk that hangs costs this one thread, and not another each time.
+    found_on(settings, &parts.secrets).await?;
+    parts.attacher().attach(settings).await
+}

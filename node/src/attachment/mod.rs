@@ -1,0 +1,5 @@
+//! Opens the configured backends and keeps them attached.
+
+pub(crate) mod existing_cluster;
+pub(crate) mod keep_attaching;
+pub(crate) mod open;

@@ -1,0 +1,269 @@
+//! Opens the configured backends and attaches them.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use node_backend::fs::{FsBackend, FsOptions, RootPolicy};
+use node_backend::identity::{Found, read_identity};
+use node_backend::memory::MemoryBackend;
+use node_backend::observe::Observe;
+use node_backend::s3::{S3Backend, S3Options};
+use node_backend::timeout::Timeout;
+use node_backend::{Backend, BodyMemory, ErrorKind, Operation};
+use raft_types::records::Identity;
+use raft_types::{BackendName, ClusterId, Incarnation};
+use tokio::time::timeout;
+
+use crate::config::{BackendKind, BackendSecrets, BackendSettings};
+use crate::lifecycle::chain;
+use crate::metadata::Metadata;
+use crate::replicas::{AttachError, Attachment, Backends, enter, was_removed};
+use crate::telemetry::names::BACKEND_METRICS;
+
+/// How long a start waits for one backend where it can do without: one that hangs is attached when it answers.
+const LONGEST_ATTACH: Duration = Duration::from_secs(5);
+
+/// How long a provider may take to say whose a bucket is. Unlike a disk, it can be left without leaving a thread.
+const LONGEST_LOOK: Duration = Duration::from_secs(30);
+
+/// Attaches backends on behalf of one session.
+pub(crate) struct Attacher<'a> {
+    pub(crate) metadata: &'a Metadata,
+    pub(crate) identity: &'a Identity,
+    pub(crate) backends: &'a Backends,
+    pub(crate) secrets: &'a BackendSecrets,
+    /// Longest time that a request to a backend may go without progress.
+    pub(crate) timeout: Duration,
+    /// The memory of all bodies under way.
+    pub(crate) memory: &'a BodyMemory,
+}
+
+impl Attacher<'_> {
+    /// Attaches every backend that this node can use. An unusable backend does not block access to data on
+    /// the others.
+    ///
+    /// # Errors
+    /// No backend is usable or expected to recover on its own, or the metadata prevents attaching.
+    pub(crate) async fn attach_all(&self, backends: &[BackendSettings]) -> Result<(), AttachError> {
+        let mut usable = 0;
+        let mut is_provider_away = false;
+        let mut first = None;
+        let mut silent = Vec::new();
+        for settings in backends {
+            if was_removed(self.metadata, &settings.name)? {
+                continue;
+            }
+            let is_provider = matches!(settings.kind, BackendKind::S3(_));
+            let Ok(attached) = timeout(LONGEST_ATTACH, self.attach(settings)).await else {
+                tracing::error!(
+                    backend = %settings.name,
+                    "backend is not responding: data stored only there is unreadable until it recovers"
+                );
+                is_provider_away |= is_provider;
+                silent.push(settings);
+                continue;
+            };
+            match attached {
+                Ok(()) => usable += 1,
+                Err(error) if error.is_of_the_backend() => {
+                    tracing::error!(
+                        backend = %settings.name,
+                        error = chain(&error),
+                        "backend is unusable: until it is available, it receives no writes and data \
+                         stored only there is unreadable"
+                    );
+                    is_provider_away |= is_provider && error.is_outage();
+                    first.get_or_insert(error);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        // An outage ends without an operator, and the cluster needs this node's vote meanwhile.
+        if usable > 0 || is_provider_away {
+            return Ok(());
+        }
+        // There is nothing else to go on with.
+        for settings in silent {
+            match self.attach(settings).await {
+                Ok(()) => return Ok(()),
+                Err(error) => {
+                    first.get_or_insert(error);
+                }
+            }
+        }
+        first.map_or(Ok(()), Err)
+    }
+
+    /// Attaches a backend, or finds the one that was attached before.
+    ///
+    /// # Errors
+    /// It cannot be used. Where it only lacks its identity, what lies there can be read from now on.
+    pub(crate) async fn attach(&self, settings: &BackendSettings) -> Result<(), AttachError> {
+        let adapter = open(settings, self.timeout, self.memory, self.secrets).await?;
+        let attachment = Attachment {
+            metadata: self.metadata,
+            identity: self.identity,
+            backends: self.backends,
+        };
+        attachment
+            .attach(&settings.name, kind(&settings.kind), settings.prefix(), adapter)
+            .await
+    }
+}
+
+/// Makes the row of a backend, also under the name of one that was removed.
+///
+/// # Errors
+/// The command did not get through.
+pub(crate) async fn enter_backend(
+    metadata: &Metadata,
+    settings: &BackendSettings,
+) -> Result<(), AttachError> {
+    enter(metadata, &settings.name, kind(&settings.kind), &settings.prefix())
+        .await
+        .map(drop)
+}
+
+pub(crate) fn kind(kind: &BackendKind) -> &'static str {
+    match kind {
+        BackendKind::Fs { .. } => "fs",
+        BackendKind::S3(_) => "s3",
+        BackendKind::Memory => "memory",
+    }
+}
+
+pub(crate) async fn open(
+    settings: &BackendSettings,
+    limit: Duration,
+    memory: &BodyMemory,
+    secrets: &BackendSecrets,
+) -> Result<Arc<dyn Backend>, AttachError> {
+    match &settings.kind {
+        BackendKind::Memory => Ok(decorated(MemoryBackend::new(settings.name.clone()), limit)),
+        BackendKind::S3(options) => Ok(decorated(
+            open_bucket(&settings.name, options, secrets, limit).await?,
+            limit,
+        )),
+        BackendKind::Fs { path, .. } => {
+            let opening = timeout(limit, open_folder(&settings.name, path)).await;
+            let opened = opening.unwrap_or_else(|elapsed| {
+                let name = Arc::new(settings.name.clone());
+                let error = node_backend::Error::new(ErrorKind::Unavailable, Operation::Open, &name);
+                Err(AttachError::Backend {
+                    name: settings.name.clone(),
+                    source: error.with_source(elapsed),
+                })
+            });
+            Ok(decorated(opened?.with_memory(memory.clone()), limit))
+        }
+    }
+}
+
+async fn open_bucket(
+    name: &BackendName,
+    options: &S3Options,
+    secrets: &BackendSecrets,
+    limit: Duration,
+) -> Result<S3Backend, AttachError> {
+    let opened = match secrets.source(name) {
+        Some(keys) => S3Backend::open(name.clone(), options.clone(), keys, limit).await,
+        None => {
+            let error = node_backend::Error::new(ErrorKind::Denied, Operation::Open, &Arc::new(name.clone()));
+            Err(error.with_source(
+                "this node's configuration file has no credentials for the backend: add the backend to \
+                 the file and reload",
+            ))
+        }
+    };
+    opened.map_err(|source| AttachError::Backend {
+        name: name.clone(),
+        source,
+    })
+}
+
+async fn open_folder(name: &BackendName, path: &Path) -> Result<FsBackend, AttachError> {
+    let options = FsOptions {
+        path: path.to_owned(),
+        root: RootPolicy::MustExist,
+    };
+    let opened = FsBackend::open(name.clone(), options).await;
+    opened.map_err(|source| AttachError::Backend {
+        name: name.clone(),
+        source,
+    })
+}
+
+/// What a backend says of whose it is, before anything is known of it. Waits for a disk as long as it takes.
+///
+/// # Errors
+/// It answers that it cannot tell.
+pub(crate) async fn found_on(
+    settings: &BackendSettings,
+    secrets: &BackendSecrets,
+) -> Result<Found, AttachError> {
+    let (name, prefix) = (&settings.name, settings.prefix());
+    let found = match &settings.kind {
+        // The memory of a process that starts is empty.
+        BackendKind::Memory => Ok(Found::Missing),
+        BackendKind::Fs { path, .. } => read_identity(&open_folder(name, path).await?, &prefix).await,
+        BackendKind::S3(options) => {
+            let bucket = open_bucket(name, options, secrets, LONGEST_LOOK).await?;
+            read_identity(&*decorated(bucket, LONGEST_LOOK), &prefix).await
+        }
+    };
+    found.map_err(|source| AttachError::Backend {
+        name: settings.name.clone(),
+        source,
+    })
+}
+
+/// The life of `cluster` that uses a backend now; `None` where it cannot be told from here.
+pub(crate) async fn life_on(
+    settings: &BackendSettings,
+    secrets: &BackendSecrets,
+    cluster: ClusterId,
+) -> Option<Incarnation> {
+    match found_on(settings, secrets).await {
+        Ok(Found::Identity(found)) if found.cluster == cluster => Some(found.incarnation),
+        _ => None,
+    }
+}
+
+fn decorated(backend: impl Backend, limit: Duration) -> Arc<dyn Backend> {
+    Arc::new(Observe::new(Timeout::new(backend, limit), BACKEND_METRICS))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Loader;
+
+    #[tokio::test]
+    async fn every_kind_of_backend_is_bounded_by_the_timeout_of_the_settings() {
+        let folder = tempfile::tempdir().unwrap();
+        let yaml = format!(
+            "server: {{backend_timeout: 7s}}\nbackends: [{{name: a, type: memory}}, {{name: b, path: {}}}, \
+             {{name: c, endpoint: 'http://localhost', bucket: c, access_key_id: c, secret_access_key: c}}]",
+            folder.path().display()
+        );
+        let loaded = Loader::new().text("test.yaml", &yaml).load().unwrap();
+        let settings = loaded.config.cluster;
+        let memory = BodyMemory::unbounded();
+        for backend in &settings.backends {
+            let opened = open(
+                backend,
+                settings.backend_timeout,
+                &memory,
+                &loaded.config.node.backend_secrets,
+            )
+            .await
+            .unwrap();
+            let stack = format!("{opened:?}");
+            assert!(
+                stack.contains("Timeout") && stack.contains("limit: 7s"),
+                "{stack}"
+            );
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Sets up a rebuild from the configuration of a stopped node.
+
+use std::io::Read;
+use std::path::Path;
+
+use node_backend::BodyMemory;
+use node_crypto::DomainId;
+use node_crypto::keys::LoadRequest;
+use raft_types::records::SettingsRecord;
+use raft_types::{BackendName, NodeName};
+
+use crate::attachment::open as backends;
+use crate::config::Config;
+use crate::lifecycle::chain;
+use crate::rebuild::{Choices, Progress, Rebuild, RebuildError, Rebuilt, Remains, Source};
+use crate::recovery::incarnation::{self, Restore};
+use crate::recovery::other_members::Others;
+use crate::settings::agreement as settings;
+
+/// Begins a new life of the cluster that the configured backends belong to, in the empty data directory of this
+/// node. Of `dead` an operator says that they are lost. Blocks on the disk.
+///
+/// # Errors
+/// A member of that cluster lives or may, or see [`Rebuild::run`].
+pub(crate) async fn rebuild(
+    config: &Config,
+    backup: Option<&Path>,
+    dead: &[NodeName],
+    choices: &Choices,
+    progress: &dyn Fn(Progress),
+) -> Result<Rebuilt, RebuildError> {
+    let Config { node: local, cluster } = config;
+    let backup = backup.map(|file| Restore::check(local, file)).transpose()?;
+    let store = incarnation::open(local).await?;
+    if let Some(life) = store.completed_life()? {
+        return Ok(Rebuilt { life, summary: None });
+    }
+    let master = |domain: DomainId| {
+        let provider = local.master_key.as_ref().map(|source| source.provider());
+        let loaded = provider.map(|provider| provider.load(LoadRequest { domain, sealed: None }));
+        loaded.transpose().map(|loaded| loaded.map(|loaded| loaded.key))
+    };
+    // A backup may know backends that the file has dropped since, and demands a word about each.
+    let is_unknown = |name: &&BackendName| cluster.backends.iter().all(|settings| settings.name != **name);
+    if let (None, Some(name)) = (&backup, choices.without.iter().find(is_unknown)) {
+        return Err(RebuildError::UnknownBackend(name.clone()));
+    }
+    let remains = Remains::read(sources(config, choices).await?, choices.keyring_of, &master).await?;
+    let about = backup.as_ref().map(|backup| &backup.about);
+    let members = about.map(|about| about.members.clone()).unwrap_or_default();
+    Others::find(&store, local, members, dead)
+        .await?
+        .are_gone(remains.cluster)?;
+    let factor_of = |row: &SettingsRecord| {
+        let secret = &backup.as_ref().ok_or(RebuildError::Lost("its settings"))?.secret;
+        let settings = settings::open(row, secret).map_err(|error| RebuildError::Settings(chain(&error)))?;
+        Ok(settings.replication.factor)
+    };
+    let rebuild = Rebuild {
+        remains: &remains,
+        master: &master,
+        encryption: cluster.encryption.mode,
+        factor: cluster.replication.factor,
+        factor_of: &factor_of,
+        configured: cluster
+            .backends
+            .iter()
+            .map(|settings| settings.name.clone())
+            .collect(),
+        choices,
+        address: incarnation::beginning(local, None).address,
+        progress,
+    };
+    let mut copy = backup.as_ref().map(Restore::copy).transpose()?;
+    let copy = copy.as_mut().map(|copy| copy as &mut dyn Read);
+    rebuild.run(store, about.zip(copy)).await
+}
+
+async fn sources(config: &Config, choices: &Choices) -> Result<Vec<Source>, RebuildError> {
+    let Config { node: local, cluster } = config;
+    let memory = BodyMemory::new(local.server.body_memory);
+    let mut sources = Vec::new();
+    for settings in cluster
+        .backends
+        .iter()
+        .filter(|settings| !choices.without.contains(&settings.name))
+    {
+        let opened = backends::open(settings, cluster.backend_timeout, &memory, &local.backend_secrets).await;
+        let backend = opened.map_err(|error| RebuildError::Backend {
+            backend: settings.name.clone(),
+            why: chain(&error),
+        })?;
+        sources.push(Source::identify(backend, backends::kind(&settings.kind), settings.prefix()).await?);
+    }
+    Ok(sources)
+}

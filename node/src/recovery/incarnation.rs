@@ -1,0 +1,321 @@
+//! Starts a new cluster incarnation on a stopped node, either after all other nodes were lost or from a
+//! backup.
+//!
+//! This opens the data directory, checks that no other member is alive and leaves the rest to `raft`. The
+//! node takes over the previous incarnation's backends the next time it serves.
+
+use std::fs::File;
+use std::io::{BufReader, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use node_crypto::ClusterSecret;
+use node_crypto::keys::KeyFileError;
+use raft::{Beginning, CopyAbout, CopyError, Fatal, NewLife, OpenOptions, Store, Survey, check_copy};
+use raft_types::{BackendName, ClusterId, Incarnation, NodeName};
+
+use crate::attachment::open::life_on;
+use crate::backup::SealedReader;
+use crate::config::{BackendSecrets, BackendSettings, ClusterConfig, Config, NodeConfig};
+use crate::lifecycle::AssembleError;
+use crate::recovery::other_members::Others;
+use crate::secret;
+
+/// Read from the backup at once.
+const BUFFER_BYTES: usize = 1 << 20;
+
+/// Why no new life began. Nothing was changed then.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum NewLifeError {
+    /// The directory is refused, or the new life cannot begin.
+    #[error(transparent)]
+    Raft(#[from] raft::Error),
+    /// Root would leave files that the node cannot open.
+    #[error(
+        "{} is owned by uid {owner}, which could not open files written there by root: run this command \
+         as that user, for example with `runuser -u holdfast -- holdfast …`", path.display()
+    )]
+    OtherOwner {
+        /// The data directory's lock, or the nearest folder above it that exists.
+        path: PathBuf,
+        /// Whose it is.
+        owner: u32,
+    },
+    /// Others cannot be asked.
+    #[error("cannot check the other nodes: {0}")]
+    Peers(#[source] AssembleError),
+    /// A member of the cluster lives: it knows what happened, and this node would part from it.
+    #[error(
+        "{name} is running and belongs to this cluster: a new incarnation requires that no other member \
+         is left; start this node normally so that it reconnects, or stop {name} first if it \
+         cannot continue"
+    )]
+    OtherLives {
+        /// The member.
+        name: NodeName,
+    },
+    /// Somebody is where a member of the cluster was reached, and cannot be asked who it is.
+    #[error(
+        "{name} may still be running: {address} accepts connections but could not be identified ({why}); \
+         a new incarnation requires that no other member is left. Fix the connection problem, \
+         such as an expired certificate, or pass `--dead {name}` if that node is permanently \
+         lost"
+    )]
+    MayLive {
+        /// The member.
+        name: NodeName,
+        /// Where.
+        address: String,
+        /// Why it cannot be asked.
+        why: String,
+    },
+    /// Members of the cluster cannot be asked whether they live.
+    #[error(
+        "the cluster has other members ({names}) that cannot be checked without a `cluster` section, and \
+         a new incarnation would take the backends away from any that are running; restore this \
+         node's `cluster` section, or pass `--dead NAME` for each member that is permanently \
+         lost"
+    )]
+    Unasked {
+        /// Their names.
+        names: String,
+    },
+    /// The cluster goes on without this node, or has since it was lost.
+    #[error("backend {backend} belongs to the later incarnation {} of this cluster, so this node's metadata is \
+     outdated; empty its data directory and join the cluster, or restore a backup if no node of that \
+     incarnation is left", later.counter)]
+    Past {
+        /// The backend.
+        backend: BackendName,
+        /// The life that uses it.
+        later: Incarnation,
+    },
+    /// The cluster's secret is not there.
+    #[error("the cluster secret from the time of the backup is required at {}: {source}", path.display())]
+    Secret {
+        /// Where it belongs.
+        path: PathBuf,
+        /// Why it cannot be used.
+        source: KeyFileError,
+    },
+    /// The backup cannot be read.
+    #[error("cannot open {}: {source}", path.display())]
+    File {
+        /// The backup.
+        path: PathBuf,
+        /// Why.
+        source: std::io::Error,
+    },
+    /// The backup cannot be used.
+    #[error("{}: {source}", path.display())]
+    Backup {
+        /// The backup.
+        path: PathBuf,
+        /// Why.
+        source: CopyError,
+    },
+}
+
+/// A survivor whose cluster has lost its quorum.
+#[derive(Debug)]
+pub struct Recovery {
+    store: Store,
+    beginning: Beginning,
+    later: Option<(BackendName, Incarnation)>,
+    /// What this node knows.
+    pub survey: Survey,
+    /// Who else was looked for.
+    pub others: Others,
+}
+
+impl Recovery {
+    /// Opens the directory of a node that is stopped, and asks all others who they are. Changes nothing. Of `dead` an
+    /// operator says that they are lost, whatever is found where they were reached.
+    ///
+    /// # Errors
+    /// The directory is in use or belongs to no cluster.
+    pub async fn prepare(config: &Config, dead: &[NodeName]) -> Result<Self, NewLifeError> {
+        let Config { node: local, cluster } = config;
+        let store = open(local).await?;
+        let survey = store.survey()?;
+        let others = Others::find(&store, local, Vec::new(), dead).await?;
+        let newest = newest_life(&cluster.backends, &local.backend_secrets, survey.cluster).await;
+        Ok(Self {
+            store,
+            beginning: beginning(local, newest.as_ref()),
+            later: newest.filter(|(_, life)| life.counter > survey.incarnation.counter),
+            survey,
+            others,
+        })
+    }
+
+    /// Makes sure that no other member lives: while there is one, no new life begins.
+    ///
+    /// # Errors
+    /// One does, or may.
+    pub fn check_others(&self) -> Result<(), NewLifeError> {
+        self.others.are_gone(self.survey.cluster)
+    }
+
+    /// Begins a new life with this node alone. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Another member lives or may, or the disk is full or fails.
+    pub fn begin(self) -> Result<NewLife, NewLifeError> {
+        self.check_others()?;
+        if let Some((backend, later)) = self.later {
+            return Err(NewLifeError::Past { backend, later });
+        }
+        Ok(self.store.recover(&self.beginning)?)
+    }
+}
+
+/// A backup that was read to its end and is whole.
+#[derive(Debug)]
+pub struct Restore {
+    file: PathBuf,
+    pub(crate) secret: ClusterSecret,
+    /// Whose state it holds, and of which moment.
+    pub about: CopyAbout,
+}
+
+impl Restore {
+    /// Reads a backup to its end. Changes nothing, and makes no data directory. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The secret is missing, or the backup cannot be used.
+    pub fn check(local: &NodeConfig, file: &Path) -> Result<Self, NewLifeError> {
+        let secret = secret::of_earlier_life(local).map_err(|source| NewLifeError::Secret {
+            path: secret::place(local),
+            source,
+        })?;
+        let about = read(file, &secret, check_copy)?;
+        let file = file.to_owned();
+        Ok(Self { file, secret, about })
+    }
+
+    /// What the backup holds, from its beginning.
+    pub(crate) fn copy(&self) -> Result<impl Read, NewLifeError> {
+        unseal(&self.file, &self.secret)
+    }
+
+    /// Begins a new life of the cluster on the state of the backup, in the empty data directory of this node. Of `dead`
+    /// an operator says that they are lost, whatever is found where they were reached.
+    ///
+    /// # Errors
+    /// The directory is not empty, a member of the cluster lives or may, or the disk is full or fails.
+    pub async fn begin(self, config: &Config, dead: &[NodeName]) -> Result<NewLife, NewLifeError> {
+        let Config { node: local, cluster } = config;
+        let store = open(local).await?;
+        // Those of its time, whatever the file of this node says of them.
+        let others = Others::find(&store, local, self.about.members, dead).await?;
+        others.are_gone(self.about.cluster)?;
+        let newest = newest_life(&cluster.backends, &local.backend_secrets, self.about.cluster).await;
+        let beginning = beginning(local, newest.as_ref());
+        let restored = tokio::task::spawn_blocking(move || {
+            read(&self.file, &self.secret, |copy| {
+                Ok(store.restore(copy, &beginning))
+            })
+        });
+        let restored = restored
+            .await
+            .map_err(|error| raft::Error::NewLife(error.to_string()))?;
+        Ok(restored??)
+    }
+}
+
+/// Opens a backup and hands over what it holds.
+fn read<T>(
+    path: &Path,
+    secret: &ClusterSecret,
+    with: impl FnOnce(&mut dyn Read) -> Result<T, CopyError>,
+) -> Result<T, NewLifeError> {
+    with(&mut unseal(path, secret)?).map_err(|source| NewLifeError::Backup {
+        path: path.to_owned(),
+        source,
+    })
+}
+
+fn unseal(path: &Path, secret: &ClusterSecret) -> Result<impl Read, NewLifeError> {
+    let file = File::open(path).map_err(|source| NewLifeError::File {
+        path: path.to_owned(),
+        source,
+    })?;
+    let opened = SealedReader::new(BufReader::with_capacity(BUFFER_BYTES, file), secret);
+    opened.map_err(|source| NewLifeError::Backup {
+        path: path.to_owned(),
+        source: source.into(),
+    })
+}
+
+pub(crate) async fn open(local: &NodeConfig) -> Result<Store, NewLifeError> {
+    if rustix::process::geteuid().is_root() {
+        require_roots_own(&local.data_dir)?;
+    }
+    let options = OpenOptions {
+        path: local.data_dir.clone(),
+        node_name: local.name.clone(),
+        fatal: Fatal::abort(),
+    };
+    let opened = tokio::task::spawn_blocking(move || Store::open(options)).await;
+    Ok(opened.map_err(|error| raft::Error::NewLife(error.to_string()))??)
+}
+
+/// Whoever has made the lock runs the node. Where it has not run yet, the folder says who will.
+fn require_roots_own(data_dir: &Path) -> Result<(), NewLifeError> {
+    let lock = data_dir.join("LOCK");
+    let nearest = lock
+        .ancestors()
+        .find_map(|path| Some((path, path.metadata().ok()?.uid())));
+    match nearest {
+        Some((path, owner @ 1..)) => Err(NewLifeError::OtherOwner {
+            path: path.to_owned(),
+            owner,
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// The newest life of the cluster that any backend tells of, and which one does.
+async fn newest_life(
+    backends: &[BackendSettings],
+    secrets: &BackendSecrets,
+    cluster: ClusterId,
+) -> Option<(BackendName, Incarnation)> {
+    let mut newest: Option<(BackendName, Incarnation)> = None;
+    for settings in backends {
+        if let Some(life) = life_on(settings, secrets, cluster).await
+            && newest
+                .as_ref()
+                .is_none_or(|(_, known)| known.counter < life.counter)
+        {
+            newest = Some((settings.name.clone(), life));
+        }
+    }
+    newest
+}
+
+pub(crate) fn beginning(local: &NodeConfig, newest: Option<&(BackendName, Incarnation)>) -> Beginning {
+    let advertised = |cluster: &ClusterConfig| cluster.advertise_addr.clone();
+    Beginning {
+        address: local.cluster.as_ref().map(advertised).unwrap_or_default(),
+        above: newest.map(|(_, life)| life.counter).unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn root_keeps_out_of_a_directory_below_the_folder_of_another_user() {
+        let folder = tempfile::tempdir().unwrap();
+        if rustix::process::geteuid().is_root() {
+            require_roots_own(folder.path()).unwrap();
+            std::os::unix::fs::chown(folder.path(), Some(1), None).unwrap();
+        }
+        let refused = require_roots_own(&folder.path().join("metadata"));
+        assert!(matches!(refused, Err(NewLifeError::OtherOwner { path, .. }) if path == folder.path()));
+    }
+}

@@ -1,0 +1,4 @@
+//! Offline disaster recovery: restore from a backup, and recovery from quorum loss.
+
+pub(crate) mod incarnation;
+pub(crate) mod other_members;

@@ -1,0 +1,55 @@
+//! The cluster secret: 32 random bytes, the same on every node. A single-node cluster keeps its own in the
+//! data directory.
+
+use std::path::PathBuf;
+
+use api::s3::TokenKey;
+use node_crypto::keys::{KeyFileError, create_key_file};
+use node_crypto::{ClusterSecret, Purpose};
+
+use crate::config::NodeConfig;
+
+/// Its file in the data directory.
+const FILE: &str = "cluster.secret";
+/// What the key of list tokens is derived for.
+const TOKENS: &[u8] = b"continuation tokens";
+
+/// Reads the secret that is configured; without one that of the data directory, which is made where a node
+/// starts for the first time.
+///
+/// # Errors
+/// It cannot be made or read, or is not one.
+pub(crate) fn open(local: &NodeConfig) -> Result<ClusterSecret, KeyFileError> {
+    let configured = local
+        .cluster
+        .as_ref()
+        .and_then(|cluster| cluster.secret_file.as_ref());
+    if let Some(path) = configured {
+        return ClusterSecret::from_file(path);
+    }
+    let path = local.data_dir.join(FILE);
+    if !path.exists() {
+        create_key_file(&path)?;
+    }
+    ClusterSecret::from_file(&path)
+}
+
+/// Reads the secret that the cluster had before, and makes none: another one opens nothing.
+///
+/// # Errors
+/// It is not there, or is no secret.
+pub(crate) fn of_earlier_life(local: &NodeConfig) -> Result<ClusterSecret, KeyFileError> {
+    ClusterSecret::from_file(&place(local))
+}
+
+/// Where the secret of this node lies.
+pub(crate) fn place(local: &NodeConfig) -> PathBuf {
+    let configured = local.cluster.as_ref();
+    let configured = configured.and_then(|cluster| cluster.secret_file.clone());
+    configured.unwrap_or_else(|| local.data_dir.join(FILE))
+}
+
+/// The key that authenticates the tokens of listings.
+pub(crate) fn token_key(secret: &ClusterSecret) -> TokenKey {
+    TokenKey::new(&secret.mac(Purpose::ListTokens, TOKENS))
+}

@@ -1,0 +1,211 @@
+//! Applies changes to the cluster settings on a running node.
+//!
+//! The settings change when a node reloads a modified file or an admin replaces them. Each node detects this
+//! independently. Changes that need a restart are listed by `holdfast admin status`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use raft::Admission;
+use tokio::sync::{Mutex, watch};
+use tokio::task::JoinHandle;
+
+use crate::backup::Backup;
+use crate::config::{ClusterSettings, Problems, SettingChange};
+use crate::identity_access::Grants;
+use crate::jobs::{SettingsStatus, SharedSettingsStatus};
+use crate::lifecycle::chain;
+use crate::node_report::Drift;
+use crate::objects::{Access, Granted};
+use crate::replicas::Backends;
+use crate::settings::agreement::{Agreed, Agreement, SettingsError};
+use crate::settings::buckets::{self, BucketsError};
+use crate::settings::storage_policy;
+use crate::settings::validator::unshared;
+
+/// How often a node looks whether the settings are others: one lookup.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Why settings were not taken over as a whole. What they grant holds already, if they can be read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AdoptError {
+    /// They are not known.
+    #[error(transparent)]
+    Settings(#[from] SettingsError),
+    /// A bucket that they name could not be made.
+    #[error(transparent)]
+    Buckets(#[from] BucketsError),
+    /// They could not be compared with others.
+    #[error("cannot compare the settings")]
+    Compare(#[from] Problems),
+}
+
+/// The settings in use.
+#[derive(Debug)]
+pub(crate) struct Adopted {
+    agreement: Arc<Agreement>,
+    access: Arc<Access>,
+    backends: Arc<Backends>,
+    standing: SharedSettingsStatus,
+    /// Whether the newest settings cannot be read here. Requests are refused then.
+    unreadable: AtomicBool,
+    /// Whether instances may join through this node.
+    admission: watch::Sender<Admission>,
+    /// Locked while they change, so that one change follows the other.
+    texts: Mutex<Texts>,
+}
+
+#[derive(Debug)]
+struct Texts {
+    /// What this node was put together from.
+    started_with: ClusterSettings,
+    /// What its file says.
+    file: ClusterSettings,
+}
+
+impl Adopted {
+    /// Begins with what the node was put together from.
+    pub(crate) fn new(
+        agreement: Arc<Agreement>,
+        access: Arc<Access>,
+        backends: Arc<Backends>,
+        standing: SharedSettingsStatus,
+        admission: watch::Sender<Admission>,
+        file: &ClusterSettings,
+        started_with: &ClusterSettings,
+    ) -> Self {
+        admission.send_replace(admission_under(started_with));
+        Self {
+            agreement,
+            access,
+            backends,
+            standing,
+            unreadable: AtomicBool::new(false),
+            admission,
+            texts: Mutex::new(Texts {
+                started_with: started_with.clone(),
+                file: file.clone(),
+            }),
+        }
+    }
+
+    /// Whether this node can read the settings of the cluster.
+    pub(crate) fn are_readable(&self) -> bool {
+        !self.unreadable.load(Ordering::Relaxed)
+    }
+
+    /// What makes backups, sealed under the secret of the cluster.
+    pub(crate) fn backup(&self) -> Backup {
+        Backup::new(
+            self.agreement.metadata.clone(),
+            Arc::clone(&self.agreement.secret),
+        )
+    }
+
+    /// Offers what the file says now to the cluster, and goes by what holds then.
+    ///
+    /// # Errors
+    /// The settings are not taken over, or not as a whole.
+    pub(crate) async fn offer(&self, file: &ClusterSettings) -> Result<Agreed, AdoptError> {
+        let mut texts = self.texts.lock().await;
+        let before = self.admission.borrow().clone();
+        if let closed @ Admission::Closed(_) = admission_under(file) {
+            // First, so that nobody comes in who could not go by them.
+            self.admission.send_replace(closed);
+        }
+        let agreed = match self.agreement.reach(file).await {
+            Ok(agreed) => agreed,
+            Err(error) => {
+                self.admission.send_replace(before);
+                return Err(error.into());
+            }
+        };
+        texts.file = file.clone();
+        self.adopt(&texts).await?;
+        Ok(agreed)
+    }
+
+    /// Goes by the settings of the cluster if they are others than those in use.
+    pub(crate) async fn follow(&self) -> Result<(), AdoptError> {
+        if self.agreement.revision().map_err(SettingsError::from)? == self.standing.load().revision {
+            return Ok(());
+        }
+        let texts = self.texts.lock().await;
+        self.adopt(&texts).await
+    }
+
+    async fn adopt(&self, texts: &Texts) -> Result<(), AdoptError> {
+        let present = self.agreement.present();
+        self.unreadable.store(present.is_err(), Ordering::Relaxed);
+        let (revision, present) = present?;
+        // Before anything that can fail: who has lost a right has lost it here, too.
+        self.access.renew(Granted {
+            revision,
+            policy: Arc::new(Grants::of(&present)),
+        });
+        // Before the policy lets a new backend take writes.
+        self.backends.quotas().adopt(revision, present.quotas());
+        self.backends.set_policy(storage_policy(&present));
+        self.admission.send_replace(admission_under(&present));
+        // They were made before the settings were offered. One may have been deleted in between, by who owned it.
+        buckets::ensure(&self.agreement.metadata, &present).await?;
+        let drift = present.changes_to(&texts.file)?;
+        let later = texts.started_with.changes_to(&present)?;
+        let later = later.into_iter().filter(|change| change.at_restart);
+        self.standing.store(Arc::new(SettingsStatus {
+            revision,
+            drift: drift.into_iter().map(as_drift).collect(),
+            awaiting_restart: later.map(|change| change.key).collect(),
+        }));
+        tracing::info!(revision, "applied cluster settings");
+        Ok(())
+    }
+}
+
+/// Whether other nodes can work with these settings.
+fn admission_under(settings: &ClusterSettings) -> Admission {
+    match unshared(settings) {
+        None => Admission::Open,
+        Some(backend) => Admission::Closed(format!(
+            "backend {} is node-local; in a multi-node cluster every node must be able to access every \
+             backend, and a directory needs shared: true",
+            backend.name
+        )),
+    }
+}
+
+fn as_drift(change: SettingChange) -> Drift {
+    Drift {
+        key: change.key,
+        cluster: change.before,
+        file: change.after,
+    }
+}
+
+/// Keeps the settings of the cluster in use until it is dropped.
+#[derive(Debug)]
+pub(crate) struct KeepAdopted(JoinHandle<()>);
+
+impl KeepAdopted {
+    pub(crate) fn start(adopted: Arc<Adopted>) -> Self {
+        Self(tokio::spawn(async move {
+            let mut told = None;
+            loop {
+                let failed = adopted.follow().await.err().map(|error| chain(&error));
+                // Said once for each cause.
+                if let Some(why) = failed.as_ref().filter(|why| told.as_ref() != Some(*why)) {
+                    tracing::error!(error = why, "cannot apply the cluster settings on this node");
+                }
+                told = failed;
+                tokio::time::sleep(INTERVAL).await;
+            }
+        }))
+    }
+}
+
+impl Drop for KeepAdopted {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

@@ -1,0 +1,282 @@
+//! Reconciles this node's configuration file with the replicated cluster settings.
+//!
+//! The founding node's file provides the initial settings. On a later start or reload, a node proposes the
+//! cluster-wide part of its file if that has changed since it last reported it. The proposal is accepted only
+//! if the settings still match the previous version of that file, so a stale file never wins. A node whose
+//! file differs uses the cluster settings and reports the drift.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use node_crypto::{ClusterSecret, Purpose, SealError};
+use raft::{ExecuteError, View};
+use raft_machine::{Fault, queries};
+use raft_types::commands::{ProposeSettings, SettingsProposal};
+use raft_types::records::SettingsRecord;
+use raft_types::{BackendName, Command, Digest, NodeId, Outcome, SettingsVerdict};
+
+use crate::config::{ClusterSettings, Problems};
+use crate::identity_access::Grants;
+use crate::metadata::Metadata;
+use crate::objects::{Granted, ReadGranted};
+use crate::settings::buckets::{self, BucketsError};
+use crate::settings::used_backends::{UnnamedBackends, dropped_early, unnamed};
+use crate::settings::validator::{InvalidSettings, SettingsValidator, judge_level};
+
+/// Why the settings are not known.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SettingsError {
+    /// The state could not be read.
+    #[error(transparent)]
+    Fault(#[from] Fault),
+    /// The file's settings could not be offered.
+    #[error("cannot propose the settings to the cluster")]
+    Execute(#[from] ExecuteError),
+    /// The offer was answered otherwise than expected.
+    #[error("the settings proposal returned unexpected outcome {0:?}")]
+    Refused(Outcome),
+    /// They could not be sealed or opened.
+    #[error(
+        "the cluster settings are encrypted with a different secret than this node's: copy \
+         `cluster.secret` from another node"
+    )]
+    Secret(#[source] SealError),
+    /// They could not be sealed.
+    #[error("cannot encrypt the settings")]
+    Seal(#[source] SealError),
+    /// They are no text.
+    #[error("cannot read the cluster settings")]
+    Text(#[from] std::str::Utf8Error),
+    /// This release does not understand them.
+    #[error("this release cannot use the cluster settings")]
+    Problems(#[from] Problems),
+    /// They leave out a backend that holds something.
+    #[error(transparent)]
+    Backends(#[from] UnnamedBackends),
+    /// They leave out a backend that is empty and not removed.
+    #[error(
+        "backend {0} is still attached: add it back to the configuration, and delete it only after \
+         `holdfast admin backends remove {0}`"
+    )]
+    NotRemoved(BackendName),
+    /// The nodes that there are cannot go by them.
+    #[error(transparent)]
+    Unfit(#[from] InvalidSettings),
+    /// A bucket that they name could not be made.
+    #[error(transparent)]
+    Buckets(#[from] BucketsError),
+    /// There are none although they were offered.
+    #[error("the cluster has no settings")]
+    Missing,
+}
+
+/// Settings to go by.
+#[derive(Debug)]
+pub(crate) enum Agreed {
+    /// Those of this node's file.
+    Own,
+    /// Those of the cluster, which are others.
+    Others(Box<ClusterSettings>),
+}
+
+/// Who agrees with the cluster, and under which secret.
+#[derive(Debug)]
+pub(crate) struct Agreement {
+    pub(crate) metadata: Metadata,
+    pub(crate) node: NodeId,
+    pub(crate) secret: Arc<ClusterSecret>,
+    pub(crate) rules: SettingsValidator,
+}
+
+impl Agreement {
+    /// Offers the settings of this node's file if they are not what it showed last, and says which
+    /// ones hold.
+    ///
+    /// # Errors
+    /// Nothing is known of the settings that hold, or the cluster cannot go by them: see [`judge`](Self::judge).
+    pub(crate) async fn reach(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
+        let fingerprint = self.fingerprint(own);
+        if !self.was_shown(fingerprint)? {
+            self.check_secret()?;
+            // Before the cluster hears of them: what is refused here must not hold for the others.
+            if self.would_be_taken()? {
+                self.judge(own)?;
+                self.make_buckets(own).await?;
+            }
+            self.offer(own, fingerprint).await?;
+        }
+        let present = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
+        if present.fingerprint == fingerprint {
+            self.check_backends(own)?;
+            return Ok(Agreed::Own);
+        }
+        tracing::warn!(
+            file = %fingerprint,
+            cluster = %present.fingerprint,
+            revision = present.revision,
+            by = %present.node,
+            "this node's configuration file differs from the cluster settings; using the cluster settings"
+        );
+        let others = self.open(&present)?;
+        self.check_backends(&others)?;
+        Ok(Agreed::Others(Box::new(others)))
+    }
+
+    /// Under another secret an unchanged file looks new, and would become settings that no other node can open. A node
+    /// that is alone shuts nobody out, and has no other way back once its secret is lost.
+    fn check_secret(&self) -> Result<(), SettingsError> {
+        let view = self.metadata.local();
+        let Some(present) = queries::settings(&view)? else {
+            return Ok(());
+        };
+        let Err(error) = self
+            .secret
+            .open(Purpose::Settings, &present.fingerprint.0, &present.content)
+        else {
+            return Ok(());
+        };
+        if queries::nodes(&view)?.len() > 1 {
+            return Err(SettingsError::Secret(error));
+        }
+        tracing::warn!(
+            "the cluster secret has changed: back up the new one, and keep the old one for existing \
+             backups"
+        );
+        Ok(())
+    }
+
+    /// Whether an offer of this node's file would become the settings, as far as is known here.
+    fn would_be_taken(&self) -> Result<bool, Fault> {
+        let view = self.metadata.local();
+        let Some(present) = queries::settings(&view)? else {
+            return Ok(true);
+        };
+        let seen = queries::node(&view, self.node)?.and_then(|node| node.seen);
+        Ok(seen == Some(present.fingerprint))
+    }
+
+    /// Whether the cluster, as it is now, can go by these settings.
+    ///
+    /// # Errors
+    /// They leave out a backend that is in use, or the nodes that there are cannot use them.
+    pub(crate) fn judge(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
+        self.fits(new)?;
+        if let Some(identity) = queries::identity(&self.metadata.local())? {
+            judge_level(new, identity.feature_level)?;
+        }
+        self.check_backends(new)?;
+        // Settings that are missing or unreadable must not stand in the way of those that replace them.
+        if let Ok((_, present)) = self.present()
+            && let Some(name) = dropped_early(&self.metadata.local(), &present, new)?
+        {
+            return Err(SettingsError::NotRemoved(name));
+        }
+        Ok(())
+    }
+
+    /// Makes the buckets that new settings name, before they are offered: whoever sees the settings sees the buckets,
+    /// on any node, and a new key is never told that its bucket does not exist. Where the offer is refused in the
+    /// end, since somebody else was faster, they stay, empty.
+    ///
+    /// # Errors
+    /// One of them could not be made.
+    pub(crate) async fn make_buckets(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
+        Ok(buckets::ensure(&self.metadata, new).await?)
+    }
+
+    /// Whether the nodes that there are can use these settings.
+    ///
+    /// # Errors
+    /// They cannot.
+    pub(crate) fn fits(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
+        let nodes = queries::nodes(&self.metadata.local())?.len();
+        Ok(self.rules.judge(new, nodes)?)
+    }
+
+    fn check_backends(&self, settings: &ClusterSettings) -> Result<(), SettingsError> {
+        match unnamed(&self.metadata.local(), settings)? {
+            Some(unnamed) => Err(unnamed.into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether the cluster has settings and has seen what this node's file says.
+    fn was_shown(&self, fingerprint: Digest) -> Result<bool, Fault> {
+        let view = self.metadata.local();
+        let seen = queries::node(&view, self.node)?.and_then(|node| node.seen);
+        Ok(seen == Some(fingerprint) && queries::settings(&view)?.is_some())
+    }
+
+    async fn offer(&self, own: &ClusterSettings, fingerprint: Digest) -> Result<(), SettingsError> {
+        let offer = ProposeSettings {
+            node: self.node,
+            content: self.seal(own, fingerprint)?,
+            fingerprint,
+            proposal: SettingsProposal::Offer,
+        };
+        match self.metadata.execute(Command::ProposeSettings(offer)).await? {
+            Outcome::SettingsTaken(SettingsVerdict::Taken) => {
+                tracing::info!(%fingerprint, "updated the cluster settings from this node's configuration file");
+                Ok(())
+            }
+            Outcome::SettingsTaken(_) => Ok(()),
+            other => Err(SettingsError::Refused(other)),
+        }
+    }
+
+    /// Revision of the settings of the cluster; 0 where there are none.
+    pub(crate) fn revision(&self) -> Result<u64, Fault> {
+        let present = queries::settings(&self.metadata.local())?;
+        Ok(present.map_or(0, |present| present.revision))
+    }
+
+    /// The settings of the cluster, and their revision.
+    ///
+    /// # Errors
+    /// There are none, or they cannot be used.
+    pub(crate) fn present(&self) -> Result<(u64, ClusterSettings), SettingsError> {
+        let present = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
+        Ok((present.revision, self.open(&present)?))
+    }
+
+    pub(crate) fn fingerprint(&self, settings: &ClusterSettings) -> Digest {
+        let mac = |statement: &[u8]| self.secret.mac(Purpose::Fingerprints, statement);
+        Digest(settings.fingerprint(mac).0)
+    }
+
+    /// Settings as the cluster keeps them.
+    ///
+    /// # Errors
+    /// They could not be sealed.
+    pub(crate) fn seal(
+        &self,
+        settings: &ClusterSettings,
+        fingerprint: Digest,
+    ) -> Result<Bytes, SettingsError> {
+        let sealed = self
+            .secret
+            .seal(Purpose::Settings, &fingerprint.0, settings.document());
+        Ok(sealed.map_err(SettingsError::Seal)?.into())
+    }
+
+    pub(crate) fn open(&self, present: &SettingsRecord) -> Result<ClusterSettings, SettingsError> {
+        open(present, &self.secret)
+    }
+}
+
+/// The settings that a row holds.
+pub(crate) fn open(row: &SettingsRecord, secret: &ClusterSecret) -> Result<ClusterSettings, SettingsError> {
+    let opened = secret.open(Purpose::Settings, &row.fingerprint.0, &row.content);
+    let document = opened.map_err(SettingsError::Secret)?;
+    Ok(ClusterSettings::read(std::str::from_utf8(&document)?)?)
+}
+
+impl ReadGranted for Agreement {
+    fn read(&self, tables: &View) -> Result<Granted, Box<dyn std::error::Error + Send + Sync>> {
+        let present = queries::settings(tables)?.ok_or(SettingsError::Missing)?;
+        Ok(Granted {
+            revision: present.revision,
+            policy: Arc::new(Grants::of(&self.open(&present)?)),
+        })
+    }
+}

@@ -1,0 +1,10 @@
+//! The cluster settings: agreeing on them, validating them and applying them to a running node.
+
+pub(crate) mod adopted;
+pub(crate) mod agreement;
+pub(crate) mod buckets;
+mod storage_policy;
+pub(crate) mod used_backends;
+pub(crate) mod validator;
+
+pub(crate) use storage_policy::storage_policy;

@@ -1,0 +1,21 @@
+//! Translates the cluster settings for the storage layer.
+
+use crate::config::{BackendKind, ClusterSettings};
+use crate::replicas::{ListedBackend, StoragePolicy};
+
+pub(crate) fn storage_policy(settings: &ClusterSettings) -> StoragePolicy {
+    let backends = settings.backends.iter().map(|backend| ListedBackend {
+        name: backend.name.clone(),
+        domain: backend.domain.clone(),
+        host: match &backend.kind {
+            BackendKind::S3(options) => Some(options.endpoint.host().to_owned()),
+            BackendKind::Fs { .. } | BackendKind::Memory => None,
+        },
+    });
+    StoragePolicy {
+        routing: settings.routing,
+        replication: settings.replication,
+        breaker: settings.breaker,
+        backends: backends.collect(),
+    }
+}

@@ -1,0 +1,81 @@
+//! Validates cluster settings against the constraints of this node and the running cluster.
+
+use raft_types::{BackendName, Feature, FeatureLevel};
+
+use crate::config::{BackendSettings, ClusterSettings, EncryptionMode};
+
+/// What is known of this node that settings have to agree with.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SettingsValidator {
+    /// Names that no bucket may bear.
+    pub(crate) reserved_buckets: Vec<String>,
+    /// Whether there is a master key.
+    pub(crate) has_master_key: bool,
+}
+
+/// Why a cluster cannot go by some settings.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum InvalidSettings {
+    /// The node needs the name for itself.
+    #[error("the bucket name {0} is reserved")]
+    Reserved(String),
+    /// Nothing could be sealed.
+    #[error("cannot enable encryption: this node has no master key")]
+    NoMasterKey,
+    /// Nodes of the earlier release could not read them.
+    #[error(
+        "the settings need feature level {} ({}): upgrade every node, then run `holdfast admin upgrade finalize`",
+        .0.since(),
+        .0.summary()
+    )]
+    Level(Feature),
+    /// Each node would see another backend.
+    #[error(
+        "backend {backend} is not accessible to all {nodes} nodes of the cluster: a directory needs \
+         shared: true"
+    )]
+    Unshared {
+        /// How many there are.
+        nodes: usize,
+        /// The first such backend.
+        backend: BackendName,
+    },
+}
+
+impl SettingsValidator {
+    /// Whether a cluster of so many nodes can go by these settings.
+    ///
+    /// # Errors
+    /// It cannot.
+    pub(crate) fn judge(&self, new: &ClusterSettings, nodes: usize) -> Result<(), InvalidSettings> {
+        let is_reserved = |name: &str| self.reserved_buckets.iter().any(|reserved| reserved == name);
+        if let Some(bucket) = new
+            .buckets
+            .iter()
+            .find(|bucket| is_reserved(bucket.name.as_str()))
+        {
+            return Err(InvalidSettings::Reserved(bucket.name.to_string()));
+        }
+        if new.encryption.mode == EncryptionMode::On && !self.has_master_key {
+            return Err(InvalidSettings::NoMasterKey);
+        }
+        match unshared(new) {
+            Some(backend) if nodes > 1 => Err(InvalidSettings::Unshared {
+                nodes,
+                backend: backend.name.clone(),
+            }),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Whether every release that may run at `level` can read these settings.
+pub(crate) fn judge_level(new: &ClusterSettings, level: FeatureLevel) -> Result<(), InvalidSettings> {
+    let missing = new.features().into_iter().find(|feature| !level.has(*feature));
+    missing.map_or(Ok(()), |feature| Err(InvalidSettings::Level(feature)))
+}
+
+/// A backend of which every node would see another one.
+pub(crate) fn unshared(settings: &ClusterSettings) -> Option<&BackendSettings> {
+    settings.backends.iter().find(|backend| !backend.is_shared())
+}

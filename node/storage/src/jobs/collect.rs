@@ -1,0 +1,308 @@
+//! Garbage collection: deletes attempts in `garbage`, reclaims contents in `release` and expires old upload results.
+
+use node_backend::{BackendKey, ProviderVersion, Target, TargetKind};
+use node_common::names;
+use node_planner::{CollectPlan, Held, Horizon, Sighting, held_releases, plan_garbage, plan_release};
+use raft_machine::queries;
+use raft_types::commands::{ConfirmDeleted, ExpireCompletions, GarbageRow, Release};
+use raft_types::keys::GarbageKey;
+use raft_types::records::{BackendRecord, BackendState, GarbageRecord};
+use raft_types::{BackendId, Command, Incarnation, Outcome, PhysicalKey, Rejection};
+use tokio::sync::watch;
+
+use super::deletion::delete_attempts;
+use super::runner::{Job, Scope, Turn};
+use super::stuck::{Halves, met_broken_row};
+use super::{JobError, JobId, Pass, Shared, millis, now};
+use crate::replicas::AttachedBackend;
+
+/// Results of completed uploads that are forgotten in one step.
+const EXPIRE_STEP: u32 = 100;
+
+/// Whether a step had something to do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    /// It had, and there may be more.
+    Done,
+    /// Nothing is due.
+    Idle,
+}
+
+/// Reclaims the rows of unreferenced contents, and expires the results of completed uploads.
+pub(super) struct Reclaim;
+
+impl Job for Reclaim {
+    const SCOPE: Scope = Scope::Controlled(JobId::Release);
+
+    async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
+        if shared.may_go_by_clock(JobId::Release, None) {
+            shared.release_due(stopped).await;
+            shared.expire_due(stopped).await;
+        }
+        Ok(())
+    }
+}
+
+/// Deletes garbage from the backends.
+pub(super) struct Collect;
+
+impl Job for Collect {
+    const SCOPE: Scope = Scope::Controlled(JobId::Collect);
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        let holds_garbage = |row: &BackendRecord| row.state != BackendState::Removed && !row.is_abandoned();
+        for backend in turn.shared.backends_where(JobId::Collect, holds_garbage) {
+            turn.on_backend(JobId::Collect, backend, |shared, stopped| async move {
+                if shared.may_go_by_clock(JobId::Collect, Some(backend))
+                    && let Some(attached) = shared.usable_for(JobId::Collect, backend)
+                {
+                    shared.collect_from(&attached, &stopped).await;
+                }
+            });
+        }
+        Ok(())
+    }
+}
+
+impl Shared {
+    fn sightings(&self) -> Vec<Sighting> {
+        self.ages.sightings(self.metadata.applied_index())
+    }
+
+    fn deletion_horizon<'a>(&self, sightings: &'a [Sighting]) -> Result<Horizon<'a>, JobError> {
+        Ok(Horizon {
+            index: self.metadata.cluster_horizon()?,
+            now: now(),
+            min_age: millis(self.times.min_age),
+            max_age: millis(self.times.max_age),
+            backup_hold: millis(self.times.backup_hold),
+            sightings,
+        })
+    }
+
+    /// Every release that is due, in steps; ends early when the node stops.
+    pub(super) async fn release_due(&self, stopped: &watch::Receiver<bool>) {
+        let pass = self.begin_pass(JobId::Release, None);
+        while !*stopped.borrow() && self.may_run(JobId::Release) {
+            match self.release_one(&pass).await {
+                Ok(Step::Done) => pass.advance(1, 0),
+                Ok(Step::Idle) => return,
+                Err(error) => return pass.fail(&error),
+            }
+        }
+    }
+
+    /// One step of a release.
+    async fn release_one(&self, pass: &Pass) -> Result<Step, JobError> {
+        let sightings = self.sightings();
+        let horizon = self.deletion_horizon(&sightings)?;
+        let stuck = self.stuck.releases();
+        let Some(step) = plan_release(&self.metadata.local(), &horizon, &stuck)? else {
+            show_held(
+                pass,
+                held_releases(&self.metadata.local(), &horizon)?,
+                stuck.len(),
+            );
+            return Ok(Step::Idle);
+        };
+        let release = Release {
+            row: step.row,
+            after: step.after,
+            limit: step.limit,
+        };
+        match self.metadata.execute(Command::Release(release)).await? {
+            Outcome::Released(_) => Ok(Step::Done),
+            // Someone else has moved it on: the next look shows how far.
+            Outcome::Rejected(Rejection::Changed | Rejection::NoSuchRow) => Ok(Step::Idle),
+            outcome => {
+                let is_stuck = met_broken_row(&outcome);
+                let error = JobError::Unexpected {
+                    command: "Release",
+                    outcome,
+                };
+                if !is_stuck {
+                    return Err(error);
+                }
+                error.report("release");
+                self.stuck.add_release(step.row);
+                Ok(Step::Done)
+            }
+        }
+    }
+
+    /// Everything that is due on a backend, in batches; ends early when the node stops, or when the
+    /// backend fails as a whole.
+    pub(super) async fn collect_from(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
+        let mut after = None;
+        let pass = self.begin_pass(JobId::Collect, Some(attached.id));
+        while !*stopped.borrow() && self.may_run(JobId::Collect) {
+            match self.collect_batch(attached, after, &pass).await {
+                Ok(Some(last)) => after = Some(last),
+                Ok(None) => return,
+                Err(error) => return pass.fail(&error),
+            }
+        }
+    }
+
+    /// One batch of deletions on a backend: of what died after the row `after`. Says where the next one
+    /// begins, if there is any.
+    async fn collect_batch(
+        &self,
+        attached: &AttachedBackend,
+        after: Option<GarbageKey>,
+        pass: &Pass,
+    ) -> Result<Option<GarbageKey>, JobError> {
+        let sightings = self.sightings();
+        let horizon = self.deletion_horizon(&sightings)?;
+        let view = self.metadata.local();
+        let CollectPlan {
+            mut batch,
+            next,
+            held,
+        } = plan_garbage(&view, attached.id, &horizon, after.as_ref())?;
+        let due = batch.len();
+        batch.retain(|(key, _)| !self.stuck.has_garbage(attached.id, row(key)));
+        show_held(pass, held, due - batch.len());
+        let waiting = queries::backend_counters(&view, attached.id)?.garbage;
+        pass.set_remaining(waiting);
+        if batch.is_empty() {
+            return Ok(next);
+        }
+        let mut targets = Vec::with_capacity(batch.len());
+        for (key, record) in &batch {
+            let tag = queries::incarnation(&view, record.incarnation)?;
+            let tag = tag.ok_or(JobError::UnknownIncarnation(record.incarnation))?.tag;
+            let incarnation = Incarnation {
+                counter: record.incarnation,
+                tag,
+            };
+            targets.push(self.target(attached, key, record, incarnation)?);
+        }
+        drop(view);
+        raft::failpoint::reach(&["cp_p8", "cp_d3", "cp_b2", "cp_g2"]).await;
+        let gone = delete_attempts(attached, targets, pass).await?;
+        let mut rows = Vec::with_capacity(batch.len());
+        for ((key, record), _) in batch.iter().zip(gone).filter(|(_, is_gone)| *is_gone) {
+            rows.push(row(key));
+            pass.advance(1, record.stored);
+        }
+        pass.set_remaining(waiting.saturating_sub(rows.len() as u64));
+        processed("success", rows.len());
+        processed("retry", batch.len() - rows.len());
+        if !rows.is_empty() {
+            self.confirm(attached.id, rows).await?;
+        }
+        Ok(next)
+    }
+
+    /// Confirms all of a batch but what cannot be.
+    async fn confirm(&self, backend: BackendId, rows: Vec<GarbageRow>) -> Result<(), JobError> {
+        let mut halves = Halves::of(rows);
+        while let Some(rows) = halves.next_part() {
+            let confirm = ConfirmDeleted {
+                backend,
+                rows: rows.clone(),
+            };
+            let outcome = self.metadata.execute(Command::ConfirmDeleted(confirm)).await?;
+            if outcome == Outcome::Done {
+                continue;
+            }
+            let is_stuck = met_broken_row(&outcome);
+            let error = JobError::Unexpected {
+                command: "ConfirmDeleted",
+                outcome,
+            };
+            if !is_stuck {
+                return Err(error);
+            }
+            error.report("collect");
+            halves.failed(rows);
+        }
+        for row in halves.into_failed() {
+            self.stuck.add_garbage(backend, row);
+        }
+        Ok(())
+    }
+
+    fn target(
+        &self,
+        attached: &AttachedBackend,
+        key: &GarbageKey,
+        record: &GarbageRecord,
+        incarnation: Incarnation,
+    ) -> Result<Target, JobError> {
+        let physical = PhysicalKey {
+            cluster: self.cluster,
+            incarnation,
+            epoch: key.epoch,
+            blob: key.blob,
+            attempt: key.attempt,
+        };
+        let key: BackendKey = attached.key(&physical)?;
+        let kind = match &record.provider_version {
+            Some(version) => TargetKind::Version(ProviderVersion::new(version.as_str())),
+            None => TargetKind::Current,
+        };
+        Ok(Target { key, kind })
+    }
+
+    /// Forgets results of uploads that were kept long enough; ends early when the node stops.
+    pub(super) async fn expire_due(&self, stopped: &watch::Receiver<bool>) {
+        while !*stopped.borrow() {
+            match self.expire_completions().await {
+                Ok(Step::Done) => {}
+                Ok(Step::Idle) => return,
+                Err(error) => return error.report("expire"),
+            }
+        }
+    }
+
+    async fn expire_completions(&self) -> Result<Step, JobError> {
+        if !queries::has_due_completion(&self.metadata.local(), now())? {
+            return Ok(Step::Idle);
+        }
+        let expire = ExpireCompletions { limit: EXPIRE_STEP };
+        match self.metadata.execute(Command::ExpireCompletions(expire)).await? {
+            // By the replicated time, which may be behind this node's, nothing more is due.
+            Outcome::Released(released) if released.finished => Ok(Step::Idle),
+            Outcome::Released(_) => Ok(Step::Done),
+            outcome => Err(JobError::Unexpected {
+                command: "ExpireCompletions",
+                outcome,
+            }),
+        }
+    }
+}
+
+fn show_held(pass: &Pass, held: Held, stuck: usize) {
+    let reasons = [
+        (held.by_age, "younger than garbage.min_age"),
+        (
+            held.by_reads,
+            "a running read may need them, or a node with an open session is not reporting",
+        ),
+        (
+            held.by_backup,
+            "needed by the newest backup, until the next backup or until garbage.backup_hold expires",
+        ),
+        (stuck, "their rows violate an invariant: see `admin incidents`"),
+    ];
+    for (count, reason) in reasons.into_iter().filter(|(count, _)| *count > 0) {
+        pass.hold(reason, count as u64);
+    }
+}
+
+fn processed(status: &'static str, count: usize) {
+    if count > 0 {
+        metrics::counter!(names::CLEANUP_QUEUE_PROCESSED, "status" => status).increment(count as u64);
+    }
+}
+
+pub(super) fn row(key: &GarbageKey) -> GarbageRow {
+    GarbageRow {
+        died: key.died,
+        blob: key.blob,
+        epoch: key.epoch,
+        attempt: key.attempt,
+    }
+}

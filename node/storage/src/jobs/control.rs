@@ -1,0 +1,164 @@
+//! Job control state that survives leader changes: pauses, run requests and cursors.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_machine::queries;
+use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::records::{BackendRecord, JobRecord};
+use raft_types::{BackendId, Command, Feature, Outcome, Rejection};
+
+use super::{JobError, Pass, Shared};
+use crate::replicas::AttachedBackend;
+
+/// A job that operators see and steer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum JobId {
+    /// Deletes the attempts in `garbage`.
+    Collect,
+    /// Reclaims the rows of unreferenced contents.
+    Release,
+    /// Deletes what no row refers to in sealed epochs.
+    Sweep,
+    /// Makes copies that are missing or suspect.
+    Repair,
+    /// Makes the copies of all blobs match the settings, and moves them off draining backends.
+    Replicate,
+    /// Removes backends that are drained or abandoned.
+    Drain,
+}
+
+impl JobId {
+    pub const ALL: [Self; 6] = [
+        Self::Collect,
+        Self::Release,
+        Self::Sweep,
+        Self::Repair,
+        Self::Replicate,
+        Self::Drain,
+    ];
+
+    /// For operators and metrics, and the key of its row.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Collect => "collect",
+            Self::Release => "release",
+            Self::Sweep => "sweep",
+            Self::Repair => "repair",
+            Self::Replicate => "replicate",
+            Self::Drain => "drain",
+        }
+    }
+
+    /// The command that changes its row.
+    pub fn control(self, change: JobChange) -> Command {
+        Command::ControlJob(ControlJob {
+            job: self.name().to_owned(),
+            change,
+        })
+    }
+}
+
+impl Shared {
+    /// Whether this node leads, the job is not paused, and no rebuild waits to be accepted. Asked before every batch.
+    pub(super) fn may_run(&self, job: JobId) -> bool {
+        if !self.metadata.leads() {
+            return false;
+        }
+        match queries::rebuild_pending(&self.metadata.local()) {
+            Ok(false) => {}
+            Ok(true) => return false,
+            Err(fault) => {
+                JobError::from(fault).report(job.name());
+                return false;
+            }
+        }
+        let record = self.job_record(job).inspect_err(|error| error.report(job.name()));
+        record.is_ok_and(|record| !record.paused)
+    }
+
+    pub(super) fn job_record(&self, job: JobId) -> Result<JobRecord, JobError> {
+        Ok(queries::job(&self.metadata.local(), job.name())?)
+    }
+
+    /// Whether an operator has asked the job to run since this was called last.
+    pub(super) fn take_run_request(&self, job: JobId) -> bool {
+        // A row that cannot be read is reported by `may_run`.
+        self.job_record(job)
+            .is_ok_and(|record| self.itself.board.follow_runs(job, record.runs_requested))
+    }
+
+    /// Moves a job's cursor; `false` where another leader has. Keeps nothing while the feature level has no cursors.
+    pub(super) async fn save_cursor(&self, job: JobId, from: Bytes, to: Bytes) -> Result<bool, JobError> {
+        if !queries::has_feature(&self.metadata.local(), Feature::JobControl)? {
+            return Ok(true);
+        }
+        self.compare_and_set(job.control(JobChange::MoveCursor(MoveCursor { from, to })))
+            .await
+    }
+
+    /// Pauses a job until an operator resumes it.
+    pub(super) async fn pause(&self, job: JobId, reason: &str) -> Result<(), JobError> {
+        if !queries::has_feature(&self.metadata.local(), Feature::JobControl)? {
+            return Err(JobError::LevelTooLow(Feature::JobControl));
+        }
+        self.compare_and_set(job.control(JobChange::Pause(reason.to_owned())))
+            .await
+            .map(drop)
+    }
+
+    /// Executes a command. Returns `false` if its rows have changed since they were read.
+    pub(super) async fn compare_and_set(&self, command: Command) -> Result<bool, JobError> {
+        let name = command.name();
+        match self.metadata.execute(command).await? {
+            Outcome::Done => Ok(true),
+            Outcome::Rejected(Rejection::Changed) => Ok(false),
+            outcome => Err(JobError::Unexpected {
+                command: name,
+                outcome,
+            }),
+        }
+    }
+
+    pub(super) fn begin_pass(&self, job: JobId, backend: Option<BackendId>) -> Pass {
+        self.itself.board.begin(job, backend)
+    }
+
+    /// Whether a job may rely on this node's clock. If not, the job status shows the reason.
+    pub(super) fn may_go_by_clock(&self, job: JobId, backend: Option<BackendId>) -> bool {
+        let tells_time = self.metadata.tells_time();
+        if !tells_time {
+            self.begin_pass(job, backend)
+                .hold("the leader's clock disagrees with the other clocks", 0);
+        }
+        tells_time
+    }
+
+    /// The backend, if a job may send it requests. Where not, that is shown.
+    pub(super) fn usable_for(&self, job: JobId, backend: BackendId) -> Option<Arc<AttachedBackend>> {
+        let attached = self
+            .backends
+            .get(backend)
+            .filter(|_| self.backends.is_usable(backend));
+        if attached.is_none() {
+            self.begin_pass(job, Some(backend))
+                .hold("the leader cannot use the backend", 0);
+        }
+        attached
+    }
+
+    /// The backends whose rows are `wanted`; none where they cannot be read, which is reported.
+    pub(super) fn backends_where(
+        &self,
+        job: JobId,
+        wanted: impl Fn(&BackendRecord) -> bool,
+    ) -> Vec<BackendId> {
+        let rows = queries::backends(&self.metadata.local()).unwrap_or_else(|fault| {
+            JobError::from(fault).report(job.name());
+            Vec::new()
+        });
+        rows.into_iter()
+            .filter_map(|(id, row)| wanted(&row).then_some(id))
+            .collect()
+    }
+}

@@ -1,0 +1,282 @@
+//! Background jobs: garbage collection, reclamation, sweeps, repair, epoch and session upkeep, and node reports.
+//!
+//! Each job implements `runner::Job` and is registered in [`Jobs::start`]; `node-planner` decides what is due. A job may delete data only if a
+//! row or a fenced epoch permits it.
+//!
+//! Each job is a reconciler: it reads a view, performs due work in bounded steps, records the result with a command,
+//! and retries on its next pass. A crash between two steps only causes repeated work. A failure on one backend,
+//! epoch or row does not block the others.
+
+mod abandon;
+mod activate;
+mod ages;
+mod collect;
+mod control;
+mod deletion;
+mod discard;
+mod drain;
+mod fence_silent;
+mod keep_epochs;
+mod keep_keyring;
+mod keep_session;
+mod local_status;
+mod per_backend;
+mod prove_keys;
+mod repair;
+mod report;
+mod runner;
+mod skip_unreachable;
+mod status_registry;
+#[cfg(any(test, feature = "testing"))]
+mod steps;
+mod stuck;
+mod suspect;
+mod sweep;
+mod sweep_range;
+#[cfg(test)]
+mod tests;
+mod watch_backends;
+
+pub use control::JobId;
+pub use local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
+pub(crate) use status_registry::JobStatusRegistry;
+#[cfg(any(test, feature = "testing"))]
+pub use steps::Steps;
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use raft_types::{ClusterId, Incarnation, MillisUtc};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use ages::EntryAges;
+use node_common::Failure;
+use status_registry::Pass;
+use stuck::Stuck;
+
+use crate::keys::{BucketKeys, KeysError};
+use crate::metadata::Metadata;
+use crate::replicas::{Backends, Discarded, Epochs, Suspicion};
+
+/// Shutdown timeout for a job's current step. A job that hangs, or waits for a majority that is also stopping, is
+/// aborted; its work is repeated after the next start.
+const STOP_LIMIT: Duration = Duration::from_secs(2);
+
+/// Bounds of jobs in time, from the settings; tests shrink them.
+#[derive(Debug, Clone, Copy)]
+pub struct JobTimes {
+    /// How often a job looks for something due when nothing woke it.
+    pub tick: Duration,
+    /// The same for the jobs that mend copies, which must not become slow with the collection of garbage.
+    pub repair_tick: Duration,
+    /// How long the dead are kept at least.
+    pub min_age: Duration,
+    /// After how long they are deleted although a read still runs.
+    pub max_age: Duration,
+    /// How long what died after a backup is kept for it.
+    pub backup_hold: Duration,
+    /// From the first sweep of an epoch to the second.
+    pub second_sweep_after: Duration,
+    /// Silence after which the session of another node is sealed.
+    pub silent_after: Duration,
+}
+
+impl Default for JobTimes {
+    fn default() -> Self {
+        Self {
+            tick: Duration::from_secs(1),
+            repair_tick: Duration::from_secs(1),
+            min_age: Duration::from_secs(5 * 60),
+            max_age: Duration::from_secs(24 * 60 * 60),
+            backup_hold: Duration::from_secs(48 * 60 * 60),
+            second_sweep_after: Duration::from_secs(24 * 60 * 60),
+            silent_after: Duration::from_secs(60 * 60),
+        }
+    }
+}
+
+/// What the jobs work with.
+#[derive(Debug)]
+pub struct JobParts {
+    pub metadata: Metadata,
+    pub backends: Arc<Backends>,
+    pub epochs: Arc<Epochs>,
+    pub keys: Arc<BucketKeys>,
+    pub itself: Arc<LocalNodeStatus>,
+    pub cluster: ClusterId,
+    pub incarnation: Incarnation,
+    pub discards: mpsc::Receiver<Discarded>,
+    pub suspicions: mpsc::Receiver<Suspicion>,
+    pub times: JobTimes,
+}
+
+/// The running jobs. Dropping it ends them.
+#[derive(Debug)]
+pub struct Jobs {
+    tasks: JoinSet<()>,
+    stop: watch::Sender<bool>,
+    session_lost: watch::Receiver<Option<Failure>>,
+}
+
+/// Why a step of a job did not succeed. It is tried again at the job's next turn.
+#[derive(Debug, thiserror::Error)]
+enum JobError {
+    /// The state could not be read.
+    #[error(transparent)]
+    Fault(#[from] raft_machine::Fault),
+    /// A command did not get through.
+    #[error(transparent)]
+    Execute(#[from] raft::ExecuteError),
+    /// An epoch did not move on.
+    #[error(transparent)]
+    Epoch(#[from] crate::replicas::AdvanceError),
+    /// No attempt could be begun.
+    #[error(transparent)]
+    Begin(#[from] crate::replicas::BeginError),
+    /// A backend was taken away after the plan was made.
+    #[error("backend {0} is not attached on this node")]
+    NotAttached(raft_types::BackendId),
+    /// The thread that read the state panicked, or the process is going down.
+    #[error("failed to read the metadata")]
+    Reader(#[from] tokio::task::JoinError),
+    /// The keyring was not written.
+    #[error(transparent)]
+    Keys(#[from] KeysError),
+    /// The backend failed.
+    #[error(transparent)]
+    Backend(#[from] node_backend::Error),
+    /// A name that no backend can hold: a defect of this node.
+    #[error(transparent)]
+    Key(#[from] node_backend::KeyError),
+    /// A row names a life of the cluster that has no row.
+    #[error("unknown incarnation {0}")]
+    UnknownIncarnation(raft_types::IncarnationCounter),
+    /// Nodes of an earlier release could not read the command.
+    #[error("the cluster is not at feature level {} yet", .0.since())]
+    LevelTooLow(raft_types::Feature),
+    /// An answer that the command should not have.
+    #[error("unexpected outcome of {command}: {outcome:?}")]
+    Unexpected {
+        /// The command.
+        command: &'static str,
+        /// The answer.
+        outcome: raft_types::Outcome,
+    },
+}
+
+impl JobError {
+    fn report(&self, job: &'static str) {
+        metrics::counter!("s3o_job_failures_total", "job" => job).increment(1);
+        tracing::warn!(
+            job,
+            error = self as &dyn std::error::Error,
+            "job failed; will retry"
+        );
+    }
+}
+
+/// What every executor shares.
+#[derive(Debug, Clone)]
+struct Shared {
+    metadata: Metadata,
+    backends: Arc<Backends>,
+    epochs: Arc<Epochs>,
+    keys: Arc<BucketKeys>,
+    itself: Arc<LocalNodeStatus>,
+    cluster: ClusterId,
+    incarnation: Incarnation,
+    times: JobTimes,
+    ages: Arc<EntryAges>,
+    stuck: Arc<Stuck>,
+}
+
+impl Shared {
+    /// Splits the parts into what all jobs share and the queues that belong to one job each.
+    fn new(parts: JobParts) -> (Self, mpsc::Receiver<Discarded>, mpsc::Receiver<Suspicion>) {
+        let shared = Self {
+            metadata: parts.metadata,
+            backends: parts.backends,
+            epochs: parts.epochs,
+            keys: parts.keys,
+            itself: parts.itself,
+            cluster: parts.cluster,
+            incarnation: parts.incarnation,
+            times: parts.times,
+            ages: Arc::default(),
+            stuck: Arc::default(),
+        };
+        (shared, parts.discards, parts.suspicions)
+    }
+}
+
+impl Jobs {
+    pub fn start(parts: JobParts) -> Self {
+        let (shared, discards, suspicions) = Shared::new(parts);
+        let (lost, session_lost) = watch::channel(None);
+        let (stop, stopped) = watch::channel(false);
+        let (mut tasks, claims) = (JoinSet::new(), repair::Claims::default());
+        macro_rules! register {
+            ($($job:expr,)+) => { $(tasks.spawn(runner::run($job, shared.clone(), stopped.clone()));)+ };
+        }
+        register! {
+            activate::ActivateBackends,
+            collect::Collect,
+            collect::Reclaim,
+            discard::Discard { queue: discards, batch: Vec::new() },
+            drain::Drain,
+            fence_silent::FenceSilent::default(),
+            keep_epochs::KeepEpochs,
+            keep_keyring::KeepKeyring,
+            keep_session::KeepSession(lost),
+            prove_keys::ProveKeys::default(),
+            repair::Repair::new(&shared, &claims, &stopped),
+            repair::Walk::new(&shared, &claims, &stopped),
+            report::SendReports::default(),
+            skip_unreachable::SkipUnreachable::default(),
+            suspect::MarkSuspects { queue: suspicions, next: None },
+            sweep::Sweep::new(&shared),
+            watch_backends::FollowHints::default(),
+            watch_backends::ProbeBackends::default(),
+        }
+        Self {
+            tasks,
+            stop,
+            session_lost,
+        }
+    }
+
+    /// Says why, once this node's session was sealed and it cannot go on with another.
+    pub fn session_lost(&self) -> watch::Receiver<Option<Failure>> {
+        self.session_lost.clone()
+    }
+
+    /// Lets each job finish its present step, then ends.
+    pub async fn stop(mut self) {
+        // Nobody listens any more where all jobs have ended by themselves.
+        let _ = self.stop.send(true);
+        let ended = async {
+            while let Some(ended) = self.tasks.join_next().await {
+                if let Err(error) = ended {
+                    tracing::error!(%error, "job panicked");
+                }
+            }
+        };
+        if tokio::time::timeout(STOP_LIMIT, ended).await.is_err() {
+            tracing::warn!("a job did not finish its current step before the shutdown timeout; aborting it");
+        }
+    }
+}
+
+/// Wall clock of this node.
+fn now() -> MillisUtc {
+    MillisUtc(
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .map_or(0, |since| since.as_millis() as u64),
+    )
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

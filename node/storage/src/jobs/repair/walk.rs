@@ -1,0 +1,187 @@
+//! The `replicate` job: scans all blobs for work that the work index does not list, caused by a changed replication
+//! factor or failure domain, a backend outage or recovery, or a drain.
+//!
+//! The scan wraps around and plans each page under the current policy. A change during a pass therefore needs one
+//! more pass but no restart, and a flapping backend cannot keep the scan from reaching the end of the table.
+//!
+//! Non-urgent work may take days under load (ADR 39). Under-replicated blobs do not queue behind it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use node_common::names;
+use node_planner::repair::{Lane, Policy};
+use raft_types::BlobId;
+use tokio::sync::watch;
+
+use super::claims::Claims;
+use super::forecast::Forecast;
+use super::safety_stop;
+use super::scan::{Scan, show_held};
+use super::worker_pool::WorkerPool;
+use crate::jobs::runner::{Job, Scope, Turn};
+use crate::jobs::{JobError, JobId, Pass, Shared};
+
+/// Ticks between two savings of the cursor. A pass that is shorter writes nothing into the log.
+const SAVE_EVERY: u32 = 30;
+
+/// Ticks between two passes at most during a drain: uploads that began before it still add copies.
+const DRAIN_PAUSE: u32 = 4;
+
+/// After a pass that found no work, the scan's minimum pause is multiplied by this, so it uses a hundredth of one
+/// CPU.
+const IDLE_REST: u32 = 11;
+
+/// Walks at once when the policy changes, and then at pauses that double while it finds nothing to do.
+#[derive(Debug)]
+pub(in crate::jobs) struct Walk {
+    shared: Shared,
+    crew: WorkerPool,
+    pause: Duration,
+    due: Instant,
+    /// The policy under which all blobs at risk were last taken in hand, and when those that failed get another turn.
+    rescued: Option<(Policy, Instant)>,
+}
+
+impl Job for Walk {
+    const SCOPE: Scope = Scope::Controlled(JobId::Replicate);
+
+    async fn wait(&mut self, shared: &Shared) {
+        tokio::time::sleep(shared.times.repair_tick).await;
+    }
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        if let Err(error) = self.turn(turn.requested).await {
+            self.shared.begin_pass(JobId::Replicate, None).fail(&error);
+        }
+        Ok(())
+    }
+
+    /// A turn resets the worker pool and the gauge when it may not run.
+    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        self.step(turn).await
+    }
+
+    async fn finish(mut self) {
+        self.crew.finish().await;
+    }
+}
+
+impl Walk {
+    pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+        Self {
+            shared: shared.clone(),
+            crew: WorkerPool::new(JobId::Replicate, shared, claims, stopped),
+            pause: Duration::ZERO,
+            due: Instant::now(),
+            rescued: None,
+        }
+    }
+
+    /// Makes a pass if one is due.
+    pub(in crate::jobs) async fn turn(&mut self, requested: bool) -> Result<(), JobError> {
+        if !self.crew.context.may_run() {
+            self.crew.stand_by();
+            metrics::gauge!(names::BLOBS_HELD, "job" => JobId::Replicate.name()).set(0.0);
+            if self.shared.may_run(JobId::Replicate) && safety_stop::has_paused(&self.shared)? {
+                self.shared
+                    .begin_pass(JobId::Replicate, None)
+                    .hold(safety_stop::ADVICE, 0);
+            }
+            return Ok(());
+        }
+        if self.crew.take_news(requested)? {
+            (self.pause, self.due, self.rescued) = (Duration::ZERO, Instant::now(), None);
+        }
+        if self.due <= Instant::now() {
+            let rest = self.pass().await?;
+            self.due = Instant::now() + rest.max(self.crew.end_pass());
+        }
+        Ok(())
+    }
+
+    /// Walks from the replicated cursor to the end of the table. Returns how long to rest.
+    async fn pass(&mut self) -> Result<Duration, JobError> {
+        let pass = Arc::new(self.shared.begin_pass(JobId::Replicate, None));
+        let cursor = self.shared.job_record(JobId::Replicate)?.cursor;
+        let resumed = cursor.as_ref().try_into().ok().map(BlobId);
+        let mut scan = Scan::new(&self.crew.context, Lane::Walk, resumed);
+        let (mut due, mut held) = (0, 0);
+        let mut forecast = Forecast::new(resumed);
+        let mut saved = Instant::now();
+        while let Some(mut page) = scan.next().await? {
+            if !self.crew.context.may_run() {
+                self.crew.stand_by();
+                return Ok(Duration::ZERO);
+            }
+            let found = page.due.len() as u64 + page.held.values().sum::<u64>();
+            pass.set_remaining(forecast.after_page(found, page.next).saturating_add(held + found));
+            if page.due.len() > page.at_risk.len() {
+                self.rescue(&pass).await?;
+            }
+            self.crew.dispatch(Lane::Walk, &mut page, &pass).await;
+            due += page.due.len();
+            held += show_held(&page, &pass);
+            if page.next.is_none() || saved.elapsed() >= self.shared.times.repair_tick * SAVE_EVERY {
+                self.save(page.next).await?;
+                saved = Instant::now();
+            }
+        }
+        if resumed.is_some() {
+            // Nothing is known of what lies before the cursor.
+            return Ok(Duration::ZERO);
+        }
+        metrics::gauge!(names::BLOBS_HELD, "job" => JobId::Replicate.name()).set(held as f64);
+        self.pause = if due > 0 {
+            Duration::ZERO
+        } else {
+            self.longer_pause()
+        };
+        let is_idle = due == 0 && held == 0 && !self.crew.sees_drain();
+        Ok(self.pause.max(scan.rest() * if is_idle { IDLE_REST } else { 1 }))
+    }
+
+    /// Begins the visits of all blobs at risk, wherever the cursor stands: under each new policy, and at intervals.
+    async fn rescue(&mut self, pass: &Arc<Pass>) -> Result<(), JobError> {
+        let policy = self.crew.context.policy(&self.shared.metadata.local())?;
+        if let Some((earlier, again)) = &self.rescued
+            && !policy.differs_from(earlier)
+            && Instant::now() < *again
+        {
+            return Ok(());
+        }
+        let mut scan = Scan::new(&self.crew.context, Lane::Walk, None);
+        while let Some(mut page) = scan.next().await? {
+            if !self.crew.context.may_run() {
+                return Ok(());
+            }
+            page.due = std::mem::take(&mut page.at_risk);
+            self.crew.dispatch(Lane::Walk, &mut page, pass).await;
+        }
+        let rest = scan.rest().max(self.crew.context.settings().worker_interval);
+        self.rescued = Some((policy, Instant::now() + rest));
+        Ok(())
+    }
+
+    fn longer_pause(&self) -> Duration {
+        let tick = self.shared.times.repair_tick;
+        let longest = if self.crew.sees_drain() {
+            tick * DRAIN_PAUSE
+        } else {
+            self.crew.context.settings().worker_interval
+        };
+        (self.pause * 2).max(tick).min(longest)
+    }
+
+    async fn save(&self, after: Option<BlobId>) -> Result<(), JobError> {
+        let from = self.shared.job_record(JobId::Replicate)?.cursor;
+        let to = after.map_or_else(Bytes::new, |blob| Bytes::copy_from_slice(&blob.0));
+        if from != to {
+            // If another leader has moved the cursor meanwhile, its position is equally valid because the scan wraps
+            // around.
+            self.shared.save_cursor(JobId::Replicate, from, to).await?;
+        }
+        Ok(())
+    }
+}

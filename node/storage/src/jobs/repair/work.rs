@@ -1,0 +1,176 @@
+//! The `repair` job: processes blobs that the work index lists as suspect or under-replicated.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use node_common::names;
+use node_planner::repair::{Lane, Page};
+use raft_machine::Effect;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::{broadcast, watch};
+
+use super::claims::Claims;
+use super::safety_stop::SafetyStop;
+use super::scan::{Scan, show_held};
+use super::worker_pool::WorkerPool;
+use crate::jobs::runner::{Job, Scope, Turn};
+use crate::jobs::{JobError, JobId, Pass, Shared};
+
+/// From one pass to the next at least: while a backend is down every upload announces work.
+const SHORTEST_REST: Duration = Duration::from_millis(20);
+
+/// The lanes of the work index, and the gauges of their rows.
+const GAUGES: [(Lane, &str); 2] = [
+    (Lane::Suspect, names::BLOBS_SUSPECT),
+    (Lane::Missing, names::BLOBS_SHORT),
+];
+
+/// Goes through all work rows in every pass. One that cannot be helped costs a look at its blob and no request.
+#[derive(Debug)]
+pub(in crate::jobs) struct Repair {
+    shared: Shared,
+    crew: WorkerPool,
+    alarm: SafetyStop,
+    /// When the rest after the last pass ends.
+    due: Instant,
+    /// When the suspects may be read again within a pass.
+    suspects_due: Instant,
+    /// Announcements of new work since the last turn began; `None` before the first turn.
+    effects: Option<broadcast::Receiver<Effect>>,
+}
+
+impl Job for Repair {
+    const SCOPE: Scope = Scope::Controlled(JobId::Repair);
+
+    async fn wait(&mut self, shared: &Shared) {
+        let Some(effects) = self.effects.take() else {
+            return;
+        };
+        tokio::select! {
+            () = tokio::time::sleep(shared.times.repair_tick) => {}
+            () = work_announced(effects, self.due), if self.crew.context.may_run() => {}
+        }
+    }
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        self.effects = Some(self.shared.metadata.handle().effects());
+        if let Err(error) = self.turn(turn.requested).await {
+            self.shared.begin_pass(JobId::Repair, None).fail(&error);
+            self.due = Instant::now() + self.shared.times.repair_tick;
+        }
+        Ok(())
+    }
+
+    /// A turn keeps the gauges current even when it may not repair.
+    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        self.step(turn).await
+    }
+
+    async fn finish(mut self) {
+        self.crew.finish().await;
+    }
+}
+
+impl Repair {
+    pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+        Self {
+            shared: shared.clone(),
+            crew: WorkerPool::new(JobId::Repair, shared, claims, stopped),
+            alarm: SafetyStop::default(),
+            due: Instant::now(),
+            suspects_due: Instant::now(),
+            effects: None,
+        }
+    }
+
+    /// Makes a pass if one is due.
+    pub(in crate::jobs) async fn turn(&mut self, requested: bool) -> Result<(), JobError> {
+        self.alarm.show(&self.shared)?;
+        if !self.crew.context.may_run() {
+            self.crew.stand_by();
+            return self.count().await;
+        }
+        if self.crew.take_news(requested)? || self.due <= Instant::now() {
+            let rest = self.pass().await?;
+            self.due = Instant::now() + rest.max(self.crew.end_pass()).max(SHORTEST_REST);
+        }
+        Ok(())
+    }
+
+    /// Returns how long to rest.
+    async fn pass(&mut self) -> Result<Duration, JobError> {
+        let pass = Arc::new(self.shared.begin_pass(JobId::Repair, None));
+        let mut held = 0;
+        let suspects = self
+            .mend_suspects(&pass, |page| held += show_held(page, &pass))
+            .await?;
+        let mut missing = Scan::new(&self.crew.context, Lane::Missing, None);
+        while let Some(mut page) = missing.next().await? {
+            if !self.may_mend() {
+                return Ok(Duration::ZERO);
+            }
+            self.crew.dispatch(Lane::Missing, &mut page, &pass).await;
+            held += show_held(&page, &pass);
+            // After an outage this pass may take hours. What the suspects hold back was shown at its beginning.
+            if self.suspects_due <= Instant::now() {
+                self.mend_suspects(&pass, |_| {}).await?;
+            }
+        }
+        pass.set_remaining(suspects.rows + missing.rows);
+        metrics::gauge!(names::BLOBS_SUSPECT).set(suspects.rows as f64);
+        metrics::gauge!(names::BLOBS_SHORT).set(missing.rows as f64);
+        metrics::gauge!(names::BLOBS_HELD, "job" => JobId::Repair.name()).set(held as f64);
+        Ok(suspects.rest() + missing.rest())
+    }
+
+    async fn mend_suspects(
+        &mut self,
+        pass: &Arc<Pass>,
+        mut dispatched: impl FnMut(&Page),
+    ) -> Result<Scan, JobError> {
+        let mut scan = Scan::new(&self.crew.context, Lane::Suspect, None);
+        while let Some(mut page) = scan.next().await? {
+            self.alarm.observe(&self.shared, &page.work, pass).await?;
+            if !self.may_mend() {
+                break;
+            }
+            self.crew.dispatch(Lane::Suspect, &mut page, pass).await;
+            dispatched(&page);
+        }
+        self.suspects_due = Instant::now() + scan.rest().max(self.shared.times.repair_tick);
+        Ok(scan)
+    }
+
+    fn may_mend(&self) -> bool {
+        !self.alarm.is_raised() && self.crew.context.may_run()
+    }
+
+    /// Keeps the gauges true while the job does not run: a leader counts the rows, other nodes say nothing.
+    async fn count(&mut self) -> Result<(), JobError> {
+        if self.due > Instant::now() {
+            return Ok(());
+        }
+        let mut rest = Duration::ZERO;
+        for (lane, gauge) in GAUGES {
+            let mut scan = Scan::new(&self.crew.context, lane, None);
+            while self.shared.metadata.leads() && scan.next().await?.is_some() {}
+            metrics::gauge!(gauge).set(scan.rows as f64);
+            rest += scan.rest();
+        }
+        metrics::gauge!(names::BLOBS_HELD, "job" => JobId::Repair.name()).set(0.0);
+        self.due = Instant::now() + rest;
+        Ok(())
+    }
+}
+
+/// Completes when apply has announced work, and not before `due`. A hint: the next tick finds the rows as well.
+async fn work_announced(mut effects: broadcast::Receiver<Effect>, due: Instant) {
+    tokio::time::sleep_until(due.into()).await;
+    loop {
+        match effects.recv().await {
+            Ok(Effect::Work | Effect::SessionSealed(_)) | Err(RecvError::Lagged(_)) => return,
+            Ok(_) => {}
+            Err(RecvError::Closed) => return std::future::pending().await,
+        }
+    }
+}

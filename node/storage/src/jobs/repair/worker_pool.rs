@@ -1,0 +1,256 @@
+//! Worker pool for repair tasks: concurrency limit, backoff per blob and backend.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use node_common::ReplicationSettings;
+use node_planner::Availability;
+use node_planner::repair::{Findings, Lane, Obstacle, Page, Policy};
+use parking_lot::Mutex;
+use raft::View;
+use raft_machine::Fault;
+use raft_types::{BackendId, BlobId};
+use tokio::sync::{Mutex as AsyncMutex, Semaphore, watch};
+use tokio::task::{JoinError, JoinSet};
+
+use super::backoff::Backoff;
+use super::claims::Claims;
+use super::pace::{Pace, UrgentWork};
+use super::safety_stop;
+use super::task::RepairTask;
+use crate::jobs::{JobId, Pass, Shared};
+
+/// Repair tasks per permitted transfer. The extra tasks wait for their commands, which share log syncs.
+const VISITS_PER_TRANSFER: usize = 4;
+
+/// Maximum backoff for a blob, in ticks: an hour by default. Each failed try may read a gigabyte.
+const BLOB_REST: u32 = 3_600;
+
+/// Maximum backoff for a backend that rejects replicas, in ticks: a minute by default. All blobs may be waiting for
+/// it.
+const TARGET_REST: u32 = 60;
+
+/// Consecutive failures tolerated before a backend is backed off, since providers fail occasionally.
+const TARGET_FAILURES: u32 = 2;
+
+/// What a job shares with its visits.
+#[derive(Debug)]
+pub(super) struct Context {
+    pub(super) shared: Shared,
+    pub(super) pace: AsyncMutex<Pace>,
+    pub(super) haste: UrgentWork,
+    /// Backends that refuse copies. Their breakers stay closed where they answer that they are full or forbid it.
+    pub(super) targets: Mutex<Backoff<BackendId>>,
+    blobs: Mutex<Backoff<(Lane, BlobId)>>,
+    job: JobId,
+    stopped: watch::Receiver<bool>,
+}
+
+impl Context {
+    pub(super) fn may_run(&self) -> bool {
+        // The alarm holds the walk too: that removes copies, and its reads make further suspects. A row that cannot
+        // be read is reported by the turn of `repair`.
+        !self.is_stopping()
+            && self.shared.may_run(self.job)
+            && matches!(safety_stop::has_paused(&self.shared), Ok(false))
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        *self.stopped.borrow()
+    }
+
+    pub(super) fn settings(&self) -> ReplicationSettings {
+        self.shared.backends.policy().replication
+    }
+
+    pub(super) fn policy(&self, view: &View) -> Result<Policy, Fault> {
+        let settings = self.shared.backends.policy();
+        let mut backends = self.shared.backends.candidates(view)?;
+        let (now, mut refusing) = (Instant::now(), Vec::new());
+        for candidate in &mut backends {
+            let backend = candidate.backend;
+            // Candidates tell the outlook for writes. A full backend still serves as a source.
+            let takes_no_writes = candidate.availability == Availability::Down;
+            if takes_no_writes && self.shared.backends.is_usable(backend) {
+                candidate.availability = Availability::Doubted;
+            }
+            if takes_no_writes || self.targets.lock().obstacle(backend, now).is_some() {
+                refusing.push(backend);
+            }
+        }
+        let ids = || backends.iter().map(|candidate| candidate.backend);
+        let is_away = |backend: &BackendId| {
+            let away_for = self.shared.backends.health(*backend).away_for;
+            away_for.is_some_and(|time| time >= settings.replication.unhealthy_threshold)
+        };
+        Ok(Policy {
+            factor: settings.replication.factor.max(1) as usize,
+            strategy: settings.routing,
+            away: ids().filter(is_away).collect(),
+            refusing,
+            read_only: ids()
+                .filter(|backend| self.shared.backends.is_read_only(*backend))
+                .collect(),
+            backends,
+        })
+    }
+}
+
+/// Owns a job's repair tasks. They outlive the pass that started them, so a slow one does not block the others.
+#[derive(Debug)]
+pub(super) struct WorkerPool {
+    pub(super) context: Arc<Context>,
+    claims: Claims,
+    visits: JoinSet<()>,
+    transfers: Arc<Semaphore>,
+    concurrency: usize,
+    /// The policy at the last look.
+    policy: Option<Policy>,
+}
+
+impl WorkerPool {
+    pub(super) fn new(job: JobId, shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+        let tick = shared.times.repair_tick;
+        let haste = UrgentWork::default();
+        let context = Context {
+            shared: shared.clone(),
+            pace: AsyncMutex::new(Pace::new(shared.metadata.reads(), &haste)),
+            haste,
+            targets: Mutex::new(Backoff::new(tick, tick * TARGET_REST, TARGET_FAILURES)),
+            blobs: Mutex::new(Backoff::new(tick, tick * BLOB_REST, 0)),
+            job,
+            stopped: stopped.clone(),
+        };
+        Self {
+            context: Arc::new(context),
+            claims: claims.clone(),
+            visits: JoinSet::new(),
+            transfers: Arc::new(Semaphore::new(0)),
+            concurrency: 0,
+            policy: None,
+        }
+    }
+
+    /// Whether the policy has changed since the last call, or an operator has `requested` a run. Either resets all
+    /// backoffs.
+    pub(super) fn take_news(&mut self, requested: bool) -> Result<bool, Fault> {
+        let Context {
+            shared,
+            pace,
+            blobs,
+            targets,
+            ..
+        } = &*self.context;
+        // A task that holds the lock has just observed the load.
+        if let Ok(mut pace) = pace.try_lock() {
+            pace.observe();
+        }
+        let policy = self.context.policy(&shared.metadata.local())?;
+        let has_changed = self
+            .policy
+            .as_ref()
+            .is_none_or(|earlier| policy.differs_from(earlier));
+        self.policy = Some(policy);
+        if !requested && !has_changed {
+            return Ok(false);
+        }
+        blobs.lock().clear();
+        targets.lock().clear();
+        Ok(true)
+    }
+
+    /// Marks the job as not running. When it resumes, the policy counts as changed.
+    pub(super) fn stand_by(&mut self) {
+        self.policy = None;
+    }
+
+    pub(super) fn sees_drain(&self) -> bool {
+        self.policy.as_ref().is_some_and(Policy::has_drain)
+    }
+
+    /// Starts a repair task for each due blob of the page, waiting for a free slot. Blobs in backoff are counted as
+    /// held.
+    pub(super) async fn dispatch(&mut self, lane: Lane, page: &mut Page, pass: &Arc<Pass>) {
+        let now = Instant::now();
+        page.due.retain(|blob| {
+            let obstacle = self.context.blobs.lock().obstacle((lane, *blob), now);
+            if let Some(obstacle) = obstacle {
+                *page.held.entry(obstacle).or_default() += 1;
+            }
+            obstacle.is_none()
+        });
+        self.follow_settings();
+        for blob in &page.due {
+            while self.visits.len() >= self.concurrency * VISITS_PER_TRANSFER
+                && let Some(ended) = self.visits.join_next().await
+            {
+                note_end(ended);
+            }
+            self.begin(lane, *blob, pass);
+        }
+    }
+
+    /// Ends a pass and returns the job's minimum pause. If more blobs fail than per-blob backoff can track, the
+    /// whole job backs off.
+    pub(super) fn end_pass(&self) -> Duration {
+        let mut blobs = self.context.blobs.lock();
+        blobs.prune(Instant::now());
+        if blobs.is_full() {
+            self.context.settings().worker_interval
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Waits for all visits.
+    pub(super) async fn finish(&mut self) {
+        while let Some(ended) = self.visits.join_next().await {
+            note_end(ended);
+        }
+    }
+
+    /// Visits that are under way end under the bound with which they began.
+    fn follow_settings(&mut self) {
+        let concurrency = self
+            .context
+            .settings()
+            .concurrency
+            .clamp(1, Semaphore::MAX_PERMITS);
+        if concurrency != self.concurrency {
+            self.concurrency = concurrency;
+            self.transfers = Arc::new(Semaphore::new(concurrency));
+        }
+    }
+
+    fn begin(&mut self, lane: Lane, blob: BlobId, pass: &Arc<Pass>) {
+        let Some(claim) = self.claims.claim(blob) else {
+            return;
+        };
+        let context = Arc::clone(&self.context);
+        let visit = RepairTask {
+            context: Arc::clone(&context),
+            pass: Arc::clone(pass),
+            transfers: Arc::clone(&self.transfers),
+            lane,
+            blob,
+            findings: Findings::default(),
+            permit: None,
+            haste: None,
+        };
+        self.visits.spawn(async move {
+            match Box::pin(visit.run()).await {
+                // A blob that waits for an upload costs no requests, and is due as soon as the upload's attempt is
+                // abandoned.
+                None | Some(Obstacle::Pending) => context.blobs.lock().succeed((lane, blob)),
+                Some(obstacle) => context.blobs.lock().fail((lane, blob), obstacle, Instant::now()),
+            }
+            drop(claim);
+        });
+    }
+}
+
+fn note_end(ended: Result<(), JoinError>) {
+    if let Err(error) = ended {
+        tracing::error!(%error, "repair task panicked");
+    }
+}

@@ -1,0 +1,22 @@
+//! Bucket key management on this node: unwraps keys for use, creates them on demand, and stores them in the metadata
+//! and in a keyring object on the backends.
+//!
+//! Ciphers belong in `node-crypto`. No code path may fall back to storing plaintext when a key is missing.
+
+mod contents;
+mod holders;
+mod incarnations;
+mod keep;
+mod keyring_object;
+mod make;
+mod stored;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use contents::read as read_contents;
+pub use keyring_object::{folder as keyring_folder, life_of as keyring_life};
+pub use make::{BucketKeys, Master, Sealing};
+pub(crate) use make::{KeysError, Proved};
+pub use stored::WrappedBucketKey;
+pub(crate) use table::KeyTable;

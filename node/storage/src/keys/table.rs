@@ -1,0 +1,96 @@
+//! The unwrapped bucket keys of one metadata revision.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use node_crypto::keys::{ContentsError as InvalidContents, KeyState, Keyring, KeyringContents, MasterKey};
+use node_crypto::{KeyId, KeyRef};
+use raft_types::records::BlobContent;
+use raft_types::{BucketId, KeyVersion};
+
+use crate::replicas::{KeyIds, PieceOpener};
+
+/// All usable keys of one revision. Immutable; replaced when the state's keys change.
+#[derive(Debug)]
+pub struct KeyTable {
+    revision: u64,
+    keyring: Arc<Keyring>,
+    ids: HashMap<(BucketId, KeyVersion), KeyId>,
+    locked: usize,
+}
+
+impl KeyTable {
+    /// Unwraps what the master keys unwrap.
+    pub(crate) fn unlock(contents: &KeyringContents, masters: &[MasterKey]) -> Result<Self, InvalidContents> {
+        let ids = contents
+            .keys
+            .iter()
+            .map(|entry| {
+                (
+                    (BucketId(entry.bucket.0), KeyVersion(entry.key.version.0)),
+                    entry.key.id,
+                )
+            })
+            .collect();
+        let keyring = Arc::new(Keyring::unlock(contents, masters)?);
+        let locked = keyring
+            .states()
+            .filter(|(_, state)| matches!(state, KeyState::Locked(_)))
+            .count();
+        Ok(Self {
+            revision: contents.revision,
+            keyring,
+            ids,
+            locked,
+        })
+    }
+
+    /// Revision of the state's keys that this is made of.
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// Keys whose master key is not configured here.
+    pub(crate) fn locked(&self) -> usize {
+        self.locked
+    }
+
+    /// The keys.
+    pub(crate) fn keyring(&self) -> &Arc<Keyring> {
+        &self.keyring
+    }
+
+    /// Whether the key is here that wraps a blob's data key, if any does.
+    pub(crate) fn knows(&self, content: &BlobContent) -> bool {
+        let Some(sealing) = &content.frame.sealing else {
+            return true;
+        };
+        self.key_id(content.bucket, sealing.key_version).is_some()
+    }
+
+    /// Whether a key version was unwrapped.
+    pub(crate) fn can_use(&self, bucket: BucketId, version: KeyVersion) -> bool {
+        let Some(id) = self.ids.get(&(bucket, version)) else {
+            return false;
+        };
+        let key = KeyRef {
+            id: *id,
+            version: node_crypto::KeyVersion(version.0),
+        };
+        self.keyring.state(key) == Some(KeyState::Ready)
+    }
+
+    /// Opens blobs.
+    pub(crate) fn opener(&self) -> PieceOpener<'_> {
+        PieceOpener {
+            keyring: &self.keyring,
+            ids: self,
+        }
+    }
+}
+
+impl KeyIds for KeyTable {
+    fn key_id(&self, bucket: BucketId, version: KeyVersion) -> Option<KeyId> {
+        self.ids.get(&(bucket, version)).copied()
+    }
+}

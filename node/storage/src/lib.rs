@@ -1,0 +1,16 @@
+//! Objects and their replicas: metadata access, the data path, bucket keys, S3 use cases and background jobs.
+//!
+//! Internal to the `node` crate, which wires these parts together. It is not a stable API.
+
+#![allow(missing_docs, reason = "items are public only for the node crate")]
+
+pub mod jobs;
+pub mod keys;
+pub mod metadata;
+pub mod node_report;
+pub mod objects;
+pub mod replicas;
+mod telemetry;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+mod unavailable;

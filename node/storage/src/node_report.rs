@@ -1,0 +1,184 @@
+//! The periodic report that each node sends to the leader.
+//!
+//! The facts that jobs act on stay true once they are true, so an old report, or one received by an earlier
+//! leader, is still safe to use. [`About`] is for display only and is shown with its age.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message;
+use raft_types::BackendId;
+
+/// The report of one session.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct NodeReport {
+    /// What died at or before this index is needed by no read of the node.
+    pub horizon: u64,
+    /// Backends whose identity the node has read and found to be ours.
+    pub identified: Vec<BackendId>,
+    /// Backends that fail there, or lack our identity: a hint, which other nodes check for themselves.
+    pub failing: Vec<BackendId>,
+    /// How the node is.
+    pub about: About,
+}
+
+/// How a node is: nothing that anything but a person acts on.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct About {
+    /// Index of the last entry that it has applied.
+    #[prost(uint64, tag = "1")]
+    pub applied: u64,
+    /// Release that it runs.
+    #[prost(string, tag = "2")]
+    pub version: String,
+    /// Since it began, in milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub uptime_ms: u64,
+    /// Free bytes of the file system of its data directory.
+    #[prost(uint64, tag = "4")]
+    pub disk_free: u64,
+    /// All bytes of it; 0 where that could not be found out.
+    #[prost(uint64, tag = "5")]
+    pub disk_total: u64,
+    /// Its wall clock, in milliseconds since 1970.
+    #[prost(uint64, tag = "6")]
+    pub clock_ms: u64,
+    /// Where it serves S3.
+    #[prost(string, tag = "7")]
+    pub s3_address: String,
+    /// Revision of the settings that it goes by.
+    #[prost(uint64, tag = "8")]
+    pub settings_revision: u64,
+    /// Where its file says otherwise than these.
+    #[prost(message, repeated, tag = "9")]
+    pub drift: Vec<Drift>,
+    /// Keys of them that it takes over at its next start.
+    #[prost(string, repeated, tag = "10")]
+    pub awaiting_restart: Vec<String>,
+    /// Keys of buckets that are in use and that it cannot open.
+    #[prost(uint64, tag = "11")]
+    pub keys_locked: u64,
+    /// The oldest feature level with which it works; 0 of releases that did not say so yet.
+    #[prost(uint32, tag = "12")]
+    pub oldest_level: u32,
+    /// The newest one.
+    #[prost(uint32, tag = "13")]
+    pub newest_level: u32,
+    /// What its jobs have done since it leads; nothing of a follower.
+    #[prost(message, repeated, tag = "110")]
+    pub jobs: Vec<JobReport>,
+}
+
+/// What a job has done, as a whole or on one backend.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct JobReport {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub job: String,
+    /// Id of the backend.
+    #[prost(uint32, optional, tag = "2")]
+    pub backend: Option<u32>,
+    /// Whether it is in the middle of a pass.
+    #[prost(bool, tag = "3")]
+    pub running: bool,
+    /// Passes that have ended.
+    #[prost(uint64, tag = "4")]
+    pub passes: u64,
+    /// When the last one did, in milliseconds since 1970.
+    #[prost(uint64, optional, tag = "5")]
+    pub last_pass_ms: Option<u64>,
+    /// Items dealt with.
+    #[prost(uint64, tag = "6")]
+    pub items: u64,
+    /// Bytes moved or freed.
+    #[prost(uint64, tag = "7")]
+    pub bytes: u64,
+    /// Items left, where that is known.
+    #[prost(uint64, optional, tag = "8")]
+    pub remaining: Option<u64>,
+    /// How many items are held back, by reason.
+    #[prost(btree_map = "string, uint64", tag = "9")]
+    pub held: BTreeMap<String, u64>,
+}
+
+/// A key of the settings for which a file has another value.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Drift {
+    /// Its path.
+    #[prost(string, tag = "1")]
+    pub key: String,
+    /// Its value in the settings of the cluster. Never a secret.
+    #[prost(string, optional, tag = "2")]
+    pub cluster: Option<String>,
+    /// Its value in the file.
+    #[prost(string, optional, tag = "3")]
+    pub file: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Wire {
+    #[prost(uint64, tag = "1")]
+    horizon: u64,
+    #[prost(uint32, repeated, tag = "2")]
+    identified: Vec<u32>,
+    #[prost(message, optional, tag = "3")]
+    about: Option<About>,
+    #[prost(uint32, repeated, tag = "140")]
+    failing: Vec<u32>,
+}
+
+impl NodeReport {
+    /// Whether the node has read the identity of a backend, and has not found it failing since.
+    pub fn can_use(&self, backend: BackendId) -> bool {
+        self.identified.contains(&backend) && !self.failing.contains(&backend)
+    }
+
+    pub fn encode(&self) -> Bytes {
+        let wire = Wire {
+            horizon: self.horizon,
+            identified: self.identified.iter().map(|backend| backend.0).collect(),
+            failing: self.failing.iter().map(|backend| backend.0).collect(),
+            about: Some(self.about.clone()),
+        };
+        wire.encode_to_vec().into()
+    }
+
+    /// What a node of this or a later release has said. What cannot be read says nothing.
+    pub fn decode(content: Bytes) -> Self {
+        let wire = Wire::decode(content).unwrap_or_default();
+        Self {
+            horizon: wire.horizon,
+            identified: wire.identified.into_iter().map(BackendId).collect(),
+            failing: wire.failing.into_iter().map(BackendId).collect(),
+            about: wire.about.unwrap_or_default(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_survives_the_wire_and_nonsense_says_nothing() {
+        let report = NodeReport {
+            horizon: 77,
+            identified: vec![BackendId(1), BackendId(9)],
+            failing: vec![BackendId(9)],
+            about: About {
+                version: "1.2.3".to_owned(),
+                drift: vec![Drift {
+                    key: "server.region".to_owned(),
+                    cluster: None,
+                    file: Some("here".to_owned()),
+                }],
+                ..About::default()
+            },
+        };
+        assert_eq!(NodeReport::decode(report.encode()), report);
+        assert_eq!(
+            NodeReport::decode(Bytes::from_static(b"\xff\xff")),
+            NodeReport::default()
+        );
+    }
+}

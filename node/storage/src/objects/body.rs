@@ -1,0 +1,279 @@
+//! The body of a GET: verified plaintext, streamed blob by blob.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use api::port::Error;
+use bytes::Bytes;
+use futures_util::Stream;
+use futures_util::stream::{self, BoxStream, StreamExt};
+use node_backend::{Taken, budget};
+use raft_machine::{ReadTables, queries};
+use raft_types::BlobId;
+use raft_types::records::{BlobRecord, Content};
+
+use super::errors::{read_failed, state_fault};
+use super::memory::{UserRoom, held_by};
+use crate::keys::{BucketKeys, KeyTable};
+use crate::metadata::ReadGuard;
+use crate::metadata::{Metadata, RequestView};
+use crate::replicas::{BlobReader, PieceRead, PieceStream, ReadError};
+
+/// Blobs of an object that are looked up at a time: a row of each is held in memory.
+const PIECES_AHEAD: usize = 16;
+
+/// Chunks are not longer than this power of two.
+const MOST_CHUNK_LOG2: u32 = 20;
+
+/// What a connection takes of an answer before its client does.
+const UNSENT: u64 = 128 << 10;
+
+/// What it takes to read an object's content.
+#[derive(Debug, Clone)]
+pub struct ContentSource {
+    pub metadata: Metadata,
+    pub reader: Arc<BlobReader>,
+    pub keys: Arc<BucketKeys>,
+    pub room: UserRoom,
+    /// Keeps everything that the content refers to from being deleted.
+    pub(crate) guard: Arc<ReadGuard>,
+    pub content: Content,
+    /// A blob of it that was looked up already, on the view on which the object was found.
+    pub known: Option<(BlobId, BlobRecord)>,
+    pub size: u64,
+}
+
+/// The bytes of one read. An error ends it.
+pub struct ObjectBody {
+    first: Option<Bytes>,
+    rest: Option<BoxStream<'static, Result<Bytes, Error>>>,
+    /// Bytes that are still to be handed over.
+    left: u64,
+    /// The memory of what is read ahead, and then of the last bytes.
+    memory: Option<Taken>,
+}
+
+/// The pieces still to be read.
+struct Reading {
+    source: ContentSource,
+    /// The keys as this read has them: those of a bucket go with it, and a read that runs then may need
+    /// them for blobs that it has not come to.
+    keys: Arc<KeyTable>,
+    pieces: VecDeque<PieceRead>,
+    current: Option<PieceStream>,
+    /// Bytes of the object that no looked-up piece covers yet.
+    left: Range<u64>,
+}
+
+impl ObjectBody {
+    /// Opens `range` of the content; `view` is the one on which the object was found. Waits for the
+    /// first bytes, so that a failure of every replica is an error and not a broken body.
+    pub async fn open(source: ContentSource, view: &RequestView, range: Range<u64>) -> Result<Self, Error> {
+        if range.is_empty() {
+            return Ok(Self {
+                first: None,
+                rest: None,
+                left: 0,
+                memory: None,
+            });
+        }
+        let length = range.end - range.start;
+        let mut reading = Reading {
+            keys: source.keys.current(),
+            source,
+            pieces: VecDeque::new(),
+            current: None,
+            left: range,
+        };
+        reading.look_up(view).await?;
+        let memory = Some(reading.source.room.take(reading.memory_for(length)).await?);
+        let first = reading.next().await?;
+        reading.source.guard.note_first_bytes();
+        if first.as_ref().is_some_and(|first| first.len() as u64 == length) {
+            return Ok(Self {
+                first,
+                rest: None,
+                left: length,
+                memory,
+            });
+        }
+        let rest = stream::try_unfold(reading, |mut reading| async move {
+            Ok(reading.next().await?.map(|bytes| (bytes, reading)))
+        });
+        Ok(Self {
+            first,
+            rest: Some(rest.boxed()),
+            left: length,
+            memory,
+        })
+    }
+}
+
+impl Stream for ObjectBody {
+    type Item = Result<Bytes, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let next = match (self.first.take(), &mut self.rest) {
+            (Some(first), _) => Some(Ok(first)),
+            (None, Some(rest)) => ready!(rest.poll_next_unpin(cx)),
+            (None, None) => None,
+        };
+        let Some(Ok(bytes)) = next else {
+            return Poll::Ready(next);
+        };
+        self.left = self.left.saturating_sub(bytes.len() as u64);
+        if self.left > 0 {
+            return Poll::Ready(Some(Ok(bytes)));
+        }
+        Poll::Ready(Some(Ok(held_by(bytes, self.memory.take()))))
+    }
+}
+
+impl std::fmt::Debug for ObjectBody {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ObjectBody").finish_non_exhaustive()
+    }
+}
+
+impl Reading {
+    /// What reading `length` bytes of the pieces that were looked up may hold.
+    fn memory_for(&self, length: u64) -> u64 {
+        let contents = || self.pieces.iter().map(|piece| &piece.content);
+        let chunk = contents()
+            .map(|content| 1 << content.frame.chunk_log2.min(MOST_CHUNK_LOG2))
+            .max()
+            .unwrap_or(0);
+        let all: u64 = contents().map(|content| content.size).sum();
+        // Whole chunks are read, and opened beside what was read.
+        let small = 2 * all.min(length + 2 * chunk);
+        small.min(budget::streamed_get() + 2 * chunk + UNSENT)
+    }
+
+    async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        loop {
+            if let Some(current) = &mut self.current {
+                match current.next().await {
+                    Ok(Some(bytes)) => return Ok(Some(bytes)),
+                    Ok(None) => self.current = None,
+                    Err(error) if self.find_again(&error).await? => {}
+                    Err(error) => return Err(read_failed(&error)),
+                }
+                continue;
+            }
+            if self.pieces.is_empty() && !self.left.is_empty() {
+                let view = self.source.local_view();
+                self.look_up(&view).await?;
+            }
+            let Some(piece) = self.pieces.pop_front() else {
+                return Ok(None);
+            };
+            self.current = Some(self.begin(piece).map_err(|error| read_failed(&error))?);
+        }
+    }
+
+    fn begin(&mut self, piece: PieceRead) -> Result<PieceStream, ReadError> {
+        let ContentSource { reader, keys, .. } = &self.source;
+        if !self.keys.knows(&piece.content) {
+            self.keys = keys.for_reading(&piece.content);
+        }
+        Ok(reader.open(piece, self.keys.opener())?)
+    }
+
+    /// Looks the next blobs up.
+    async fn look_up(&mut self, view: &RequestView) -> Result<(), Error> {
+        let wanted = Wanted {
+            content: self.source.content.clone(),
+            known: self.source.known.take(),
+            size: self.source.size,
+            left: self.left.clone(),
+        };
+        let (_, (pieces, end)) = view
+            .decide(wanted, |view, wanted| wanted.pieces(view.tables()))
+            .await?;
+        self.pieces.extend(pieces);
+        self.left.start = end;
+        Ok(())
+    }
+
+    /// Looks for replicas of the blob that have not been tried. During a long read, the replicas known at the start may
+    /// have been moved and deleted.
+    async fn find_again(&mut self, error: &ReadError) -> Result<bool, Error> {
+        let ReadError::Replicas { blob, .. } = error else {
+            return Ok(false);
+        };
+        let view = self.source.local_view();
+        let (_, record) = view
+            .decide(*blob, |view, blob| {
+                queries::blob(view.tables(), *blob).map_err(state_fault)
+            })
+            .await?;
+        let replicas = record.map(|record| record.replicas).unwrap_or_default();
+        Ok(self
+            .current
+            .as_mut()
+            .is_some_and(|current| current.add_replicas(replicas)))
+    }
+}
+
+impl ContentSource {
+    /// The state as it is now, under the registration of the read that is running.
+    fn local_view(&self) -> RequestView {
+        self.metadata.view_now(Arc::clone(&self.guard))
+    }
+}
+
+/// A range of a content whose blobs are to be looked up.
+struct Wanted {
+    content: Content,
+    known: Option<(BlobId, BlobRecord)>,
+    size: u64,
+    left: Range<u64>,
+}
+
+impl Wanted {
+    /// The next blobs, and where the bytes begin that lie beyond them.
+    fn pieces(&self, tables: &impl ReadTables) -> Result<(Vec<PieceRead>, u64), Error> {
+        let Self {
+            content,
+            known,
+            size,
+            left,
+        } = self;
+        let spans =
+            queries::resolve(tables, content, *size, left.clone(), PIECES_AHEAD).map_err(state_fault)?;
+        let Some(last) = spans.last() else {
+            tracing::error!(?content, ?left, "an object has no blob for a range of its bytes");
+            return Err(Error::Internal);
+        };
+        let end = last.end().min(left.end);
+        let mut pieces = Vec::with_capacity(spans.len());
+        for span in spans {
+            let record = match known {
+                Some((blob, record)) if *blob == span.blob => Some(record.clone()),
+                _ => queries::blob(tables, span.blob).map_err(state_fault)?,
+            };
+            let Some((blob_content, replicas)) = record.and_then(|r| Some((r.content?, r.replicas))) else {
+                tracing::error!(blob = %span.blob, "an object refers to a blob that does not exist");
+                return Err(Error::Internal);
+            };
+            let from = left.start.max(span.start) - span.start;
+            let to = left.end.min(span.end()) - span.start;
+            pieces.push(PieceRead {
+                blob: span.blob,
+                content: blob_content,
+                replicas,
+                range: from..to,
+            });
+        }
+        Ok((pieces, end))
+    }
+}
+
+/// An upper bound on the memory for reading `length` bytes. A copy reserves it together with the memory of its write,
+/// because copies that hold one half and wait for the other would block each other.
+pub(super) fn source_memory(length: u64) -> u64 {
+    length.saturating_mul(2).min(budget::streamed_get() + UNSENT) + (2 << MOST_CHUNK_LOG2)
+}

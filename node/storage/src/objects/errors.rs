@@ -1,0 +1,160 @@
+//! Logs internal errors and maps them to client errors.
+
+use api::port::{Condition, Error, PartNumber, WriteConditions};
+use raft::{ExecuteError, NotInMemory};
+use raft_machine::Fault;
+use raft_types::limits::MIN_PART_SIZE;
+use raft_types::{BucketId, Outcome, Rejection};
+
+use crate::keys::KeysError;
+use crate::replicas::{BeginError, EpochsError, PlaceError, ReadError, WriteError};
+pub(super) use crate::unavailable::unavailable;
+use node_common::names;
+
+/// The local state could not be read.
+pub(crate) fn state_fault(fault: Fault) -> Error {
+    if let Fault::Storage(storage) = &fault
+        && storage.source.is::<NotInMemory>()
+    {
+        // The client never sees this error: the query is retried on a thread that may block on the disk.
+        return Error::Internal;
+    }
+    tracing::error!(
+        error = &fault as &dyn std::error::Error,
+        "the state could not be read"
+    );
+    Error::Internal
+}
+
+/// A command did not get through, or its outcome is unknown.
+pub(crate) fn execute_failed(error: ExecuteError) -> Error {
+    tracing::warn!(
+        error = &error as &dyn std::error::Error,
+        "command failed or its outcome is unknown"
+    );
+    unavailable()
+}
+
+/// An answer that the command cannot have.
+pub(crate) fn unexpected(command: &'static str, outcome: &Outcome) -> Error {
+    tracing::error!(command, ?outcome, "command returned an unexpected outcome");
+    Error::Internal
+}
+
+/// A bucket has no key that could seal.
+pub(crate) fn keys_failed(bucket: BucketId, error: &KeysError) -> Error {
+    if let KeysError::NoSuchBucket(_) = error {
+        return Error::NoSuchBucket;
+    }
+    tracing::warn!(
+        %bucket,
+        error = error as &dyn std::error::Error,
+        "the bucket has no usable key"
+    );
+    unavailable()
+}
+
+/// A body has nowhere to go.
+pub(crate) fn place_failed(error: PlaceError) -> Error {
+    match error {
+        PlaceError::Fault(fault) => state_fault(fault),
+        PlaceError::NoRoom { .. } => no_room(&error),
+        PlaceError::TooFew { .. } => {
+            tracing::warn!(%error, "write rejected");
+            unavailable()
+        }
+    }
+}
+
+fn no_room(error: &dyn std::error::Error) -> Error {
+    metrics::counter!(names::EARLY_REJECTIONS).increment(1);
+    tracing::info!(%error, "write rejected");
+    Error::QuotaExceeded
+}
+
+/// A body was not written.
+pub(crate) fn write_failed(error: WriteError) -> Error {
+    match error {
+        WriteError::Body(error) => Error::Body(error),
+        WriteError::Begin(BeginError::Epoch(EpochsError::NoRoom { .. })) => no_room(&error),
+        WriteError::Begin(error) => {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "failed to start a write attempt"
+            );
+            unavailable()
+        }
+        WriteError::Backends { .. } | WriteError::Key(_) => {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "a body could not be stored"
+            );
+            unavailable()
+        }
+        WriteError::NoEntropy(_) | WriteError::Internal { .. } => {
+            tracing::error!(
+                error = &error as &dyn std::error::Error,
+                "a body could not be stored"
+            );
+            Error::Internal
+        }
+    }
+}
+
+/// A body could not be read.
+pub(crate) fn read_failed(error: &ReadError) -> Error {
+    tracing::error!(
+        error = error as &dyn std::error::Error,
+        "an object could not be read"
+    );
+    match error {
+        ReadError::Open(_) => Error::Internal,
+        ReadError::Replicas { .. } => unavailable(),
+    }
+}
+
+/// Why a write did not happen, in the words of the surface.
+pub(crate) fn rejected(command: &'static str, rejection: Rejection, conditions: &WriteConditions) -> Error {
+    match rejection {
+        Rejection::NoSuchBucket => Error::NoSuchBucket,
+        Rejection::BucketNotEmpty => Error::BucketNotEmpty,
+        Rejection::NoSuchKey => Error::NoSuchKey { marker: None },
+        Rejection::PreconditionFailed => Error::PreconditionFailed(failed_condition(conditions)),
+        Rejection::NoSuchUpload => Error::NoSuchUpload,
+        Rejection::PartTooSmall(number) => match PartNumber::new(u64::from(number.get())) {
+            // The size is unknown here. The check before the command is sent reports the real size.
+            Some(number) => Error::PartTooSmall {
+                number,
+                size: 0,
+                minimum: MIN_PART_SIZE,
+            },
+            None => Error::Internal,
+        },
+        // The state changed after the proposer read it, so a retry may succeed.
+        Rejection::PartsChanged | Rejection::SourceChanged | Rejection::Changed => Error::OperationAborted,
+        // The epoch, the backend or the key was retired while the body was being written.
+        Rejection::EpochNotOpen(_)
+        | Rejection::BackendClosed(_)
+        | Rejection::NoSuchKeyVersion
+        | Rejection::Unsealed => {
+            tracing::warn!(
+                command,
+                ?rejection,
+                "write rejected at commit because its epoch, backend or key changed; the client must retry"
+            );
+            unavailable()
+        }
+        other => {
+            tracing::error!(command, rejection = ?other, "a command was rejected as malformed");
+            Error::Internal
+        }
+    }
+}
+
+fn failed_condition(conditions: &WriteConditions) -> Condition {
+    if conditions.if_match.is_some() {
+        Condition::IfMatch
+    } else {
+        Condition::IfNoneMatch
+    }
+}

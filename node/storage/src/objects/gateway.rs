@@ -1,0 +1,362 @@
+//! The node's `ObjectGateway`. Each method delegates to the module of its operation.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use api::port::{
+    BucketInfo, BucketList, BucketName, BucketSettings, ByteRange, Caller, CompleteUpload, CompletedObject,
+    Copied, CopyObject, CopyPart, CreateBucket, CreateUpload, CreatedUpload, Credential, DeleteObject,
+    DeleteVersion, DeletedObject, Error, FindObject, Found, ListBuckets, ListObjects, ListPage, ListParts,
+    ListUploads, ListVersions, ObjectGateway, Owner, PartPage, PutObject, RequestInfo, StoredObject,
+    StoredPart, UploadPage, UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage, Versioning,
+};
+use api::s3::body::BodyResources;
+use raft_types::IncarnationCounter;
+
+use super::access::AccessPolicy;
+use super::body::ObjectBody;
+use super::granted::Access;
+use super::memory::BodyRoom;
+use super::read::ObjectHandle;
+use crate::keys::BucketKeys;
+use crate::metadata::{Barrier, Metadata, RequestView};
+use crate::replicas::{Backends, BlobReader, BlobWriter};
+
+/// Bounds of requests, from the settings.
+#[derive(Debug, Clone)]
+pub struct ObjectLimits {
+    /// Bytes of one PUT or part at most.
+    pub max_object_size: u64,
+    /// How long the result of a completed upload is kept for repetitions.
+    pub completed_retention: Duration,
+    /// Names that no bucket may bear, because the listener answers such paths itself.
+    pub reserved_buckets: Vec<String>,
+}
+
+/// What the use cases are made of.
+#[derive(Debug)]
+pub struct GatewayParts {
+    pub metadata: Metadata,
+    pub access: Arc<Access>,
+    pub backends: Arc<Backends>,
+    pub writer: BlobWriter,
+    pub reader: Arc<BlobReader>,
+    pub keys: Arc<BucketKeys>,
+    pub room: BodyRoom,
+    /// Hashes the bytes of streamed copies.
+    pub bodies: BodyResources,
+    pub cluster: raft_types::ClusterId,
+    pub incarnation: IncarnationCounter,
+    pub limits: ObjectLimits,
+    /// Whether the state was seen to take writes.
+    pub is_writable: AtomicBool,
+}
+
+/// The use cases of this node. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Gateway {
+    pub parts: Arc<GatewayParts>,
+}
+
+impl Gateway {
+    pub fn new(parts: GatewayParts) -> Self {
+        Self {
+            parts: Arc::new(parts),
+        }
+    }
+
+    pub(super) fn policy(&self) -> Arc<dyn AccessPolicy> {
+        self.parts.access.policy()
+    }
+}
+
+impl ObjectGateway for Gateway {
+    type Barrier = Barrier;
+    type View = RequestView;
+    type Handle = ObjectHandle;
+    type ReadBody = ObjectBody;
+
+    fn begin(&self, _request: &RequestInfo) -> Barrier {
+        self.parts.metadata.barrier()
+    }
+
+    fn candidate(&self, access_key: &str) -> Option<Arc<Credential>> {
+        self.policy().credential(access_key)
+    }
+
+    async fn identify(
+        &self,
+        barrier: Barrier,
+        access_key: &str,
+    ) -> Result<(RequestView, Option<Arc<Credential>>), Error> {
+        let view = self.parts.metadata.view(barrier).await?;
+        let policy = self.parts.access.as_of(&view).await?;
+        Ok((view, policy.credential(access_key)))
+    }
+
+    async fn list_buckets(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: ListBuckets,
+    ) -> Result<BucketList, Error> {
+        let context = (self.clone(), caller, request);
+        let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListBuckets)| {
+            gateway.do_list_buckets(view, caller, request)
+        };
+        Ok(view.decide_on_disk(context, query).await?.1)
+    }
+
+    async fn create_bucket(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: CreateBucket,
+    ) -> Result<(), Error> {
+        self.check_writable(&view).await?;
+        self.do_create_bucket(view, caller, request).await
+    }
+
+    async fn delete_bucket(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: BucketName,
+    ) -> Result<(), Error> {
+        self.check_writable(&view).await?;
+        self.do_delete_bucket(view, caller, bucket).await
+    }
+
+    async fn head_bucket(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: BucketName,
+    ) -> Result<BucketInfo, Error> {
+        self.do_head_bucket(view, caller, bucket).await
+    }
+
+    async fn bucket_location(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: BucketName,
+    ) -> Result<BucketInfo, Error> {
+        self.do_head_bucket(view, caller, bucket).await
+    }
+
+    async fn put_object<B: VerifiedBody>(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: PutObject,
+        body: B,
+    ) -> Result<StoredObject, Error> {
+        self.check_writable(&view).await?;
+        Ok(self.do_put_object(view, caller, request, body, 0).await?.0)
+    }
+
+    async fn find_object(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: FindObject,
+    ) -> Result<Found<ObjectHandle>, Error> {
+        self.do_find_object(view, caller, request, None).await
+    }
+
+    async fn read_object(&self, handle: ObjectHandle, range: ByteRange) -> Result<ObjectBody, Error> {
+        handle.open(range).await
+    }
+
+    async fn delete_object(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: DeleteObject,
+    ) -> Result<DeletedObject, Error> {
+        let mut results = self
+            .delete_objects(view, caller, request.bucket.clone(), vec![request])
+            .await?;
+        results.pop().unwrap_or(Err(Error::Internal))
+    }
+
+    async fn delete_objects(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: BucketName,
+        objects: Vec<DeleteObject>,
+    ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
+        let versions = objects.into_iter().map(|object| DeleteVersion {
+            object,
+            version: None,
+        });
+        self.delete_versions(view, caller, bucket, versions.collect())
+            .await
+    }
+
+    async fn list_objects(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: ListObjects,
+    ) -> Result<ListPage, Error> {
+        let context = (self.clone(), caller, request);
+        let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListObjects)| {
+            gateway.do_list_objects(view, caller, request)
+        };
+        Ok(view.decide_on_disk(context, query).await?.1)
+    }
+
+    async fn create_upload(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: CreateUpload,
+    ) -> Result<CreatedUpload, Error> {
+        self.check_writable(&view).await?;
+        self.do_create_upload(view, caller, request).await
+    }
+
+    async fn upload_part<B: VerifiedBody>(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: UploadPart,
+        body: B,
+    ) -> Result<StoredPart, Error> {
+        self.check_writable(&view).await?;
+        self.do_upload_part(view, caller, request, body, 0).await
+    }
+
+    async fn list_parts(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: ListParts,
+    ) -> Result<PartPage, Error> {
+        let context = (self.clone(), caller, request);
+        let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListParts)| {
+            gateway.do_list_parts(view, caller, request)
+        };
+        Ok(view.decide_on_disk(context, query).await?.1)
+    }
+
+    async fn list_uploads(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: ListUploads,
+    ) -> Result<UploadPage, Error> {
+        let context = (self.clone(), caller, request);
+        let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListUploads)| {
+            gateway.do_list_uploads(view, caller, request)
+        };
+        Ok(view.decide_on_disk(context, query).await?.1)
+    }
+
+    async fn complete_upload(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: CompleteUpload,
+    ) -> Result<CompletedObject, Error> {
+        self.check_writable(&view).await?;
+        self.do_complete_upload(view, caller, request).await
+    }
+
+    async fn abort_upload(&self, view: RequestView, caller: Caller, request: UploadRef) -> Result<(), Error> {
+        self.check_writable(&view).await?;
+        self.do_abort_upload(view, caller, request).await
+    }
+
+    async fn copy_object(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: CopyObject,
+    ) -> Result<Copied<StoredObject>, Error> {
+        self.check_writable(&view).await?;
+        self.do_copy_object(view, caller, request).await
+    }
+
+    async fn copy_part(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: CopyPart,
+    ) -> Result<Copied<StoredPart>, Error> {
+        self.check_writable(&view).await?;
+        self.do_copy_part(view, caller, request).await
+    }
+
+    async fn bucket_settings(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: BucketName,
+    ) -> Result<BucketSettings, Error> {
+        self.do_bucket_settings(&view, &caller, bucket).await
+    }
+
+    async fn set_versioning(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: BucketName,
+        versioning: Versioning,
+    ) -> Result<(), Error> {
+        self.check_writable(&view).await?;
+        self.do_set_versioning(view, caller, bucket, versioning).await
+    }
+
+    async fn list_versions(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: ListVersions,
+    ) -> Result<VersionPage, Error> {
+        let context = (self.clone(), caller, request);
+        let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListVersions)| {
+            gateway.do_list_versions(view, caller, request)
+        };
+        Ok(view.decide_on_disk(context, query).await?.1)
+    }
+
+    async fn object_owner(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: FindObject,
+        version: Option<VersionId>,
+    ) -> Result<Owner, Error> {
+        let settings = self
+            .do_bucket_settings(&view, &caller, request.bucket.clone())
+            .await?;
+        self.do_find_object(view, caller, request, version).await?;
+        Ok(settings.owner)
+    }
+
+    async fn find_version(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: FindObject,
+        version: VersionId,
+    ) -> Result<Found<ObjectHandle>, Error> {
+        self.do_find_object(view, caller, request, Some(version)).await
+    }
+
+    async fn delete_versions(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: BucketName,
+        versions: Vec<DeleteVersion>,
+    ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
+        self.check_writable(&view).await?;
+        self.do_delete_objects(view, caller, bucket, versions).await
+    }
+}

@@ -1,0 +1,148 @@
+//! The memory budget for bodies. A request reserves its share before it reads or sends any data.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::port::{Caller, Error};
+use bytes::Bytes;
+use node_backend::{BodyMemory, Taken};
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+/// How long a request waits for memory before it gets SlowDown: long enough for a burst of short requests to finish,
+/// short enough not to keep a client waiting in vain.
+const LONGEST_WAIT: Duration = Duration::from_secs(5);
+
+/// The retry delay sent with SlowDown.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// A piece up to this many bytes that is on its way to its client is not counted any more: the connection
+/// that carries it has as much in buffers of its own.
+const UNCOUNTED: usize = 16 << 10;
+
+/// The memory of all bodies under way on this node, and how long one waits for some.
+#[derive(Debug, Clone)]
+pub struct BodyRoom {
+    memory: BodyMemory,
+    /// What each user may have of it. There are no more than the configuration has named since the start.
+    shares: Arc<Mutex<HashMap<Arc<str>, BodyMemory>>>,
+    wait: Duration,
+}
+
+/// What one user may have of it.
+#[derive(Debug, Clone)]
+pub struct UserRoom {
+    memory: BodyMemory,
+    wait: Duration,
+}
+
+/// The last bytes of an answer, whose memory is given back when the connection has sent them.
+struct Last {
+    bytes: Bytes,
+    _taken: Taken,
+}
+
+impl BodyRoom {
+    pub fn new(memory: BodyMemory) -> Self {
+        Self {
+            memory,
+            shares: Arc::default(),
+            wait: LONGEST_WAIT,
+        }
+    }
+
+    /// Lets a test wait for as long as it says.
+    #[cfg(test)]
+    pub fn waiting(self, wait: Duration) -> Self {
+        Self { wait, ..self }
+    }
+
+    /// What the caller's user may have of it.
+    pub(super) fn of(&self, caller: &Caller) -> UserRoom {
+        let mut shares = self.shares.lock();
+        let memory = match shares.get(caller.user()) {
+            Some(share) => share.clone(),
+            None => {
+                let share = self.memory.share(share_of(self.memory.size()));
+                shares.insert(Arc::clone(caller.user()), share.clone());
+                share
+            }
+        };
+        UserRoom {
+            memory,
+            wait: self.wait,
+        }
+    }
+
+    /// Bytes that are taken.
+    #[cfg(test)]
+    pub fn in_use(&self) -> u64 {
+        self.memory.in_use()
+    }
+}
+
+/// One user's limit: three quarters of the budget. A lone user loses little, and a user with stalled uploads or
+/// downloads cannot starve the others.
+fn share_of(all: u64) -> u64 {
+    all - all / 4
+}
+
+impl UserRoom {
+    pub(super) fn unbounded() -> Self {
+        Self {
+            memory: BodyMemory::unbounded(),
+            wait: LONGEST_WAIT,
+        }
+    }
+
+    /// Takes so many bytes.
+    ///
+    /// # Errors
+    /// [`Error::SlowDown`] when they are held for too long by others, or by other requests of this user.
+    pub(super) async fn take(&self, bytes: u64) -> Result<Taken, Error> {
+        if let Some(taken) = self.memory.try_take(bytes) {
+            return Ok(taken);
+        }
+        timeout(self.wait, self.memory.take(bytes)).await.map_err(|_| {
+            tracing::debug!(bytes, "request rejected: the body memory budget is exhausted");
+            Error::SlowDown {
+                retry_after: RETRY_AFTER,
+            }
+        })
+    }
+}
+
+/// Ties the memory of an answer to its last bytes: they may wait long for a client that takes nothing.
+pub(super) fn held_by(bytes: Bytes, taken: Option<Taken>) -> Bytes {
+    match taken {
+        Some(taken) if bytes.len() > UNCOUNTED => Bytes::from_owner(Last { bytes, _taken: taken }),
+        _ => bytes,
+    }
+}
+
+impl AsRef<[u8]> for Last {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn last_bytes_that_wait_for_their_client_hold_their_memory() {
+        let memory = BodyMemory::new(1 << 20);
+        for (length, counted) in [(UNCOUNTED, false), (UNCOUNTED + 1, true)] {
+            let bytes = held_by(Bytes::from(vec![7; length]), memory.try_take(1 << 19));
+            assert_eq!(memory.in_use() > 0, counted);
+            let part = bytes.slice(1..);
+            drop(bytes);
+            assert_eq!(memory.in_use() > 0, counted, "a part of them still waits");
+            assert!(part.iter().all(|byte| *byte == 7));
+            drop(part);
+            assert_eq!(memory.in_use(), 0);
+        }
+    }
+}

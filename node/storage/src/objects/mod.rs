@@ -1,0 +1,41 @@
+//! S3 use cases: authorize, decide on one view, transfer data, commit.
+//!
+//! This module implements [`api::port::ObjectGateway`]. HTTP, XML and query strings belong in `api`, RocksDB and
+//! openraft types in `raft`, and replica order and backend choice in `node-planner`.
+//!
+//! Every use case follows these rules:
+//!
+//! - It authorizes on the view after the read barrier, before it does or reveals anything else.
+//! - It commits nothing until the whole body is verified.
+//! - A commit runs to completion even if the client disconnects, so that the node knows the outcome before it releases
+//!   the tickets of the written data.
+
+mod access;
+mod body;
+mod buckets;
+mod complete;
+mod copy;
+mod delete;
+mod errors;
+mod gateway;
+mod granted;
+mod list;
+mod memory;
+mod multipart;
+mod put;
+mod read;
+mod read_only;
+mod sealed;
+#[cfg(test)]
+mod tests;
+mod translate;
+mod upload_id;
+mod versions;
+
+pub use access::{AccessPolicy, CreateBuckets, UsableBucket, owned_bucket, usable_bucket};
+#[cfg(any(test, feature = "testing"))]
+pub(crate) use body::ObjectBody;
+pub use gateway::{Gateway, GatewayParts, ObjectLimits};
+pub use granted::{Access, Granted, ReadGranted};
+pub use memory::BodyRoom;
+pub use translate::{headers_of_footer, versioning_of_footer};

@@ -1,0 +1,90 @@
+//! Replica placement.
+
+use node_planner::RoutingStrategy;
+use raft_types::commands::DrainBackend;
+use raft_types::records::DrainGoal;
+use raft_types::{Command, Outcome};
+
+use super::*;
+use crate::testing::{TestBody, conditions};
+
+#[tokio::test]
+async fn pack_follows_the_settings_as_they_change() {
+    let world = world(3, 2, 2).await;
+    assert_eq!(store(&world, "k", SMALL).await, [0, 1]);
+    share_a_domain(&world, [0, 1]);
+    assert_eq!(store(&world, "k", SMALL).await, [0, 2]);
+    world.change_policy(|policy| policy.backends.reverse());
+    assert_eq!(store(&world, "k", SMALL).await, [2, 1]);
+    world.change_policy(|policy| policy.backends.truncate(1));
+    assert_eq!(store(&world, "k", SMALL).await, [2]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn m15_spread_takes_the_emptiest_and_counts_dead_bytes() {
+    let world = world(2, 1, 1).await;
+    world.change_policy(|policy| policy.routing = RoutingStrategy::Spread);
+    assert_eq!(store(&world, "large", MEDIUM).await, [1]);
+    world.delete("large").await.unwrap();
+    assert_eq!(store(&world, "a", SMALL).await, [0]);
+    world.jobs.collect().await;
+    assert_eq!(store(&world, "b", SMALL).await, [1]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn m5_the_parts_of_an_upload_keep_to_its_backends_and_to_one_substitute() {
+    let world = world(4, 2, 2).await;
+    world.change_policy(|policy| policy.routing = RoutingStrategy::Spread);
+    let upload = world.create_upload("k", None).await;
+    for number in 1..=6 {
+        if number == 4 {
+            world.take_down(3).await;
+        }
+        world
+            .part("k", &upload, number, TestBody::of(&bytes(number, SMALL)))
+            .await
+            .unwrap();
+    }
+    // The first two have held one object before.
+    assert_eq!(
+        [0, 1, 2, 3].map(|backend| world.attempts_on(backend).len()),
+        [1 + 3, 1, 6, 3]
+    );
+    world.abort("k", &upload).await.unwrap();
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn c7_a_body_under_way_leaves_a_draining_backend_with_its_next_blob() {
+    let world = prepared(Options {
+        backends: 2,
+        blob_bytes: SMALL as u64,
+        ..Options::default()
+    })
+    .await;
+    let (feeder, body) = TestBody::fed(2 * SMALL);
+    let put = world.begin_put("k", body, conditions()).await;
+    world.until_under_way(1).await;
+    let drain = DrainBackend {
+        backend: world.backends[0].id,
+        goal: DrainGoal::Empty,
+        keep: 1,
+    };
+    assert_eq!(
+        world.metadata.execute(Command::DrainBackend(drain)).await,
+        Ok(Outcome::Done)
+    );
+    world.epochs.rotate();
+    feeder.send(bytes(1, 2 * SMALL));
+    drop(feeder);
+    put.await.unwrap().unwrap();
+    let places: Vec<_> = world
+        .blobs_of("k")
+        .into_iter()
+        .map(|blob| holders_of(&world, blob))
+        .collect();
+    assert_eq!(places, [[0], [1]]);
+    world.finish().await;
+}

@@ -1,0 +1,11 @@
+//! Tests of the use cases, with a real state machine and scripted backend faults.
+
+mod copies;
+mod deletes;
+mod dropped;
+mod memory;
+mod outcomes;
+mod puts;
+mod reads;
+mod s3;
+mod uploads;

@@ -1,0 +1,341 @@
+//! Attaches a backend: creates its record, writes the identity to the backend, then marks the record active.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use node_backend::identity::{
+    Identity as BackendIdentity, Verdict, read_identity, remove_unfinished, take_over, write_identity,
+};
+use node_backend::{Backend, Class, ErrorKind, KeyPrefix, Operation};
+use node_common::chain;
+use raft::ExecuteError;
+use raft_machine::{Fault, queries};
+use raft_types::commands::{ActivateBackend, AttachBackend};
+use raft_types::records::{BackendRecord, BackendState, Identity};
+use raft_types::{BackendId, BackendName, BackendNonce, Command, IncarnationCounter, Outcome, Rejection};
+
+use super::{AttachedBackend, Backends};
+use crate::metadata::Metadata;
+
+/// Why a backend cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum AttachError {
+    /// The backend could not be opened or asked.
+    #[error("backend {name}")]
+    Backend {
+        /// Its name.
+        name: BackendName,
+        /// Why.
+        source: node_backend::Error,
+    },
+    /// What lies there belongs to somebody else, or to nobody although it should be ours.
+    #[error("backend {name} cannot be used: {verdict}")]
+    NotOurs {
+        /// Its name.
+        name: BackendName,
+        /// What was found.
+        verdict: Verdict,
+    },
+    /// The settings still name a backend that an operator has removed.
+    #[error(
+        "backend {0} was removed: delete it from the settings, or run `holdfast admin backends attach {0}`"
+    )]
+    Removed(BackendName),
+    /// The name stands for a backend of another kind.
+    #[error("backend {name} was attached as {attached} but is configured as {configured}")]
+    OtherKind {
+        /// Its name.
+        name: BackendName,
+        /// Its kind in the state.
+        attached: String,
+        /// Its kind in the configuration.
+        configured: &'static str,
+    },
+    /// The name stands for a backend with another prefix.
+    #[error("backend {name} was attached with the prefix {attached:?}, which cannot be changed")]
+    OtherPrefix {
+        /// Its name.
+        name: BackendName,
+        /// Its prefix in the state.
+        attached: String,
+    },
+    /// A command did not get through.
+    #[error("backend {name}: metadata command failed")]
+    Execute {
+        /// Its name.
+        name: BackendName,
+        /// Why.
+        source: ExecuteError,
+    },
+    /// A command was answered otherwise than expected.
+    #[error("backend {name}: {command} returned unexpected outcome {outcome:?}")]
+    Refused {
+        /// Its name.
+        name: BackendName,
+        /// The command.
+        command: &'static str,
+        /// The answer.
+        outcome: Outcome,
+    },
+    /// The state could not be read.
+    #[error(transparent)]
+    Fault(#[from] Fault),
+    /// The prefix of the row is impossible.
+    #[error("backend {name}: invalid prefix")]
+    Prefix {
+        /// Its name.
+        name: BackendName,
+        /// Why.
+        source: node_backend::KeyError,
+    },
+    /// No randomness for a nonce.
+    #[error("cannot get random bytes from the operating system: {0}")]
+    Random(getrandom::Error),
+}
+
+impl AttachError {
+    /// Whether the backend says nothing, or to come back later.
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Backend { source, .. } if source.class() == Class::Retry)
+    }
+
+    /// Whether the backend was reached, and will say the same until somebody changes something.
+    pub fn is_an_answer(&self) -> bool {
+        match self {
+            Self::Backend { source, .. } => {
+                !matches!(source.kind(), ErrorKind::Unavailable) && source.operation() != Operation::Open
+            }
+            other => matches!(
+                other,
+                Self::NotOurs { .. } | Self::OtherKind { .. } | Self::OtherPrefix { .. }
+            ),
+        }
+    }
+
+    /// Whether it is the backend that stands in the way, and not the state or a mistake in the file: the
+    /// node can do without it, and it may be there later.
+    pub fn is_of_the_backend(&self) -> bool {
+        matches!(
+            self,
+            Self::Backend { .. } | Self::NotOurs { .. } | Self::Removed(_)
+        )
+    }
+}
+
+/// Attaches open backends on behalf of one session.
+pub struct Attachment<'a> {
+    pub metadata: &'a Metadata,
+    pub identity: &'a Identity,
+    pub backends: &'a Backends,
+}
+
+impl Attachment<'_> {
+    /// Attaches a backend, or finds the one that was attached before. One that only lacks its identity is an error,
+    /// but is readable afterwards.
+    pub async fn attach(
+        &self,
+        name: &BackendName,
+        kind: &'static str,
+        prefix: KeyPrefix,
+        adapter: Arc<dyn Backend>,
+    ) -> Result<(), AttachError> {
+        let (id, row) = match queries::backend_by_name(&self.metadata.local(), name)? {
+            Some(found) => found,
+            None if was_removed(self.metadata, name)? => return Err(AttachError::Removed(name.clone())),
+            None => enter(self.metadata, name, kind, &prefix).await?,
+        };
+        if row.kind != kind {
+            return Err(AttachError::OtherKind {
+                name: name.clone(),
+                attached: row.kind,
+                configured: kind,
+            });
+        }
+        if row.prefix != prefix.folder_path() {
+            return Err(AttachError::OtherPrefix {
+                name: name.clone(),
+                attached: row.prefix,
+            });
+        }
+        let expected = self.expected(id, row.nonce);
+        // Nobody but the leader changes an identity; the others find it changed when they look again.
+        if expected.incarnation.counter > IncarnationCounter::FIRST && self.metadata.leads_once_known().await
+        {
+            let taken = take_over_earlier(name, &*adapter, &prefix, &expected).await;
+            taken.map_err(|source| AttachError::Backend {
+                name: name.clone(),
+                source,
+            })?;
+        }
+        if row.state == BackendState::Attaching {
+            let written = write_identity(&*adapter, &prefix, &expected).await;
+            written.map_err(|source| AttachError::Backend {
+                name: name.clone(),
+                source,
+            })?;
+        }
+        let found = read_identity(&*adapter, &prefix).await;
+        let found = found.map_err(|source| AttachError::Backend {
+            name: name.clone(),
+            source,
+        })?;
+        let verdict = expected.judge(found);
+        if verdict == Verdict::Ours
+            && row.state != BackendState::Attaching
+            && let Err(error) = remove_unfinished(&*adapter, &prefix).await
+        {
+            tracing::warn!(backend = %name, error = chain(&error), "cannot remove the leftovers of an unfinished identity write");
+        }
+        if verdict == Verdict::Ours && row.state == BackendState::Attaching {
+            let readers = vec![self.metadata.session().id()];
+            let activate = Command::ActivateBackend(ActivateBackend { backend: id, readers });
+            match execute(self.metadata, name, activate).await? {
+                // Where other nodes have sessions the leader activates it once all of them have read the
+                // identity; or another node was faster.
+                Outcome::Done | Outcome::Rejected(Rejection::SessionMissing(_) | Rejection::Changed) => {}
+                outcome => {
+                    return Err(AttachError::Refused {
+                        name: name.clone(),
+                        command: "ActivateBackend",
+                        outcome,
+                    });
+                }
+            }
+        }
+        let attached = AttachedBackend::new(adapter, prefix, expected);
+        let attached = attached.map_err(|source| AttachError::Prefix {
+            name: name.clone(),
+            source,
+        })?;
+        self.take(name, attached, verdict).await
+    }
+
+    /// Uses a backend as far as its identity allows.
+    async fn take(
+        &self,
+        name: &BackendName,
+        attached: AttachedBackend,
+        verdict: Verdict,
+    ) -> Result<(), AttachError> {
+        let id = attached.id;
+        let not_ours = |verdict| {
+            Err(AttachError::NotOurs {
+                name: name.clone(),
+                verdict,
+            })
+        };
+        match verdict {
+            Verdict::Ours => {}
+            // Its guard lets reads pass and nothing else.
+            Verdict::Missing => {
+                if self.backends.get(id).is_none() {
+                    // So that repair takes it for a source. If this fails, the first read finds out.
+                    let _ = attached.check_identity().await;
+                    self.backends.insert(attached);
+                }
+                return not_ours(verdict);
+            }
+            Verdict::EarlierIncarnation(_) | Verdict::Foreign(_) => return not_ours(verdict),
+        }
+        // So that the guard knows it before the first write.
+        let checked = attached.check_identity().await;
+        let checked = checked.map_err(|source| AttachError::Backend {
+            name: name.clone(),
+            source,
+        })?;
+        if checked != Verdict::Ours {
+            return not_ours(checked);
+        }
+        self.backends.insert(attached);
+        tracing::info!(backend = %name, id = %id, "backend attached");
+        Ok(())
+    }
+
+    fn expected(&self, backend: BackendId, nonce: BackendNonce) -> BackendIdentity {
+        let Identity {
+            cluster, incarnation, ..
+        } = self.identity;
+        BackendIdentity {
+            cluster: *cluster,
+            incarnation: *incarnation,
+            backend,
+            nonce,
+        }
+    }
+}
+
+/// Whether the last backend of this name was removed.
+pub fn was_removed(metadata: &Metadata, name: &BackendName) -> Result<bool, Fault> {
+    let last = queries::backends(&metadata.local())?
+        .into_iter()
+        .rfind(|(_, row)| row.name == *name);
+    Ok(last.is_some_and(|(_, row)| row.state == BackendState::Removed))
+}
+
+/// Creates the record of a backend, or finds the one that another node has created.
+pub async fn enter(
+    metadata: &Metadata,
+    name: &BackendName,
+    kind: &'static str,
+    prefix: &KeyPrefix,
+) -> Result<(BackendId, BackendRecord), AttachError> {
+    let mut nonce = [0; 16];
+    getrandom::fill(&mut nonce).map_err(AttachError::Random)?;
+    let attach = Command::AttachBackend(AttachBackend {
+        name: name.clone(),
+        kind: kind.to_owned(),
+        spec: Bytes::new(),
+        prefix: prefix.folder_path().to_owned(),
+        nonce: BackendNonce(nonce),
+    });
+    let outcome = execute(metadata, name, attach).await?;
+    let id = match outcome {
+        // Or another node has entered it meanwhile.
+        Outcome::BackendAttached(id) | Outcome::Rejected(Rejection::BackendExists(id)) => id,
+        outcome => {
+            return Err(AttachError::Refused {
+                name: name.clone(),
+                command: "AttachBackend",
+                outcome,
+            });
+        }
+    };
+    match queries::backend(&metadata.local(), id)? {
+        Some(row) => Ok((id, row)),
+        None => Err(AttachError::Refused {
+            name: name.clone(),
+            command: "AttachBackend",
+            outcome,
+        }),
+    }
+}
+
+async fn execute(metadata: &Metadata, name: &BackendName, command: Command) -> Result<Outcome, AttachError> {
+    let executed = metadata.execute(command).await;
+    executed.map_err(|source| AttachError::Execute {
+        name: name.clone(),
+        source,
+    })
+}
+
+/// Takes over a backend from an earlier incarnation of the cluster, so that the nodes of that incarnation
+/// stop deleting from it. Does nothing for any other backend.
+async fn take_over_earlier(
+    name: &BackendName,
+    adapter: &dyn Backend,
+    prefix: &KeyPrefix,
+    expected: &BackendIdentity,
+) -> Result<(), node_backend::Error> {
+    let found = read_identity(adapter, prefix).await?;
+    let Verdict::EarlierIncarnation(earlier) = expected.judge(found) else {
+        return Ok(());
+    };
+    take_over(adapter, prefix, expected).await?;
+    tracing::warn!(
+        backend = %name,
+        earlier = %earlier.incarnation,
+        incarnation = %expected.incarnation,
+        "took over a backend from an earlier cluster incarnation"
+    );
+    Ok(())
+}

@@ -1,0 +1,95 @@
+//! Submits a write's commit command and resolves its tickets according to the outcome.
+
+use futures_util::future::BoxFuture;
+use raft::ExecuteError;
+use raft_types::{Command, Outcome};
+use tokio::sync::oneshot;
+
+use super::ticket::Ticket;
+use crate::metadata::Metadata;
+
+/// Executes `command` in a separate task that continues if the client disconnects. Otherwise the outcome would never
+/// be observed and the write's attempts would stay unresolved.
+///
+/// # Errors
+/// The command was not delivered or its outcome is unknown. The attempts are then resolved when the command's number
+/// is settled.
+pub async fn commit(
+    metadata: &Metadata,
+    command: Command,
+    tickets: Vec<Ticket>,
+) -> Result<Outcome, ExecuteError> {
+    commit_then(metadata, command, tickets, None).await
+}
+
+/// As [`commit`]; the task goes on with `sequel` once the command is known to have taken effect, and else drops it.
+pub(super) async fn commit_then(
+    metadata: &Metadata,
+    command: Command,
+    tickets: Vec<Ticket>,
+    sequel: Option<BoxFuture<'static, ()>>,
+) -> Result<Outcome, ExecuteError> {
+    let session = metadata.session();
+    let (answer, answered) = oneshot::channel();
+    tokio::spawn(async move {
+        let named = Named(tickets);
+        let result = session.execute(command).await;
+        let is_in_effect = if let Err(ExecuteError::Unknown { number }) = result {
+            // Tell the client immediately that the outcome is unknown. Keep the tickets until it is known, so their
+            // epoch cannot end first.
+            let _ = answer.send(result);
+            let Some(outcome) = session.settled(number).await else {
+                return;
+            };
+            named.settle();
+            took_effect(&outcome)
+        } else {
+            named.let_go(&result);
+            let is_in_effect = result.as_ref().is_ok_and(took_effect);
+            // A client that has gone hears nothing.
+            let _ = answer.send(result);
+            is_in_effect
+        };
+        if is_in_effect && let Some(sequel) = sequel {
+            sequel.await;
+        }
+    });
+    // The runtime is going down with the process: what became of the command is not known here.
+    answered.await.unwrap_or(Err(ExecuteError::SessionSealed))
+}
+
+fn took_effect(outcome: &Outcome) -> bool {
+    !matches!(
+        outcome,
+        Outcome::Rejected(_) | Outcome::Refused(_) | Outcome::Cancelled
+    )
+}
+
+/// The tickets of attempts named by a command that may be applied. Their data must not be touched until the outcome
+/// is known, so dropping this does not discard them.
+struct Named(Vec<Ticket>);
+
+impl Named {
+    fn let_go(mut self, result: &Result<Outcome, ExecuteError>) {
+        match result {
+            // It never reached the log. Dropping the tickets hands the attempts over.
+            Err(ExecuteError::NotApplied(_)) => self.0.clear(),
+            // Applied or rejected: either way the state holds what the command named, as replica or as
+            // garbage.
+            Ok(outcome) if !matches!(outcome, Outcome::Refused(_)) => self.settle(),
+            // Everything else leaves its outcome open.
+            Ok(_) | Err(_) => {}
+        }
+    }
+
+    /// The command was applied, rejected or cancelled.
+    fn settle(mut self) {
+        self.0.drain(..).for_each(Ticket::settle);
+    }
+}
+
+impl Drop for Named {
+    fn drop(&mut self) {
+        self.0.drain(..).for_each(Ticket::leave_unknown);
+    }
+}

@@ -1,0 +1,260 @@
+//! One attempt: its put, and verification that the backend stored the data sent.
+
+use std::sync::{Arc, OnceLock};
+
+use node_backend::port::Confirmation;
+use node_backend::{BackendKey, Body, Error, ErrorKind, KeyError, Operation, PutOptions, Stored};
+use raft::ExecuteError;
+use raft_types::checksum::Crc64;
+use raft_types::commands::{AddReplica, NewReplica};
+use raft_types::{AttemptAddress, BlobAttempt, BlobId, Command, Outcome, PhysicalKey};
+
+use super::attached::AttachedBackend;
+use super::commit::commit;
+use super::epoch::{Epochs, EpochsError};
+use super::ticket::Ticket;
+use crate::metadata::Metadata;
+
+/// Why no attempt was begun.
+#[derive(Debug, thiserror::Error)]
+pub enum BeginError {
+    /// No ticket could be had.
+    #[error(transparent)]
+    Epoch(#[from] EpochsError),
+    /// The backend's prefix leaves no room for the key.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+}
+
+impl BeginError {
+    /// Whether another backend may fare better.
+    pub(crate) fn is_of_the_backend(&self) -> bool {
+        matches!(
+            self,
+            Self::Key(_) | Self::Epoch(EpochsError::NoRoom { .. } | EpochsError::Draining(_))
+        )
+    }
+}
+
+/// An attempt that has its key and no byte yet.
+#[derive(Debug)]
+pub(crate) struct Destination {
+    pub(super) attempt: BlobAttempt,
+    pub(super) backend: Arc<AttachedBackend>,
+    ticket: Ticket,
+    key: BackendKey,
+}
+
+/// A copy that lies on its backend and that no row names yet. Dropped, it is given up.
+#[derive(Debug)]
+pub(crate) struct VerifiedCopy {
+    pub(crate) blob: BlobId,
+    pub(crate) stored: u64,
+    pub(crate) replica: NewReplica,
+    pub(crate) ticket: Ticket,
+}
+
+/// An attempt that failed and may have left bytes all the same. Dropped, it is given up.
+#[derive(Debug)]
+pub(crate) struct FailedCopy {
+    /// `None` once it is withdrawn.
+    pub(crate) ticket: Option<Ticket>,
+    pub(crate) cause: Error,
+    /// Of the put itself: `cause` may be that of a HEAD after it.
+    is_unsent: bool,
+}
+
+impl Destination {
+    /// Begins an attempt to write the `stored` bytes of `blob`.
+    ///
+    /// # Errors
+    /// It has no ticket or no key.
+    pub(crate) async fn begin(
+        epochs: &Arc<Epochs>,
+        backend: Arc<AttachedBackend>,
+        blob: BlobId,
+        stored: u64,
+    ) -> Result<Self, BeginError> {
+        let (ticket, physical) = epochs.begin(blob, backend.id, stored).await?;
+        Self::of(backend, ticket, &physical, stored)
+    }
+
+    /// The attempt that `ticket` stands for.
+    pub(super) fn of(
+        backend: Arc<AttachedBackend>,
+        ticket: Ticket,
+        physical: &PhysicalKey,
+        stored: u64,
+    ) -> Result<Self, BeginError> {
+        let (blob, key) = (physical.blob, backend.key(physical)?);
+        let address = AttemptAddress {
+            backend: backend.id,
+            incarnation: physical.incarnation.counter,
+            epoch: physical.epoch,
+            attempt: physical.attempt,
+        };
+        let attempt = BlobAttempt {
+            blob,
+            address,
+            stored,
+            provider_version: None,
+        };
+        Ok(Self {
+            attempt,
+            backend,
+            ticket,
+            key,
+        })
+    }
+
+    /// Ends the attempt without a request, now or later.
+    pub(crate) fn withdraw(self) {
+        self.ticket.withdraw();
+    }
+
+    /// Stores `body`, whose CRC64-NVME is `checksum`, as an attempt that no command names before its end.
+    ///
+    /// # Errors
+    /// The put failed, or the backend has stored something else.
+    pub(crate) async fn put(self, body: Body, checksum: Crc64) -> Result<VerifiedCopy, FailedCopy> {
+        self.put_checked_by(body, &OnceLock::from(checksum))
+            .await
+            .map_err(FailedCopy::withdraw_if_unsent)
+    }
+
+    /// As [`put`](Self::put), with a checksum that need not be set until the last byte of `body` is written.
+    /// It withdraws nothing, since a commit may name the attempt meanwhile.
+    pub(super) async fn put_checked_by(
+        mut self,
+        body: Body,
+        checksum: &OnceLock<Crc64>,
+    ) -> Result<VerifiedCopy, FailedCopy> {
+        let options = PutOptions {
+            checksum: checksum.get().copied(),
+            ..PutOptions::default()
+        };
+        let answer = self.backend.backend.put(&self.key, body, options).await;
+        let stored = match answer {
+            Ok(stored) => stored,
+            Err(cause) => {
+                let is_unsent = cause.is_unsent();
+                return Err(FailedCopy {
+                    is_unsent,
+                    ..self.failed(cause)
+                });
+            }
+        };
+        if let Err(cause) = self.verify(stored, checksum).await {
+            return Err(self.failed(cause));
+        }
+        self.backend.circuit.write_succeeded();
+        let BlobAttempt {
+            blob,
+            address,
+            stored,
+            provider_version,
+        } = self.attempt;
+        let replica = NewReplica {
+            backend: address.backend,
+            incarnation: address.incarnation,
+            epoch: address.epoch,
+            attempt: address.attempt,
+            provider_version,
+        };
+        Ok(VerifiedCopy {
+            blob,
+            stored,
+            replica,
+            ticket: self.ticket,
+        })
+    }
+
+    async fn verify(&mut self, stored: Stored, checksum: &OnceLock<Crc64>) -> Result<(), Error> {
+        // Before the verdict: wrong bytes are deleted by their version, too.
+        let version = stored.version.as_ref().map(|version| version.as_str().to_owned());
+        self.ticket.set_provider_version(version.clone());
+        self.attempt.provider_version = version;
+        let Some(checksum) = checksum.get().copied() else {
+            return Err(self.corrupt("the backend acknowledged the put before the last byte was sent"));
+        };
+        let verdict = match stored.confirms(self.attempt.stored, checksum) {
+            Confirmation::SizeOnly => self.ask().await?.confirms(self.attempt.stored, checksum),
+            verdict => verdict,
+        };
+        match verdict {
+            Confirmation::Confirmed | Confirmation::SizeOnly => Ok(()),
+            Confirmation::Differs => Err(self.corrupt("the stored data does not match the data sent")),
+        }
+    }
+
+    /// Asks a backend that echoed no checksum what it has stored.
+    async fn ask(&self) -> Result<Stored, Error> {
+        let head = self.backend.backend.head(&self.key).await?;
+        Ok(Stored {
+            size: head.size,
+            evidence: head.evidence,
+            version: head.version,
+        })
+    }
+
+    fn corrupt(&self, what: &'static str) -> Error {
+        Error::new(
+            ErrorKind::corrupt(what),
+            Operation::Put,
+            self.backend.backend.name(),
+        )
+        .with_key(&self.key)
+    }
+
+    fn failed(self, cause: Error) -> FailedCopy {
+        // The backend is not to blame for a body that broke off, or that is longer than it was known to take.
+        if !matches!(cause.kind(), ErrorKind::Body(_))
+            && !self.backend.is_refusal_of_length(&cause, self.attempt.stored)
+        {
+            self.backend.circuit.write_failed();
+        }
+        FailedCopy {
+            ticket: Some(self.ticket),
+            cause,
+            is_unsent: false,
+        }
+    }
+}
+
+impl FailedCopy {
+    /// Frees the room of a put that never left. Not for an attempt that a commit has named as running: repair waits
+    /// until that is given up.
+    pub(super) fn withdraw_if_unsent(mut self) -> Self {
+        if self.is_unsent
+            && let Some(ticket) = self.ticket.take()
+        {
+            ticket.withdraw();
+        }
+        self
+    }
+}
+
+impl VerifiedCopy {
+    /// Makes it a replica of its blob. Where that is rejected it is garbage.
+    ///
+    /// # Errors
+    /// As [`commit`].
+    pub(crate) async fn add(self, metadata: &Metadata) -> Result<Outcome, ExecuteError> {
+        let Self {
+            blob,
+            stored,
+            replica,
+            ticket,
+        } = self;
+        commit(
+            metadata,
+            Command::AddReplica(AddReplica {
+                blob,
+                replica,
+                stored,
+            }),
+            vec![ticket],
+        )
+        .await
+    }
+}

@@ -1,0 +1,51 @@
+//! The data path: writes a body as replicated blobs and reads ranges back.
+//!
+//! This module contains attempts and their tickets, the current epoch, write fan-out and read failover. Placement
+//! belongs in `node-planner`, commit contents in `objects` and deletion in `jobs`. Data written here is invisible to
+//! clients until a request handler commits it.
+//!
+//! Entry points: [`Epochs`] issues tickets, [`BlobWriter`] writes a body and [`BlobReader`] reads one.
+
+mod attach;
+mod attached;
+mod attempts;
+mod claim;
+mod commit;
+mod destination;
+mod epoch;
+mod fanout;
+mod ownership;
+mod pieces;
+mod placing;
+mod policy;
+mod put_task;
+mod quotas;
+mod reader;
+mod replay;
+mod reservation;
+mod reservations;
+mod route;
+#[cfg(test)]
+mod tests;
+mod ticket;
+mod writer;
+
+pub use attach::{AttachError, Attachment, enter, was_removed};
+pub use attached::{AttachedBackend, Backends};
+pub use commit::commit;
+pub(crate) use destination::{BeginError, Destination, VerifiedCopy};
+pub(crate) use epoch::{AdvanceError, EpochsError};
+pub use epoch::{EpochLimits, Epochs};
+pub(crate) use pieces::{KeyIds, PieceOpener, PieceRead};
+pub use policy::ListedBackend;
+pub use policy::StoragePolicy;
+pub use quotas::Quotas;
+pub use reader::BlobReader;
+pub(crate) use reader::{PieceStream, ReadError, Suspicion};
+pub(crate) use route::{PlaceError, Route};
+pub(crate) use ticket::Discarded;
+pub use ticket::Discards;
+#[cfg(test)]
+pub(crate) use ticket::Ticket;
+pub use writer::{BlobWriter, frame};
+pub(crate) use writer::{BodyFacts, WriteError, WrittenBody};

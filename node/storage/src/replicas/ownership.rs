@@ -1,0 +1,56 @@
+//! Verifies, rewrites and finally deletes the identity object of an attached backend.
+
+use node_backend::identity::{self, Verdict};
+use node_backend::{BackendKey, ListRequest, Listing, Operation, Result};
+
+use super::attached::AttachedBackend;
+
+impl AttachedBackend {
+    /// Reads the identity anew.
+    ///
+    /// # Errors
+    /// It is not ours, or the backend could not be asked.
+    pub async fn confirm_identity(&self) -> Result<()> {
+        match self.check_identity().await? {
+            Verdict::Ours => Ok(()),
+            verdict => Err(verdict.refusal(Operation::Get, self.backend.name())),
+        }
+    }
+
+    /// Writes the identity where there is none.
+    ///
+    /// # Errors
+    /// Another one is there, or the backend failed.
+    pub async fn restore_identity(&self) -> Result<()> {
+        identity::write_identity(self.guard.inner(), &self.prefix, self.guard.expected()).await?;
+        self.confirm_identity().await
+    }
+
+    /// Whether any attempt of this cluster lies there.
+    ///
+    /// # Errors
+    /// It could not be listed.
+    pub async fn holds_attempts(&self) -> Result<bool> {
+        let mut request = ListRequest::first(Listing::Objects, self.prefix.home());
+        loop {
+            let page = self.backend.list(&request).await?;
+            let mut attempts = page
+                .entries
+                .iter()
+                .filter_map(|entry| BackendKey::parse(&entry.key).ok()?.physical(&self.prefix));
+            if attempts.any(|attempt| attempt.cluster == self.guard.expected().cluster) {
+                return Ok(true);
+            }
+            let Some(next) = page.next else { return Ok(false) };
+            request = request.after(next);
+        }
+    }
+
+    /// Deletes the keyring, and last the identity.
+    ///
+    /// # Errors
+    /// The identity is not ours, or the backend failed.
+    pub async fn vacate(&self) -> Result<()> {
+        identity::vacate(self.guard.inner(), &self.prefix, self.guard.expected()).await
+    }
+}

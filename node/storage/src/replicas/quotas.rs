@@ -1,0 +1,59 @@
+//! Backend quotas from the current settings.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use raft_types::BackendName;
+use tokio::sync::watch;
+
+/// Most bytes on each backend that has a quota.
+pub(super) type Limits = BTreeMap<BackendName, u64>;
+
+/// The quotas that this node goes by. Clones see the same.
+#[derive(Debug, Clone, Default)]
+pub struct Quotas(watch::Sender<Stated>);
+
+#[derive(Debug, Default)]
+struct Stated {
+    revision: u64,
+    /// Replaced only by others, so that every attempt can tell a change by the address.
+    limits: Arc<Limits>,
+}
+
+impl Quotas {
+    /// Goes by the settings of this revision from now on.
+    pub fn adopt(&self, revision: u64, limits: BTreeMap<BackendName, u64>) {
+        self.0.send_modify(|stated| {
+            stated.revision = revision;
+            if *stated.limits != limits {
+                stated.limits = Arc::new(limits);
+            }
+        });
+    }
+
+    /// The quota of a backend, if it has one.
+    pub fn limit(&self, backend: &BackendName) -> Option<u64> {
+        self.0.borrow().limits.get(backend).copied()
+    }
+
+    /// All of them.
+    pub(super) fn limits(&self) -> Arc<Limits> {
+        Arc::clone(&self.0.borrow().limits)
+    }
+
+    /// The revision of the settings in use; `None` if a quota has changed since `limits` were taken.
+    pub(super) fn revision_stating(&self, limits: &Arc<Limits>) -> Option<u64> {
+        let stated = self.0.borrow();
+        Arc::ptr_eq(&stated.limits, limits).then_some(stated.revision)
+    }
+
+    /// Resolves once other settings than those of this revision are in use.
+    pub(super) async fn changed_from(&self, revision: u64) {
+        // The sender is this very value.
+        let _ = self
+            .0
+            .subscribe()
+            .wait_for(|stated| stated.revision != revision)
+            .await;
+    }
+}

@@ -1,0 +1,256 @@
+//! Selects the backends for one body's replicas and decides when enough replicas are written.
+
+use std::sync::Arc;
+
+use node_common::{ReplicationSettings, Shortage};
+use node_planner::{Availability, Candidate, Placement, Precedence, RoutingStrategy};
+use raft_machine::{Fault, ReadTables};
+use raft_types::records::BackendState;
+use raft_types::{BackendId, BlobId};
+
+use super::attached::{AttachedBackend, Backends};
+use super::claim::Claim;
+use super::destination::{BeginError, Destination};
+use super::epoch::Epochs;
+use super::writer::REPLAY;
+
+/// Why a body is refused before its first byte.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PlaceError {
+    /// The state could not be read.
+    #[error(transparent)]
+    Fault(#[from] Fault),
+    /// It would not fit even if every backend answered.
+    #[error("too few backends have free capacity for {bytes} bytes")]
+    NoRoom {
+        /// Its length.
+        bytes: u64,
+    },
+    /// Too few backends take writes at the moment.
+    #[error("too few writable backends: {usable} available, {needed} required")]
+    TooFew {
+        /// How many do.
+        usable: usize,
+        /// How many must.
+        needed: usize,
+    },
+}
+
+/// The backends as they were when a request was accepted, less those that have failed it since.
+#[derive(Debug)]
+pub struct Route {
+    backends: Arc<Backends>,
+    candidates: Vec<Candidate>,
+    excluded: Vec<BackendId>,
+    strategy: RoutingStrategy,
+    replication: ReplicationSettings,
+    bytes: u64,
+    /// Stored bytes of the longest blob so far, so that a short last one stays with the others.
+    longest_put: u64,
+    /// Stored bytes of the blobs after the present one.
+    to_come: u64,
+    /// Room for them on the backends that have a quota.
+    claims: Vec<Claim>,
+}
+
+impl Route {
+    /// The route of a body of `bytes` bytes.
+    ///
+    /// # Errors
+    /// It could not be acknowledged.
+    pub(crate) fn plan(
+        backends: &Arc<Backends>,
+        tables: &impl ReadTables,
+        bytes: u64,
+    ) -> Result<Self, PlaceError> {
+        let policy = backends.policy();
+        let route = Self {
+            backends: Arc::clone(backends),
+            candidates: backends.candidates(tables)?,
+            excluded: Vec::new(),
+            strategy: policy.routing,
+            replication: policy.replication,
+            bytes,
+            longest_put: 0,
+            to_come: 0,
+            claims: Vec::new(),
+        };
+        let needed = route.fewest();
+        let usable = route.usable();
+        if usable >= needed || (needed == 1 && route.last_resort().is_some()) {
+            return Ok(route);
+        }
+        let with_room = route
+            .active()
+            .filter(|candidate| candidate.has_room(bytes))
+            .count();
+        if with_room < needed && route.active().count() >= needed {
+            return Err(PlaceError::NoRoom { bytes });
+        }
+        Err(PlaceError::TooFew { usable, needed })
+    }
+
+    /// Prefers the upload's backends while they accept writes, and otherwise the same substitutes each time. An
+    /// object whose parts are spread over every pair of backends would be lost if any two of them failed.
+    pub(crate) fn pinned_to(mut self, pinned: &[BackendId]) -> Self {
+        self.strategy = RoutingStrategy::Pack;
+        for candidate in &mut self.candidates {
+            let Some(place) = pinned.iter().position(|id| *id == candidate.backend) else {
+                candidate.rank = candidate.rank.saturating_add(pinned.len() as u32);
+                continue;
+            };
+            candidate.rank = place as u32;
+            if candidate.availability == Availability::Doubted {
+                candidate.availability = Availability::Up;
+            }
+        }
+        self
+    }
+
+    /// Where the copies go if nothing fails.
+    pub(crate) fn first_choice(&self) -> Vec<BackendId> {
+        self.place(self.factor(), &[])
+    }
+
+    /// How many copies are written at once.
+    pub(crate) fn width(&self) -> usize {
+        self.factor().min(self.usable()).max(1)
+    }
+
+    /// Whether there may be a backend to take the place of one that fails.
+    pub(super) fn has_spares(&self) -> bool {
+        self.active().count() > self.width()
+    }
+
+    /// How many copies are wanted.
+    pub(super) fn factor(&self) -> usize {
+        self.replication.factor as usize
+    }
+
+    /// The best backend for one more copy beside those on `holders`.
+    pub(super) fn next(&mut self, holders: &[BackendId]) -> Option<Arc<AttachedBackend>> {
+        while let Some(id) = self.place(1, holders).pop() {
+            match self.backends.get(id) {
+                Some(attached) => return Some(attached),
+                None => self.exclude(id),
+            }
+        }
+        holders.is_empty().then(|| self.last_resort())?
+    }
+
+    /// Says how many bytes are stored of the blob that begins now, and after it.
+    pub(super) fn announce_blob(&mut self, stored: u64, to_come: u64) {
+        self.longest_put = self.longest_put.max(stored);
+        self.to_come = to_come;
+    }
+
+    /// Begins an attempt. Under a quota it reserves for the blobs to come as well, so that a body which does not fit
+    /// is refused before its first byte.
+    pub(super) async fn begin(
+        &mut self,
+        epochs: &Arc<Epochs>,
+        backend: Arc<AttachedBackend>,
+        blob: BlobId,
+        stored: u64,
+    ) -> Result<Destination, BeginError> {
+        let id = backend.id;
+        let has_quota = self
+            .candidates
+            .iter()
+            .any(|candidate| candidate.backend == id && candidate.quota.is_some());
+        let bytes = if has_quota { stored + self.to_come } else { stored };
+        let held = self
+            .claims
+            .iter()
+            .position(|claim| claim.backend() == id && claim.left() >= bytes);
+        let mut claim = match held {
+            Some(place) => self.claims.swap_remove(place),
+            None => epochs.claim(id, bytes).await?,
+        };
+        let (ticket, physical) = epochs.begin_within(&mut claim, blob, stored).await?;
+        if claim.left() > 0 {
+            self.claims.push(claim);
+        }
+        Destination::of(backend, ticket, &physical, stored)
+    }
+
+    /// Gives a backend nothing more of this body. So a body meets at most one failure per backend.
+    pub(super) fn exclude(&mut self, backend: BackendId) {
+        self.excluded.push(backend);
+        self.claims.retain(|claim| claim.backend() != backend);
+    }
+
+    /// Whether copies on `holders` would be worth an acknowledgement: `write_copies` of them, or all that can be had.
+    pub(super) fn accepts(&self, holders: &[BackendId]) -> bool {
+        holders.len() >= self.write_copies()
+            || (holders.len() >= self.fewest() && self.place(1, holders).is_empty())
+    }
+
+    /// Whether the `ready` members of `holders` are enough to commit without the rest: there are `write_copies` of
+    /// them, in as many failure domains as possible.
+    pub(super) fn is_quorum(&self, holders: &[BackendId], ready: impl Fn(BackendId) -> bool) -> bool {
+        let needed = self.write_copies();
+        holders.iter().filter(|id| ready(**id)).count() >= needed
+            && self.domains(&ready) >= needed.min(self.domains(|id| holders.contains(&id)))
+    }
+
+    fn domains(&self, holds: impl Fn(BackendId) -> bool) -> usize {
+        let holders = || {
+            self.candidates
+                .iter()
+                .filter(|candidate| holds(candidate.backend))
+        };
+        let is_first = |one: &&Candidate| holders().find(|other| other.domain == one.domain) == Some(*one);
+        holders().filter(is_first).count()
+    }
+
+    fn place(&self, copies: usize, holders: &[BackendId]) -> Vec<BackendId> {
+        // A late failure of a long body is the client's to retry, which must not lead to the same backend again.
+        let precedence = if self.longest_put > REPLAY {
+            Precedence::Health
+        } else {
+            Precedence::Domain
+        };
+        let placement = Placement {
+            precedence,
+            strategy: self.strategy,
+            copies,
+            bytes: self.bytes,
+            longest_put: self.longest_put,
+            holders,
+            excluded: &self.excluded,
+        };
+        node_planner::place(&self.candidates, &placement)
+    }
+
+    /// A backend whose circuit is open. It may be back, and the alternative is to fail for certain.
+    fn last_resort(&self) -> Option<Arc<AttachedBackend>> {
+        self.active()
+            .filter(|candidate| candidate.has_room(self.bytes) && !self.excluded.contains(&candidate.backend))
+            .find_map(|candidate| self.backends.writable(candidate.backend))
+    }
+
+    fn active(&self) -> impl Iterator<Item = &Candidate> {
+        self.candidates
+            .iter()
+            .filter(|candidate| candidate.state == BackendState::Active)
+    }
+
+    fn usable(&self) -> usize {
+        self.candidates
+            .iter()
+            .filter(|candidate| candidate.takes(self.bytes))
+            .count()
+    }
+
+    fn write_copies(&self) -> usize {
+        self.factor().min(self.replication.write_copies as usize)
+    }
+
+    fn fewest(&self) -> usize {
+        match self.replication.shortage {
+            Shortage::Recorded => 1,
+            Shortage::Refused => self.write_copies(),
+        }
+    }
+}

@@ -1,0 +1,416 @@
+//! Writes one body: splits it into blobs, seals them, fans each out to its backends and collects the data for the
+//! commit.
+
+use std::sync::Arc;
+
+use api::port::{BodyError, ChecksumAlgorithm, Digests, VerifiedBody};
+use bytes::{Buf, Bytes, BytesMut};
+use node_backend::{Taken, budget};
+use node_crypto::footer::{
+    BodyResults, Checksum as FooterChecksum, ChecksumAlgorithm as FooterAlgorithm, Expected, FooterFacts,
+    FooterPlan, FooterResults, Place,
+};
+use node_crypto::frame::{ChunkSize, Encoder, Layout, Protection, Sealed};
+use node_crypto::{Encryption, keys};
+use raft_types::checksum::Crc64;
+use raft_types::commands::{NewBlob, Written};
+use raft_types::ids::{BlobId, BucketId, KeyVersion};
+use raft_types::records::{Frame, Sealing, Suite};
+
+use super::attempts::Attempts;
+use super::destination::BeginError;
+use super::epoch::Epochs;
+use super::fanout::{FanOut, Finished};
+use super::replay::Replay;
+use super::route::Route;
+use crate::telemetry::sealing::{SealingFailure, SealingOperation};
+
+/// A body of at most so many bytes is sealed in memory and stored in one call: for a small object the
+/// hand-over of pieces between tasks would cost more than the bytes.
+const IN_MEMORY: u64 = 256 * 1024;
+
+/// What a body that streams holds before it is sealed: the buffer of its connection, and what waits to be
+/// hashed and is being hashed.
+const UNSEALED: u64 = (128 + 512) * 1024;
+
+/// So much of a blob that streams is kept for a backend that has to take the place of another, beside what a put takes
+/// before it sends anything. Enough to outlast a refused connection or request.
+pub(super) const REPLAY: u64 = 1024 * 1024;
+
+/// Maximum plaintext size of one blob, in bytes.
+const BLOB_BYTES: u64 = raft_types::limits::BLOB_SIZE;
+
+/// Why a body was not written. What had been begun is given up by its tickets.
+#[derive(Debug, thiserror::Error)]
+pub enum WriteError {
+    /// The client's body failed its verification, or ended early.
+    #[error(transparent)]
+    Body(#[from] BodyError),
+    /// No attempt could be begun.
+    #[error(transparent)]
+    Begin(#[from] BeginError),
+    /// The bucket's key cannot seal.
+    #[error(transparent)]
+    Key(#[from] keys::Error),
+    /// Too few backends took the bytes.
+    #[error("too few backends stored blob {blob}")]
+    Backends {
+        /// The blob.
+        blob: BlobId,
+        /// What the last backend said.
+        source: Option<node_backend::Error>,
+    },
+    /// No randomness for a blob id.
+    #[error(transparent)]
+    NoEntropy(#[from] node_crypto::NoEntropy),
+    /// A defect of this node.
+    #[error("blob {blob}: {what}")]
+    Internal {
+        /// The blob.
+        blob: BlobId,
+        /// What does not fit.
+        what: String,
+    },
+}
+
+/// What is known of a body before its first byte.
+#[derive(Debug, Clone)]
+pub struct BodyFacts {
+    /// Footer of the body's blobs; [`FooterFacts::place`] is set for each blob.
+    pub footer: FooterFacts,
+    /// The bucket.
+    pub bucket: BucketId,
+    /// The checksum that is computed although the client declares none.
+    pub computed: Option<ChecksumAlgorithm>,
+}
+
+/// A verified body that is stored on backends but not committed yet.
+#[derive(Debug)]
+pub struct WrittenBody {
+    /// For the commit.
+    pub written: Written,
+    /// What the body turned out to be.
+    pub digests: Digests,
+    /// The attempts that `written` names.
+    pub attempts: Attempts,
+}
+
+/// Writes bodies.
+#[derive(Debug)]
+pub struct BlobWriter {
+    epochs: Arc<Epochs>,
+    chunk: ChunkSize,
+    blob_bytes: u64,
+}
+
+impl BlobWriter {
+    pub fn new(epochs: Arc<Epochs>, chunk: ChunkSize) -> Self {
+        Self {
+            epochs,
+            chunk,
+            blob_bytes: BLOB_BYTES,
+        }
+    }
+
+    /// Lets a test have bodies of many blobs without so many bytes.
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn with_blobs_of(self, blob_bytes: u64) -> Self {
+        Self { blob_bytes, ..self }
+    }
+
+    /// What a body of `length` bytes may hold in memory on its way to so many backends.
+    pub(crate) fn memory_for(&self, length: u64, copies: usize) -> u64 {
+        let copies = copies as u64;
+        if self.is_sealed_in_memory(length) {
+            // A buffer that grows is up to twice as long as what is in it.
+            return 2 * length * copies;
+        }
+        let chunk = self.chunk.bytes() as u64;
+        UNSEALED + 2 * chunk + copies * budget::streamed_put(chunk)
+    }
+
+    /// What it holds beside that, so that a backend on its route can be replaced.
+    pub(crate) fn replay_memory(&self, length: u64, route: &Route) -> u64 {
+        if self.is_sealed_in_memory(length) || !route.has_spares() {
+            return 0;
+        }
+        REPLAY + budget::streamed_put(self.chunk.bytes() as u64)
+    }
+
+    fn is_sealed_in_memory(&self, length: u64) -> bool {
+        length <= IN_MEMORY.min(self.blob_bytes)
+    }
+
+    /// Reads `body` to its verified end and stores it along `route`. `memory` is what
+    /// [`memory_for`](Self::memory_for) and [`replay_memory`](Self::replay_memory) say. It is given back when the
+    /// last put has ended that may hold bytes of the body, which can be long after its request.
+    ///
+    /// # Errors
+    /// The body or too many backends failed; then nothing will stay of it.
+    pub async fn write<B: VerifiedBody>(
+        &self,
+        facts: BodyFacts,
+        mut body: B,
+        encryption: &Encryption,
+        mut route: Route,
+        memory: Taken,
+    ) -> Result<WrittenBody, WriteError> {
+        let length = body.length();
+        let memory = Arc::new(memory);
+        let replay = self.replay_memory(length, &route);
+        let algorithms: Vec<FooterAlgorithm> = body
+            .declared_checksum()
+            .or(facts.computed)
+            .map(footer_algorithm)
+            .into_iter()
+            .collect();
+        let count = length.div_ceil(self.blob_bytes).max(1);
+        let mut written = Written {
+            blobs: Vec::new(),
+            given_up: Vec::new(),
+            running: Vec::new(),
+            wanted: route.factor() as u32,
+        };
+        let mut attempts = Attempts::default();
+        let mut first = None;
+        let mut rest = Bytes::new();
+        for index in 0..count {
+            let blob = draw_blob()?;
+            let crypto_blob = node_crypto::BlobId(blob.0);
+            let first = *first.get_or_insert(crypto_blob);
+            let shape = |index| self.shape(&facts.footer, &algorithms, first, length, index);
+            let Shape { size, stored, plan } = shape(index)?;
+            let to_come: Result<u64, _> = (index + 1..count)
+                .map(|later| shape(later).map(|later| later.stored))
+                .sum();
+            route.announce_blob(stored, to_come?);
+            let bucket = node_crypto::BucketId(facts.bucket.0);
+            let sealer = encryption
+                .sealer(bucket, crypto_blob, self.chunk)
+                .inspect_err(|_| SealingOperation::Encrypt.failed(SealingFailure::NoKey))?;
+            let encoder = Encoder::new(sealer, size, plan).map_err(|error| internal(blob, &error))?;
+            let mut fanout = FanOut::begin(&self.epochs, &mut route, &memory, blob, stored).await?;
+            let whole = self.is_sealed_in_memory(length).then(BytesMut::new);
+            if whole.is_none() {
+                fanout.start(Replay::of_stream(replay));
+            }
+            let mut one = OneBlob {
+                blob,
+                size,
+                encoder,
+                fanout,
+                whole,
+            };
+            one.fill(&mut body, &mut rest).await?;
+            if index + 1 < count {
+                let (new, finished) = one.end(None).await?;
+                attempts.enter(&mut written, new, finished);
+                continue;
+            }
+            // The footer of the last blob says what the whole body is, so it ends when the body is verified.
+            if !rest.is_empty() || body.next().await?.is_some() {
+                return Err(WriteError::Body(BodyError::TooLong));
+            }
+            let digests = body.finish().await?;
+            let (new, finished) = one.end(Some(body_results(&digests))).await?;
+            attempts.enter(&mut written, new, finished);
+            return Ok(WrittenBody {
+                written,
+                digests,
+                attempts,
+            });
+        }
+        Err(WriteError::Internal {
+            blob: BlobId([0; 16]),
+            what: "the body produced no blob".to_owned(),
+        })
+    }
+
+    /// The blob at `index` of a body of `length` bytes whose first blob is `body`.
+    fn shape(
+        &self,
+        footer: &FooterFacts,
+        algorithms: &[FooterAlgorithm],
+        body: node_crypto::BlobId,
+        length: u64,
+        index: u64,
+    ) -> Result<Shape, WriteError> {
+        let offset = index * self.blob_bytes;
+        let size = (length - offset).min(self.blob_bytes);
+        let place = Place {
+            body,
+            index: index as u32,
+            offset,
+        };
+        let expected = if offset + size == length {
+            Expected::Last(algorithms)
+        } else {
+            Expected::Inner
+        };
+        let facts = FooterFacts {
+            place,
+            ..footer.clone()
+        };
+        let plan = FooterPlan::new(facts, expected).map_err(|error| internal(BlobId(body.0), &error))?;
+        let layout = Layout::new(self.chunk, size).map_err(|error| internal(BlobId(body.0), &error))?;
+        Ok(Shape {
+            size,
+            stored: layout.stored_len(plan.footer_len()),
+            plan,
+        })
+    }
+}
+
+/// What is known of a blob before its first byte.
+struct Shape {
+    size: u64,
+    stored: u64,
+    plan: FooterPlan,
+}
+
+/// A blob that is being written.
+struct OneBlob<'a> {
+    blob: BlobId,
+    size: u64,
+    encoder: Encoder,
+    fanout: FanOut<'a>,
+    /// What is sealed so far of a blob that is stored in one call; `None` where it streams.
+    whole: Option<BytesMut>,
+}
+
+impl OneBlob<'_> {
+    /// Takes its plaintext from `rest` and `body`.
+    async fn fill<B: VerifiedBody>(&mut self, body: &mut B, rest: &mut Bytes) -> Result<(), WriteError> {
+        let mut missing = self.size;
+        while missing > 0 {
+            let mut piece = next_piece(body, rest, missing).await?;
+            missing -= piece.len() as u64;
+            while let Some(sealed) = self
+                .encoder
+                .push(&mut piece)
+                .map_err(|error| internal(self.blob, &error))?
+            {
+                match &mut self.whole {
+                    Some(whole) => whole.extend_from_slice(&sealed),
+                    None => self.fanout.write(&sealed).await?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the footer, with `body` in that of the last blob, and waits for the backends. The blob names no replica yet.
+    async fn end(self, body: Option<BodyResults>) -> Result<(NewBlob, Finished), WriteError> {
+        let Self {
+            blob,
+            size,
+            encoder,
+            mut fanout,
+            whole,
+        } = self;
+        let frame = frame(encoder.layout().chunk(), encoder.protection());
+        let results = FooterResults {
+            content_len: size,
+            body,
+        };
+        let Sealed {
+            tail,
+            stored_len,
+            crc64_nvme,
+        } = encoder.finish(results).map_err(|error| internal(blob, &error))?;
+        if frame.sealing.is_some() {
+            SealingOperation::Encrypt.done();
+        }
+        let crc = Crc64(crc64_nvme);
+        match whole {
+            Some(whole) if whole.is_empty() => fanout.start(Replay::Whole(tail, crc)),
+            Some(mut whole) => {
+                whole.extend_from_slice(&tail);
+                fanout.start(Replay::Whole(whole.freeze(), crc));
+            }
+            None => fanout.write_last(&tail, crc).await?,
+        }
+        let new = NewBlob {
+            blob,
+            size,
+            stored: stored_len,
+            crc,
+            frame,
+            replicas: Vec::new(),
+        };
+        Ok((new, fanout.finish().await?))
+    }
+}
+
+fn body_results(digests: &Digests) -> BodyResults {
+    BodyResults {
+        len: digests.length,
+        etag: hex::encode(digests.md5),
+        checksums: digests.checksum.iter().map(footer_checksum).collect(),
+    }
+}
+
+/// The next plaintext of a blob that still wants `missing` bytes; what is too much stays in `rest`.
+async fn next_piece<B: VerifiedBody>(
+    body: &mut B,
+    rest: &mut Bytes,
+    missing: u64,
+) -> Result<Bytes, BodyError> {
+    if !rest.has_remaining() {
+        *rest = body.next().await?.ok_or(BodyError::Incomplete)?;
+    }
+    let take = usize::try_from(missing).unwrap_or(usize::MAX).min(rest.len());
+    Ok(rest.split_to(take))
+}
+
+/// How the row of a blob describes its frame.
+pub fn frame(chunk: ChunkSize, protection: &Protection) -> Frame {
+    let chunk_log2 = u32::from(chunk.log2());
+    match protection {
+        Protection::Clear => Frame {
+            suite: Suite::Clear,
+            chunk_log2,
+            sealing: None,
+        },
+        Protection::Encrypted(descriptor) => Frame {
+            suite: Suite::Aes256Gcm,
+            chunk_log2,
+            sealing: Some(Sealing {
+                key_version: KeyVersion(descriptor.key.version.0),
+                wrapped: Bytes::copy_from_slice(&descriptor.wrapped.0),
+                commitment: Bytes::copy_from_slice(&descriptor.commitment.0),
+            }),
+        },
+    }
+}
+
+fn draw_blob() -> Result<BlobId, node_crypto::NoEntropy> {
+    let mut id = node_crypto::BlobId::generate()?.0;
+    // One group so far: its number stands in the first two bytes.
+    id[..2].fill(0);
+    Ok(BlobId(id))
+}
+
+fn footer_algorithm(algorithm: ChecksumAlgorithm) -> FooterAlgorithm {
+    match algorithm {
+        ChecksumAlgorithm::Crc32 => FooterAlgorithm::Crc32,
+        ChecksumAlgorithm::Crc32c => FooterAlgorithm::Crc32c,
+        ChecksumAlgorithm::Crc64Nvme => FooterAlgorithm::Crc64Nvme,
+        ChecksumAlgorithm::Sha1 => FooterAlgorithm::Sha1,
+        ChecksumAlgorithm::Sha256 => FooterAlgorithm::Sha256,
+    }
+}
+
+fn footer_checksum(checksum: &api::port::Checksum) -> FooterChecksum {
+    FooterChecksum {
+        algorithm: footer_algorithm(checksum.algorithm()),
+        value: checksum.bytes().to_vec(),
+    }
+}
+
+fn internal(blob: BlobId, error: &dyn std::error::Error) -> WriteError {
+    WriteError::Internal {
+        blob,
+        what: error.to_string(),
+    }
+}
