@@ -124,6 +124,9 @@ pub enum Error {
         /// The size of the source in bytes.
         size: u64,
     },
+    /// The source of a copy is missing or fails a condition.
+    #[error("copy source: {0}")]
+    CopySource(Box<Self>),
     /// The gateway does not implement the operation.
     #[error("not implemented")]
     NotImplemented,

@@ -208,6 +208,7 @@ impl From<port::Error> for S3Error {
                 ErrorCode::InvalidRange,
                 format!("The range is not valid for a source object of {size} bytes."),
             ),
+            E::CopySource(error) => (*error).into(),
             E::NotImplemented => ErrorCode::NotImplemented.into(),
         }
     }

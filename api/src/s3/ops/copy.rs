@@ -46,11 +46,12 @@ pub(super) async fn copy_object<G: ObjectGateway>(call: Call<'_, G>) -> Result<R
     refuse_pointless_copy(headers, &request)?;
     let (reply, gateway) = (SlowReply::new(&call)?, call.service.gateway.clone());
     let (view, caller) = (call.view, call.caller);
+    let source = request.source.clone();
     let operation = async move {
         let copied = gateway
             .copy_object(view, caller, request)
             .await
-            .map_err(copy_failed)?;
+            .map_err(|error| copy_failed(error, &source))?;
         let mut headers = source_version(copied.source_version.as_ref());
         write_stored(
             &mut headers,
@@ -70,11 +71,12 @@ pub(super) async fn copy_part<G: ObjectGateway>(call: Call<'_, G>) -> Result<Rep
     };
     let (reply, gateway) = (SlowReply::new(&call)?, call.service.gateway.clone());
     let (view, caller) = (call.view, call.caller);
+    let source = request.source.clone();
     let operation = async move {
         let copied = gateway
             .copy_part(view, caller, request)
             .await
-            .map_err(copy_failed)?;
+            .map_err(|error| copy_failed(error, &source))?;
         Ok((
             source_version(copied.source_version.as_ref()),
             xml::copy_part_result(&copied),
@@ -152,8 +154,9 @@ fn source_version(version: Option<&VersionId>) -> HeaderMap {
     headers
 }
 
-fn copy_failed(error: Error) -> S3Error {
+fn copy_failed(error: Error, source: &CopySource) -> S3Error {
     let message = match error {
+        Error::CopySource(error) => return source_failed(*error, source),
         Error::IsDeleteMarker { .. } => {
             "The source of a copy may not name a delete marker by version id.".to_owned()
         }
@@ -165,4 +168,18 @@ fn copy_failed(error: Error) -> S3Error {
         other => return other.into(),
     };
     S3Error::with_message(ErrorCode::InvalidRequest, message)
+}
+
+/// Names the source, where the error document would otherwise name the destination.
+fn source_failed(error: Error, source: &CopySource) -> S3Error {
+    match error {
+        Error::NoSuchBucket => {
+            S3Error::new(ErrorCode::NoSuchBucket).detail("BucketName", source.bucket.as_str())
+        }
+        // Without the delete marker: the response headers describe the destination.
+        Error::NoSuchKey { .. } => S3Error::new(ErrorCode::NoSuchKey).detail("Key", source.key.as_str()),
+        Error::PreconditionFailed(condition) => S3Error::new(ErrorCode::PreconditionFailed)
+            .detail("Condition", format!("{COPY_SOURCE}-{}", condition.header())),
+        other => other.into(),
+    }
 }

@@ -26,10 +26,17 @@ pub(crate) fn error(error: &S3Error, context: &ErrorContext<'_>) -> String {
     xml.element("Error", |xml| {
         xml.text("Code", error.code().name());
         xml.text("Message", error.message());
-        if let Some(key) = context.key.filter(|_| error.code() == ErrorCode::NoSuchKey) {
+        let lacks = |element| error.details().iter().all(|(name, _)| *name != element);
+        if let Some(key) = context
+            .key
+            .filter(|_| error.code() == ErrorCode::NoSuchKey && lacks("Key"))
+        {
             xml.text("Key", key.as_str());
         }
-        if let Some(bucket) = context.bucket.filter(|_| names_bucket(error.code())) {
+        if let Some(bucket) = context
+            .bucket
+            .filter(|_| names_bucket(error.code()) && lacks("BucketName"))
+        {
             xml.text("BucketName", bucket.as_str());
         }
         for (name, value) in error.details() {

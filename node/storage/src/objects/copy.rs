@@ -120,8 +120,7 @@ impl Gateway {
             .do_find_object(view.clone(), caller.clone(), request, source.version.clone())
             .await;
         let found = found.map_err(|error| match error {
-            // The response describes the destination, so it must not name the source's delete marker.
-            Error::NoSuchKey { .. } => Error::NoSuchKey { marker: None },
+            Error::NoSuchBucket | Error::NoSuchKey { .. } => Error::CopySource(Box::new(error)),
             other => other,
         })?;
         let failed = match source
@@ -133,7 +132,7 @@ impl Gateway {
             ReadVerdict::NotModified if source.conditions.if_none_match.is_some() => Condition::IfNoneMatch,
             ReadVerdict::NotModified => Condition::IfModifiedSince,
         };
-        Err(Error::PreconditionFailed(failed))
+        Err(Error::CopySource(Box::new(Error::PreconditionFailed(failed))))
     }
 
     /// Commits a version that shares the source's content. `None` if the source version is gone by then.

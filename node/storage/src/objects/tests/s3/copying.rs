@@ -139,14 +139,14 @@ async fn the_source_is_url_encoded() {
             .await
             .expect_error(400, "InvalidArgument");
     }
-    copy("books/absent", "/books/b")
-        .ask(&house)
-        .await
-        .expect_error(404, "NoSuchKey");
-    copy("absent/a", "/books/b")
-        .ask(&house)
-        .await
-        .expect_error(404, "NoSuchBucket");
+    for (source, code, element) in [
+        ("books/absent", "NoSuchKey", "Key"),
+        ("absent/a", "NoSuchBucket", "BucketName"),
+    ] {
+        let missing = copy(source, "/books/b").ask(&house).await;
+        missing.expect_error(404, code);
+        assert_eq!(values(missing.text(), element), ["absent"]);
+    }
 }
 
 #[tokio::test]
@@ -188,6 +188,7 @@ async fn conditions_apply_to_source_and_destination() {
         ] {
             let failed = copy("books/a", to).header(name, fails).ask(&house).await;
             failed.expect_error(412, "PreconditionFailed");
+            assert_eq!(values(failed.text(), "Condition")[0].to_lowercase(), name);
             copy("books/a", to)
                 .header(name, holds)
                 .ask(&house)
