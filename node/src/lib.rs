@@ -7,6 +7,9 @@
 //!                                         /health, /metrics   S3 service             lifecycle::Lifecycle
 //! ```
 //!
+//! `config` is the crate `node-config`; `http`, `lifecycle` and `supervisor` are re-exported from `node-server`; keys,
+//! objects and jobs are in `node-storage`. `assembly` implements `Assemble`.
+//!
 //! Pure planning decisions belong in `node-planner`, the frame format in `node-crypto`, provider differences in
 //! `node-backend`, and Raft and RocksDB types in `raft`. No port is bound until the whole configuration is valid, and
 //! every task has an owner that stops it.

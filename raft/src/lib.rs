@@ -29,8 +29,8 @@
 //! # Out of scope
 //!
 //! This crate has no policy and no S3 logic: commands are implemented in `raft_machine`, requests in `api` and
-//! `node`. Every fsync is listed in the documentation of `directory`, `log`, `state` or `snapshot`, and a failed
-//! fsync is never retried.
+//! `node-storage`. Every fsync is listed in the documentation of `directory`, `log`, `state` or `snapshot`, and a
+//! failed fsync is never retried.
 
 pub mod failpoint;
 

@@ -20,7 +20,7 @@
 //!
 //! # Decorator stack
 //! ```text
-//!   replica writer / reader, executors          (crate `node`)
+//!   replica writer / reader, jobs               (crate `node-storage`)
 //!        │ dyn Backend
 //!   guard → breaker → observe → limit → timeout → (fault) → fs | memory | s3
 //! ```

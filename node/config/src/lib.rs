@@ -7,7 +7,7 @@
 //!                                     build (rules over several keys) ──▶ Config { node, cluster }
 //! ```
 //!
-//! This module defines the keys and their meaning. It binds no ports and creates no directories: its only I/O
+//! This crate defines the keys and their meaning. It binds no ports and creates no directories: its only I/O
 //! is reading the files that a configuration refers to and inspecting its directories ([`Places`]).
 //!
 //! [`Loader`] reads the layers and returns [`Loaded`] or all problems at once. [`Config`] is the result,

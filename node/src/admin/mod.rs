@@ -1,14 +1,16 @@
 //! Admin service: the implementation of [`api::port::admin::AdminGateway`] and its listeners.
 //!
 //! ```text
-//!  cluster.admin_addr ──▶ peers::AdminDoor ──┐                          ┌─ status, nodes, backends, settings, objects, upgrade
+//!  cluster.admin_addr ──▶ peers::AdminDoor ──┐
 //!                                            ├─▶ api::admin::serve ──▶ Administrator ──▶ AdminService
-//!  DATA_DIR/admin.sock ──▶ LocalSocket ──────┘                          └─ empty until the node has started
+//!  DATA_DIR/admin.sock ──▶ LocalSocket ──────┘
 //! ```
 //!
+//! `Administrator` is empty until the node has started; then it holds the `AdminService`.
+//!
 //! Cluster-wide queries are served from the local state and from the node reports collected by the leader. This module
-//! also checks preconditions that the state machine cannot. Authentication belongs in `peers` and the gRPC server in
-//! `api`; every change goes through a replicated command.
+//! also checks preconditions that the state machine cannot. Authentication belongs in `node_server::peers` and the
+//! gRPC server in `api`; every change goes through a replicated command.
 //!
 //! `Administrator` also implements the topic services of [`api::admin::proto`], one module each, such as `buckets`.
 //! `servers` registers them.

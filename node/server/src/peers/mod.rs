@@ -10,9 +10,9 @@
 //!                    └▶ AdminDoor: api::admin::AdminStream { admin, io }
 //! ```
 //!
-//! This module handles certificates, names and sockets; `raft` owns the protocol and cluster membership.
-//! Every handshake requires a certificate from the cluster CA with the role that the port accepts. TLS
-//! sessions are never resumed.
+//! This module handles sockets and handshakes. `node_config::tls` loads and checks the certificates, and `raft` owns
+//! the protocol and cluster membership. Every handshake requires a certificate from the cluster CA with the role that
+//! the port accepts (its `Door`). TLS sessions are never resumed.
 //!
 //! [`PeerTls`] holds the certificates, [`Dialer`] opens streams and [`ProvenListener`] accepts them.
 

@@ -1,8 +1,8 @@
 //! Logging, metrics and panic reporting.
 //!
-//! This module owns the log format and output, the metric catalogue and the request log. Other modules emit
-//! their own events through `tracing` and `metrics`. Entry points: [`Logs::start`], [`Metrics::install`],
-//! [`RequestLog`].
+//! This module owns the log format and output, the metrics exporter and the request log. The metric catalogue is
+//! `node_common::names`. Other modules emit their own events through `tracing` and `metrics`. Entry points:
+//! [`Logs::start`], [`Metrics::install`], [`RequestLog`].
 //!
 //! Lines logged during a request include its ID. Logs contain no secrets: secret types do not implement
 //! `Debug`, libraries are limited to warnings because their verbose output includes the data they handle, and

@@ -1,7 +1,7 @@
 //! Background jobs: garbage collection, reclamation, sweeps, repair, epoch and session upkeep, and node reports.
 //!
-//! Each job implements `runner::Job` and is registered in [`Jobs::start`]; `node-planner` decides what is due. A job may delete data only if a
-//! row or a fenced epoch permits it.
+//! Each job implements `runner::Job` and is registered in [`Jobs::start`]; `node-planner` decides what is due.
+//! A job may delete data only if a row or a fenced epoch permits it.
 //!
 //! Each job is a reconciler: it reads a view, performs due work in bounded steps, records the result with a command,
 //! and retries on its next pass. A crash between two steps only causes repeated work. A failure on one backend,

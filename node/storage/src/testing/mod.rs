@@ -1,8 +1,8 @@
 //! An in-process node for white-box tests: a real single-node cluster in its own directory, in-memory backends, use
 //! cases called directly, and jobs run step by step.
 //!
-//! [`World`] is wired like `assembly`. Faults are scripted: for backends with [`node_backend::fault`], for commands
-//! with [`Wire`], and for bodies with [`TestBody`]. Tests wait for scripted events, never for time to pass.
+//! [`World`] is wired like `node::assembly`. Faults are scripted: for backends with [`node_backend::fault`], for
+//! commands with [`Wire`], and for bodies with [`TestBody`]. Tests wait for scripted events, never for time to pass.
 //!
 //! Every test ends with [`World::finish`], which checks that the backends hold exactly the data that the metadata
 //! references, and that all state invariants hold.
