@@ -86,6 +86,12 @@ impl Recorder {
         }
     }
 
+    /// Whether the request that this operation began got no clear response.
+    pub fn was_lost(&self, operation: &Operation) -> bool {
+        let log = self.shared.log();
+        log.lost.iter().any(|lost| lost.invoked == operation.invoked)
+    }
+
     /// The values of this history.
     pub fn values(&self) -> &Values {
         &self.shared.values

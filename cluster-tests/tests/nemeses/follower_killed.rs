@@ -1,7 +1,6 @@
 //! Followers are killed: only their own clients are affected.
 
 use cluster_tests::Trial;
-use cluster_tests::history::Outcome;
 use cluster_tests::trial::strike::FOLLOWER_KILLED;
 
 use crate::faults;
@@ -22,7 +21,7 @@ async fn no_request_through_another_node_fails_when_a_follower_is_killed() {
     let unknown = history
         .operations()
         .iter()
-        .filter(|operation| operation.outcome == Outcome::Unknown);
+        .filter(|operation| page.recorder().was_lost(operation));
     for operation in unknown {
         let node = operation.client.split_once('@').expect("a client of a node").1;
         let killed = format!("{node}: {FOLLOWER_KILLED}");
