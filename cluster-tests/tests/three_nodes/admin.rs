@@ -250,7 +250,10 @@ async fn votes_and_leadership_go_where_an_admin_wants_them_or_he_is_told_why_not
     };
     // An election that comes between is told, and the command is repeated.
     let moved = until(cluster.node(asked), &["nodes", "transfer-leader", &name(heir)], 0).await;
-    assert_eq!(moved.words, format!("holdfast: {} leads\n", name(heir)));
+    assert_eq!(
+        moved.words,
+        format!("holdfast: {} is now the leader\n", name(heir))
+    );
     // The one who is asked may be the last to hear of it.
     wait::until("a new leader", PATIENCE, || async {
         let role = role_of(&cluster, heir);
