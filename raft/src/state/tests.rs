@@ -5,14 +5,14 @@ use bytes::Bytes;
 use openraft::storage::RaftStateMachine;
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
+use raft_machine::model::{RandomHistory, histories};
 use raft_machine::{Cursor, MemoryTables, ReadTables, queries};
 use raft_types::commands::{Command, RaiseFeatureLevel};
-use raft_types::{FeatureLevel, SessionId};
+use raft_types::{FeatureLevel, Record, SessionId};
 
 use super::*;
 use crate::consensus::log_id;
 use crate::testing::history::{self, prelude};
-use crate::testing::memory::MemoryMachine;
 use crate::testing::{apply, blank, digest, entry, machine, member, open, options, rows};
 
 fn runtime() -> tokio::runtime::Runtime {
@@ -23,11 +23,25 @@ fn runtime() -> tokio::runtime::Runtime {
         .unwrap()
 }
 
-/// The entries of a history, as they stand in a log that begins with a blank one.
-fn log_of(history: &[(u64, Vec<Bytes>)]) -> Vec<crate::consensus::Entry> {
-    let mut log = vec![blank(1, 0), entry(1, 1, 1000, prelude())];
-    for (index, (now, commands)) in (2..).zip(history) {
-        log.push(entry(1, index, *now, commands.clone()));
+/// A log with a blank entry and the prelude.
+fn prelude_log() -> Vec<crate::consensus::Entry> {
+    vec![blank(1, 0), entry(1, 1, 1000, prelude())]
+}
+
+/// A log with a blank entry and the commands of a history, each at its original index and position, from which
+/// version and row ids are derived.
+fn log_of(random: &RandomHistory) -> Vec<crate::consensus::Entry> {
+    // Fills unused positions. Its session does not exist, so it changes nothing.
+    let filler = history::numbered(u64::MAX, 1, 1, history::create_bucket("filler"));
+    let mut log = vec![blank(1, 0)];
+    for batch in random.log.chunk_by(|(a, _), (b, _)| a.index == b.index) {
+        let mut commands = Vec::new();
+        for (at, envelope) in batch {
+            commands.resize(at.position as usize, filler.clone());
+            commands.push(envelope.encode());
+        }
+        let at = batch[0].0;
+        log.push(entry(at.term, at.index, at.now.0, commands));
     }
     log
 }
@@ -40,22 +54,12 @@ fn many_buckets() -> Vec<crate::consensus::Entry> {
         .collect()
 }
 
-/// Applies a history to tables in memory, one transaction per command.
-fn in_memory(history: &[(u64, Vec<Bytes>)]) -> MemoryTables {
-    let mut machine = MemoryMachine::default();
-    machine.apply(1000, &prelude());
-    for (now, commands) in history {
-        machine.apply(*now, commands);
-    }
-    machine.tables
-}
-
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
     fn one_log_gives_byte_equal_states_in_memory_and_on_disk(
-        history in history::entries(),
+        history in histories(1..60),
         calls in prop::collection::vec(1_usize..20, 60),
     ) {
         let folder = tempfile::tempdir().unwrap();
@@ -68,12 +72,12 @@ proptest! {
             }
             apply(&mut machine, log).await;
         });
-        prop_assert_eq!(rows(&store.state.view()), rows(&in_memory(&history)));
+        prop_assert_eq!(rows(&store.state.view()), rows(&history.tables));
     }
 
     #[test]
     fn a_snapshot_at_any_cut_and_the_rest_equal_the_whole(
-        history in history::entries(),
+        history in histories(1..60),
         cut in any::<prop::sample::Index>(),
     ) {
         let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
@@ -84,7 +88,7 @@ proptest! {
             let mut from = machine(&whole);
             apply(&mut from, log[..cut].to_vec()).await;
             let snapshot = whole.snapshots.build(&whole.state).unwrap();
-            prop_assert_eq!(snapshot.last(), Some(log_id(1, cut as u64 - 1)));
+            prop_assert_eq!(snapshot.last(), Some(log[cut - 1].log_id));
             apply(&mut from, log[cut..].to_vec()).await;
 
             let mut into = machine(&rest);
@@ -107,7 +111,7 @@ async fn what_was_applied_is_there_after_the_process_is_killed() {
     let before = {
         let store = member(folder.path());
         let mut machine = machine(&store);
-        apply(&mut machine, log_of(&[])).await;
+        apply(&mut machine, prelude_log()).await;
         // Dropped without a flush, like a process that is killed.
         digest(&store.state.view())
     };
@@ -125,7 +129,7 @@ async fn an_entry_that_was_applied_is_not_applied_again() {
     options.fatal = crate::Fatal::with(|_| {});
     let store = crate::Store::open(options).unwrap();
     let mut machine = machine(&store);
-    apply(&mut machine, log_of(&[])).await;
+    apply(&mut machine, prelude_log()).await;
     let again = futures_util::stream::iter([Ok((entry(1, 1, 0, prelude()), None))]);
     let error = machine.apply(again).await.unwrap_err();
     assert!(
@@ -144,7 +148,7 @@ async fn a_command_that_this_release_does_not_know_halts_the_node_and_changes_no
     });
     let store = crate::Store::open(options).unwrap();
     let mut machine = machine(&store);
-    apply(&mut machine, log_of(&[])).await;
+    apply(&mut machine, prelude_log()).await;
     let before = digest(&store.state.view());
     let good = history::numbered(1, 6, 1, history::create_bucket("third"));
     // Field 1, a version of the future.
@@ -174,7 +178,7 @@ async fn a_node_that_does_not_know_the_level_that_is_raised_halts_and_says_what_
     });
     let store = crate::Store::open(options).unwrap();
     let mut machine = machine(&store);
-    apply(&mut machine, log_of(&[])).await;
+    apply(&mut machine, prelude_log()).await;
     let raise = RaiseFeatureLevel {
         level: FeatureLevel(FeatureLevel::NEWEST.0 + 1),
         known_to: vec![SessionId(1)],
@@ -191,7 +195,7 @@ async fn a_view_does_not_change_and_a_new_one_sees_what_was_published() {
     let folder = tempfile::tempdir().unwrap();
     let store = member(folder.path());
     let mut machine = machine(&store);
-    apply(&mut machine, log_of(&[])).await;
+    apply(&mut machine, prelude_log()).await;
     let old = store.state.view();
     let before = rows(&old);
     let create = history::numbered(1, 6, 1, history::create_bucket("third"));
@@ -211,7 +215,7 @@ async fn a_query_that_needs_the_disk_leaves_the_runtime_and_gives_the_same_answe
     let expected = {
         let store = member(folder.path());
         let mut machine = machine(&store);
-        apply(&mut machine, log_of(&[])).await;
+        apply(&mut machine, prelude_log()).await;
         apply(&mut machine, many_buckets()).await;
         store.state.generation().flush().unwrap();
         rows(&store.state.view()).len()
@@ -249,7 +253,7 @@ async fn a_read_that_may_not_do_io_says_so_until_the_row_is_in_memory() {
     let key = {
         let store = member(folder.path());
         let mut machine = machine(&store);
-        apply(&mut machine, log_of(&[])).await;
+        apply(&mut machine, prelude_log()).await;
         apply(&mut machine, many_buckets()).await;
         store.state.generation().flush().unwrap();
         let rows = rows(&store.state.view());
@@ -278,7 +282,7 @@ async fn many_rows_in_one_call_are_written_in_several_batches_and_all_arrive() {
     let folder = tempfile::tempdir().unwrap();
     let store = member(folder.path());
     let mut machine = machine(&store);
-    apply(&mut machine, log_of(&[])).await;
+    apply(&mut machine, prelude_log()).await;
     // More WAL than one holds, so that others are begun under way.
     let name = |index: u64| format!("bucket-{index:08}");
     for call in 0_u64..8 {
@@ -329,7 +333,7 @@ async fn the_applied_index_is_published_after_the_rows_and_before_the_next_call(
             queries::identity(&state.view()).unwrap().is_some()
         })
     };
-    apply(&mut machine, log_of(&[])).await;
+    apply(&mut machine, prelude_log()).await;
     assert!(watcher.await.unwrap());
 }
 
@@ -339,7 +343,7 @@ async fn hints_reach_whoever_listens() {
     let store = member(folder.path());
     let mut effects = store.state.effects();
     let mut machine = machine(&store);
-    apply(&mut machine, log_of(&[])).await;
+    apply(&mut machine, prelude_log()).await;
     let mut seen = Vec::new();
     while let Ok(effect) = effects.try_recv() {
         seen.push(effect);
@@ -352,15 +356,14 @@ async fn hints_reach_whoever_listens() {
 
 #[test]
 fn a_cursor_over_the_database_behaves_as_one_over_memory() {
-    let history = vec![(
-        2000,
-        vec![history::numbered(1, 6, 1, history::create_bucket("third"))],
-    )];
     let folder = tempfile::tempdir().unwrap();
     let store = member(folder.path());
-    runtime().block_on(async { apply(&mut machine(&store), log_of(&history)).await });
+    runtime().block_on(async { apply(&mut machine(&store), prelude_log()).await });
     let view = store.state.view();
-    let memory = in_memory(&history);
+    let mut memory = MemoryTables::new();
+    for (key, value) in rows(&view) {
+        memory.write([(Bytes::from(key), Some(Bytes::from(value)))]);
+    }
     let keys: Vec<_> = rows(&memory).into_iter().map(|(key, _)| key).collect();
     let bounds: Vec<Vec<u8>> = keys
         .iter()
@@ -394,7 +397,7 @@ async fn h11_a_view_says_when_its_own_settings_were_changed_however_late_it_is_a
     let folder = tempfile::tempdir().unwrap();
     let store = member(folder.path());
     let mut machine = machine(&store);
-    apply(&mut machine, log_of(&[])).await;
+    apply(&mut machine, prelude_log()).await;
     let mut views = vec![(0, store.state.view())];
     for index in 2..5 {
         let settings = raft_types::commands::ProposeSettings {

@@ -1,9 +1,6 @@
 //! Shared test helpers.
 
-mod coverage;
 pub(crate) mod history;
-mod intent;
-pub(crate) mod memory;
 
 use std::path::Path;
 

@@ -1,8 +1,8 @@
 //! A naive reference model of the state machine.
 //!
 //! It takes the same commands as [`apply`](crate::apply()), at the same log positions, and returns the expected
-//! outcomes and query results. Tests compare the two after every command. Tests of other crates use it when they need
-//! a state.
+//! outcomes and query results. Tests compare the two after every command. Tests of other crates get random logs from
+//! [`histories`].
 //!
 //! The model is written independently of `apply`. It shares the types of `raft-types` and the query and result types,
 //! but no logic. It has no rows, indexes, pointers or counters: the versions of a key are one list, references to a
@@ -21,6 +21,7 @@ mod bucket;
 mod cluster;
 mod death;
 mod drain;
+mod generator;
 mod job;
 mod key;
 mod life;
@@ -58,6 +59,8 @@ use crate::apply::EntryContext;
 use blob::Blob;
 use session::Session;
 use upload::Manifest;
+
+pub use generator::{RandomHistory, histories};
 
 /// The state, as plain collections.
 #[derive(Clone, Debug)]

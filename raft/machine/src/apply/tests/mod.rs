@@ -16,7 +16,6 @@ mod lives;
 mod members;
 mod numbers;
 mod objects;
-mod random;
 mod reservations;
 mod uploads;
 mod versions;

@@ -11,11 +11,12 @@ use raft_types::{
     NodeId, ObjectKey, PartNumber, RowId, SessionId, UploadId, VersionId,
 };
 
-use super::action::{BACKENDS, BUCKETS, KEYS, NODES};
-use super::dice::Dice;
-use super::history::{History, plain};
 use crate::memory::MemoryTables;
 use crate::model::Model;
+use crate::model::generator::action::{BACKENDS, BUCKETS, KEYS, NODES};
+use crate::model::generator::dice::Dice;
+use crate::model::generator::history::{History, plain};
+use crate::model::generator::operating::JOBS;
 use crate::queries::{
     self, ListQuery, ListStart, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
 };
@@ -47,7 +48,7 @@ fn cluster(tables: &MemoryTables, model: &Model, dice: &mut Dice) {
     same!(queries::counters(tables), model.counters(), "counters");
     same!(queries::settings(tables), model.settings(), "settings");
     same!(queries::backups(tables), model.backups(), "backups");
-    for job in super::operating::JOBS {
+    for job in JOBS {
         same!(queries::job(tables, job), model.job(job), "job");
     }
     same!(queries::nodes(tables), model.nodes(), "nodes");

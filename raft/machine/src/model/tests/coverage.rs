@@ -8,8 +8,8 @@ use raft_types::keys::Table;
 use raft_types::records::{DeathCause, ReleaseSubject, SealCause, SweepPass};
 use raft_types::{BackendId, DeleteResult, FeatureLevel, Outcome, Refusal, Rejection, SettingsVerdict};
 
-use super::history::History;
 use super::{live, steps};
+use crate::model::generator::history::History;
 use crate::queries;
 
 /// What commands come to where they happen, and which they are.

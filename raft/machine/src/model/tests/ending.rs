@@ -8,7 +8,7 @@ use raft_types::keys::Table;
 use raft_types::records::{BackendState, SweepPass};
 use raft_types::{BootNonce, DeleteResult, DiskId, IncarnationCounter, Outcome, Released};
 
-use super::history::History;
+use crate::model::generator::history::History;
 use crate::queries;
 
 /// Tables that hold nothing then.

@@ -6,10 +6,10 @@ use raft_types::commands::{AbandonReplicas, Command, DrainBackend};
 use raft_types::records::{DrainGoal, WorkKind};
 use raft_types::{BackendId, Outcome};
 
-use super::action::Action;
-use super::dice::{Dice, WORDS};
-use super::history::History;
 use super::{config, steps};
+use crate::model::generator::action::Action;
+use crate::model::generator::dice::{Dice, WORDS};
+use crate::model::generator::history::History;
 
 fn give_up(history: &mut History, backend: BackendId) {
     for goal in [DrainGoal::Fence, DrainGoal::Abandon] {

@@ -1,54 +1,70 @@
 //! Compares the state machine with the model on random and scripted histories.
 
-mod action;
 mod answers;
-mod choice;
-mod cluster;
-mod combined;
-mod copies;
 mod coverage;
-mod dice;
 mod ending;
-mod history;
 mod losses;
-mod members;
-mod objects;
-mod operating;
 mod rebuilds;
 mod reservations;
-mod written;
 
-use proptest::collection::SizeRange;
 use proptest::prelude::*;
-use proptest::strategy::Union;
+use raft_types::commands::{Command, RaiseFeatureLevel};
+use raft_types::{BootNonce, FeatureLevel, NodeId, Outcome, Record};
 
-use action::{ACTIONS, Action};
-use dice::{Dice, WORDS};
-use history::History;
+use super::generator::dice::{Dice, WORDS};
+use super::generator::history::History;
+use super::generator::{Step, steps};
+use crate::invariants;
+use crate::memory::MemoryTables;
+use crate::transaction::Transaction;
 
-/// What happens, the choices in it, and those of what is asked afterwards.
-type Step = (Action, [u64; WORDS], [u64; WORDS]);
-
-fn step() -> impl Strategy<Value = Step> {
-    let actions = ACTIONS.map(|(weight, action)| (weight, Just(action).boxed()));
-    (
-        Union::new_weighted(actions.to_vec()),
-        any::<[u64; WORDS]>(),
-        any::<[u64; WORDS]>(),
-    )
+/// Checks the invariants and compares every query with the model.
+fn check(history: &History, dice: &mut Dice) {
+    let violations = invariants::violations(&history.tables).unwrap();
+    assert_eq!(violations, vec![], "after {:?}", history.log.last());
+    answers::compare(history, dice);
 }
 
-fn steps(number: impl Into<SizeRange>) -> impl Strategy<Value = Vec<Step>> {
-    proptest::collection::vec(step(), number)
-}
-
-/// Lives a history through, without its end.
+/// Runs the steps on a new cluster, with all checks.
 fn live(steps: Vec<Step>) -> History {
-    let mut history = History::new();
-    for (action, dice, asking) in steps {
-        history.act(action, Dice::new(dice), Dice::new(asking));
-    }
+    let mut history = History::new(check);
+    history.go_on(steps);
     history
+}
+
+impl History {
+    fn at_the_newest_level() -> Self {
+        let mut history = History::new(check);
+        // Every node must have said that it knows the level.
+        history.open_session(NodeId(3), 1, BootNonce([1; 16]));
+        let known_to = history.model.open_sessions().collect();
+        let raised = history.send_first(Command::RaiseFeatureLevel(RaiseFeatureLevel {
+            level: FeatureLevel::NEWEST,
+            known_to,
+        }));
+        assert_eq!(raised, Outcome::Done);
+        history
+    }
+
+    /// Replays the log in one transaction and in transactions of random size. Both must produce the same state.
+    fn replay(&self, dice: &mut Dice) {
+        for whole in [true, false] {
+            let mut replayed = MemoryTables::new();
+            let mut rest = &self.log[..];
+            while !rest.is_empty() {
+                let size = if whole { rest.len() } else { 1 + dice.below(64) };
+                let (batch, later) = rest.split_at(size.min(rest.len()));
+                rest = later;
+                let base = replayed.clone();
+                let mut transaction = Transaction::new(&base);
+                for (at, envelope) in batch {
+                    crate::apply(&mut transaction, at, envelope.encode()).unwrap();
+                }
+                replayed.write(transaction.into_writes());
+            }
+            assert!(replayed == self.tables, "a replay in other transactions differs");
+        }
+    }
 }
 
 /// `PROPTEST_CASES` says how many histories; without it as many as fit into some seconds.

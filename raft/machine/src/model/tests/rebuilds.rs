@@ -17,9 +17,9 @@ use raft_types::{
     KeyVersion, Outcome, Proposal, Rejection, Released,
 };
 
-use super::dice::{Dice, WORDS};
-use super::history::{History, attach};
-use super::{Step, config, live, steps};
+use super::{Step, check, config, live, steps};
+use crate::model::generator::dice::{Dice, WORDS};
+use crate::model::generator::history::{History, attach};
 use crate::queries;
 
 /// What happens before the backup, what is lost with the nodes, what is tried before the rebuild is accepted, what
@@ -55,12 +55,6 @@ impl History {
         });
         assert_eq!(self.adopt(begin), Outcome::Done);
         self.begin_life("node-1", DiskId([1; 16]));
-    }
-
-    pub(super) fn go_on(&mut self, steps: Vec<Step>) {
-        for (action, dice, asking) in steps {
-            self.act(action, Dice::new(dice), Dice::new(asking));
-        }
     }
 }
 
@@ -178,7 +172,7 @@ fn random_rebuilds_come_by_every_step() {
 
 #[test]
 fn findings_are_forgotten_in_bounded_steps_and_only_once_accepted() {
-    let mut history = History::new();
+    let mut history = History::new(check);
     history.begin_rebuild();
     for _ in 0..=FINDINGS_FORGOTTEN {
         history.adopt(finding(FindingKind::Part));

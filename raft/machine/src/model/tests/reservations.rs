@@ -6,9 +6,10 @@ use proptest::test_runner::TestRunner;
 use raft_types::SessionId;
 use raft_types::commands::{Command, Reserve, TrimReservation};
 
-use super::dice::{Dice, WORDS};
-use super::history::History;
-use super::{Step, config, step};
+use super::{Step, config};
+use crate::model::generator::dice::{Dice, WORDS};
+use crate::model::generator::history::History;
+use crate::model::generator::step;
 
 fn steps(number: std::ops::Range<usize>) -> impl Strategy<Value = Vec<(Step, [u64; WORDS])>> {
     proptest::collection::vec((step(), any::<[u64; WORDS]>()), number)

@@ -10,42 +10,42 @@ use raft_types::{
     MillisUtc, NodeId, Outcome, Record, Rejection, SessionId,
 };
 
-use super::answers;
 use super::dice::Dice;
 use crate::apply::EntryContext;
-use crate::invariants;
 use crate::memory::MemoryTables;
 use crate::model::Model;
 use crate::transaction::Transaction;
 
 /// A session as its node sees it.
 #[derive(Clone, Debug)]
-pub(super) struct Sender {
-    pub(super) id: SessionId,
+pub(crate) struct Sender {
+    pub(crate) id: SessionId,
     /// The number that is given to its next command.
-    pub(super) next: u64,
+    pub(crate) next: u64,
 }
 
-pub(super) struct History {
-    pub(super) model: Model,
-    pub(super) tables: MemoryTables,
-    pub(super) at: EntryContext,
+pub(crate) struct History {
+    pub(crate) model: Model,
+    pub(crate) tables: MemoryTables,
+    pub(crate) at: EntryContext,
     /// All sessions that were ever opened.
-    pub(super) senders: Vec<Sender>,
+    pub(crate) senders: Vec<Sender>,
     /// Commands that have a number and are still under way.
-    pub(super) held: Vec<Envelope>,
+    pub(crate) held: Vec<Envelope>,
     /// Everything that was applied.
-    pub(super) log: Vec<(EntryContext, Envelope)>,
+    pub(crate) log: Vec<(EntryContext, Envelope)>,
     /// All uploads that were ever asked for.
-    pub(super) targets: Vec<UploadTarget>,
-    pub(super) drawn: u64,
+    pub(crate) targets: Vec<UploadTarget>,
+    pub(crate) drawn: u64,
     /// What was proposed, and what became of it.
-    pub(super) seen: Vec<(&'static str, Outcome)>,
+    pub(crate) seen: Vec<(&'static str, Outcome)>,
+    /// Runs after every command. The dice choose the arguments of its queries.
+    check: fn(&History, &mut Dice),
 }
 
 impl History {
     /// Three nodes, sessions and epochs of two of them, two active backends and one bucket.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new(check: fn(&History, &mut Dice)) -> Self {
         let at = EntryContext {
             term: 1,
             index: 0,
@@ -62,6 +62,7 @@ impl History {
             targets: Vec::new(),
             drawn: 0,
             seen: Vec::new(),
+            check,
         };
         assert_eq!(history.propose(Proposal::BindCluster(bind())), Outcome::Done);
         for node in [1, 2] {
@@ -79,15 +80,14 @@ impl History {
     }
 
     /// The next entry.
-    pub(super) fn advance(&mut self, millis: u64) {
+    pub(crate) fn advance(&mut self, millis: u64) {
         self.at.index += 1;
         self.at.position = 0;
         self.at.now = self.at.now.plus_millis(millis);
     }
 
-    /// Applies an envelope to both, and compares what became of it and what is then the case. The dice choose
-    /// what is asked.
-    pub(super) fn apply(&mut self, envelope: &Envelope, dice: &mut Dice) -> Outcome {
+    /// Applies an envelope to the state machine and the model, compares the outcomes and runs the check.
+    pub(crate) fn apply(&mut self, envelope: &Envelope, dice: &mut Dice) -> Outcome {
         let place = |at: &EntryContext| (at.index, at.position);
         let is_later = |(at, _): &(EntryContext, Envelope)| place(at) < place(&self.at);
         assert!(
@@ -104,11 +104,9 @@ impl History {
             plain(&expected),
             "outcome of {envelope:?}"
         );
-        let violations = invariants::violations(&self.tables).unwrap();
-        assert_eq!(violations, vec![], "after {envelope:?}");
-        answers::compare(self, dice);
         self.log.push((self.at, envelope.clone()));
         self.seen.push((name_of(envelope), expected.clone()));
+        (self.check)(self, dice);
         expected
     }
 
@@ -118,7 +116,7 @@ impl History {
     }
 
     /// Sends a command of the first session that is open, and returns what became of it.
-    pub(super) fn send_first(&mut self, command: Command) -> Outcome {
+    pub(crate) fn send_first(&mut self, command: Command) -> Outcome {
         let is_open = |sender: &&mut Sender| {
             self.model
                 .session(sender.id)
@@ -132,7 +130,7 @@ impl History {
     }
 
     /// Opens a session and an epoch of it.
-    pub(super) fn open_session(&mut self, node: NodeId, boot: u64, nonce: BootNonce) {
+    pub(crate) fn open_session(&mut self, node: NodeId, boot: u64, nonce: BootNonce) {
         let open = Proposal::OpenSession(OpenSession { node, boot, nonce });
         let outcome = self.propose(open);
         self.note_session(&outcome);
@@ -144,7 +142,7 @@ impl History {
     }
 
     /// The next life, of one node, with a session and an epoch.
-    pub(super) fn begin_life(&mut self, name: &str, disk: DiskId) {
+    pub(crate) fn begin_life(&mut self, name: &str, disk: DiskId) {
         let after = self.model.identity().unwrap().incarnation.counter;
         let begin = Proposal::BeginLife(BeginLife {
             after,
@@ -170,7 +168,7 @@ impl History {
     }
 
     /// A session that was not known yet may send from now on.
-    pub(super) fn note_session(&mut self, outcome: &Outcome) {
+    pub(crate) fn note_session(&mut self, outcome: &Outcome) {
         if let Outcome::SessionOpened(id) = outcome
             && self.senders.iter().all(|sender| sender.id != *id)
         {
@@ -178,31 +176,14 @@ impl History {
         }
     }
 
-    pub(super) fn draw(&mut self) -> u64 {
+    pub(crate) fn draw(&mut self) -> u64 {
         self.drawn += 1;
         self.drawn
-    }
-
-    /// However the log is cut into transactions, it comes to the same state.
-    pub(super) fn replay(&self, dice: &mut Dice) {
-        let mut replayed = MemoryTables::new();
-        let mut rest = &self.log[..];
-        while !rest.is_empty() {
-            let (batch, later) = rest.split_at((1 + dice.below(64)).min(rest.len()));
-            rest = later;
-            let base = replayed.clone();
-            let mut transaction = Transaction::new(&base);
-            for (at, envelope) in batch {
-                crate::apply(&mut transaction, at, envelope.encode()).unwrap();
-            }
-            replayed.write(transaction.into_writes());
-        }
-        assert!(replayed == self.tables, "a replay in other transactions differs");
     }
 }
 
 /// An outcome without the texts that are for people.
-pub(super) fn plain(outcome: &Outcome) -> Outcome {
+pub(crate) fn plain(outcome: &Outcome) -> Outcome {
     match outcome {
         Outcome::Rejected(Rejection::Malformed(_)) => Outcome::Rejected(Rejection::malformed("")),
         other => other.clone(),
@@ -221,7 +202,7 @@ fn name_of(envelope: &Envelope) -> &'static str {
     }
 }
 
-pub(super) fn bind() -> BindCluster {
+pub(crate) fn bind() -> BindCluster {
     let node = |number: u8| BoundNode {
         name: format!("node-{number}").parse().unwrap(),
         disk: DiskId([number; 16]),
@@ -235,7 +216,7 @@ pub(super) fn bind() -> BindCluster {
     }
 }
 
-pub(super) fn attach(name: &str) -> Command {
+pub(crate) fn attach(name: &str) -> Command {
     Command::AttachBackend(AttachBackend {
         name: name.parse().unwrap(),
         kind: "memory".to_owned(),
@@ -245,7 +226,7 @@ pub(super) fn attach(name: &str) -> Command {
     })
 }
 
-pub(super) fn create_bucket(name: &str) -> Command {
+pub(crate) fn create_bucket(name: &str) -> Command {
     Command::CreateBucket(CreateBucket {
         name: name.parse().unwrap(),
         owner: "alice".parse().unwrap(),

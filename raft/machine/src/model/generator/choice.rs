@@ -14,7 +14,7 @@ use super::history::History;
 use crate::queries::{EpochState, VersionListEntry, VersionStart, VersionsQuery};
 
 impl History {
-    pub(super) fn some_bucket(&self, dice: &mut Dice) -> BucketId {
+    pub(crate) fn some_bucket(&self, dice: &mut Dice) -> BucketId {
         let buckets = self.model.buckets_after(None, usize::MAX);
         let gone = BucketId(dice.below(2) as u64 * 40);
         match dice.pick(&buckets) {
@@ -23,7 +23,7 @@ impl History {
         }
     }
 
-    pub(super) fn some_backend(&self, dice: &mut Dice) -> BackendId {
+    pub(crate) fn some_backend(&self, dice: &mut Dice) -> BackendId {
         let backends = self.model.backends();
         match dice.pick(&backends) {
             Some((backend, _)) if !dice.once_in(30) => backend,
@@ -32,7 +32,7 @@ impl History {
     }
 
     /// Mostly an epoch in which the session may begin something.
-    pub(super) fn some_epoch(&self, session: SessionId, dice: &mut Dice) -> EpochId {
+    pub(crate) fn some_epoch(&self, session: SessionId, dice: &mut Dice) -> EpochId {
         let (mut open, mut all) = (Vec::new(), Vec::new());
         for (id, epoch) in self.model.epochs() {
             all.push(id);
@@ -47,7 +47,7 @@ impl History {
         }
     }
 
-    pub(super) fn closing_epoch(&self, session: SessionId, dice: &mut Dice) -> EpochId {
+    pub(crate) fn closing_epoch(&self, session: SessionId, dice: &mut Dice) -> EpochId {
         let epochs = self.model.epochs_of(session).into_iter();
         let closing = epochs.filter(|(_, epoch)| self.model.epoch_state(epoch) == EpochState::Closing);
         let closing: Vec<_> = closing.map(|(id, _)| id).collect();
@@ -58,7 +58,7 @@ impl History {
     }
 
     /// A blob that is known, mostly a live one.
-    pub(super) fn some_blob(&self, dice: &mut Dice) -> BlobId {
+    pub(crate) fn some_blob(&self, dice: &mut Dice) -> BlobId {
         let mut blobs = self.model.blobs_after(None, usize::MAX);
         if !dice.once_in(4) && blobs.iter().any(|(_, record)| record.is_live()) {
             blobs.retain(|(_, record)| record.is_live());
@@ -66,7 +66,7 @@ impl History {
         dice.pick(&blobs).map_or(BlobId([0xee; 16]), |(blob, _)| blob)
     }
 
-    pub(super) fn stored(&self, blob: BlobId) -> u64 {
+    pub(crate) fn stored(&self, blob: BlobId) -> u64 {
         self.model
             .blob(blob)
             .and_then(|record| record.content)
@@ -74,7 +74,7 @@ impl History {
     }
 
     /// A replica that is known, mostly.
-    pub(super) fn some_address(&self, dice: &mut Dice) -> Option<(BlobId, AttemptAddress)> {
+    pub(crate) fn some_address(&self, dice: &mut Dice) -> Option<(BlobId, AttemptAddress)> {
         let blob = self.some_blob(dice);
         let replica = dice.pick(&self.model.blob(blob)?.replicas)?;
         let blob = if dice.once_in(30) {
@@ -86,7 +86,7 @@ impl History {
     }
 
     /// An upload, open or not any more.
-    pub(super) fn some_target(&self, dice: &mut Dice) -> Option<UploadTarget> {
+    pub(crate) fn some_target(&self, dice: &mut Dice) -> Option<UploadTarget> {
         let open = self
             .targets
             .iter()
@@ -102,7 +102,7 @@ impl History {
         Some(target)
     }
 
-    pub(super) fn some_key_version(&self, dice: &mut Dice) -> (BucketId, KeyVersion) {
+    pub(crate) fn some_key_version(&self, dice: &mut Dice) -> (BucketId, KeyVersion) {
         let keys = self.model.bucket_keys(None);
         match dice.pick(&keys) {
             Some((key, _)) if !dice.once_in(12) => (key.bucket, key.version),
@@ -111,7 +111,7 @@ impl History {
     }
 
     /// Conditions that hold about as often as not.
-    pub(super) fn some_conditions(
+    pub(crate) fn some_conditions(
         &self,
         bucket: BucketId,
         key: &ObjectKey,
@@ -151,21 +151,21 @@ impl History {
     }
 
     /// All versions of a bucket by their names.
-    pub(super) fn versions(&self, bucket: BucketId) -> Vec<(ObjectKey, VersionName)> {
+    pub(crate) fn versions(&self, bucket: BucketId) -> Vec<(ObjectKey, VersionName)> {
         self.listed_versions(bucket)
             .into_iter()
             .map(|(key, entry)| (key, VersionName::of(entry.version(), entry.is_null())))
             .collect()
     }
 
-    pub(super) fn version_id(&self, bucket: BucketId, key: &ObjectKey) -> Option<VersionId> {
+    pub(crate) fn version_id(&self, bucket: BucketId, key: &ObjectKey) -> Option<VersionId> {
         let mut versions = self.listed_versions(bucket).into_iter();
         versions
             .find(|(other, _)| other == key)
             .map(|(_, entry)| entry.version())
     }
 
-    pub(super) fn listed_versions(
+    pub(crate) fn listed_versions(
         &self,
         bucket: BucketId,
     ) -> Vec<(ObjectKey, raft_types::records::VersionEntry)> {
@@ -186,6 +186,6 @@ impl History {
     }
 }
 
-pub(super) fn some_key(dice: &mut Dice) -> ObjectKey {
+pub(crate) fn some_key(dice: &mut Dice) -> ObjectKey {
     dice.one(&KEYS).parse().unwrap()
 }

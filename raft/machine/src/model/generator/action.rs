@@ -1,20 +1,24 @@
 //! The next action in a random history.
 
 use raft_types::commands::{Command, EndQuarantine, OpenEpoch};
+use raft_types::keys::{ClockKey, TableKey};
 use raft_types::limits::{COMPLETION_KEPT_MILLIS, SEQ_WINDOW};
-use raft_types::{BootNonce, DiskId, Envelope, IncarnationCounter, MillisUtc, NodeId, Proposal, SessionId};
+use raft_types::{
+    BootNonce, DiskId, Envelope, IncarnationCounter, MillisUtc, NodeId, Outcome, Proposal, SessionId,
+};
 
 use super::dice::Dice;
 use super::history::{History, Sender, bind};
+use crate::port::ReadTables;
 
-pub(super) const KEYS: [&str; 6] = ["a", "a/b", "a/c", "a/b\u{0}", "b", "b/b"];
-pub(super) const BUCKETS: [&str; 3] = ["bucket", "other", "third"];
-pub(super) const BACKENDS: [&str; 5] = ["one", "two", "three", "four", "five"];
-pub(super) const NODES: [&str; 5] = ["node-1", "node-2", "node-3", "node-4", "node-5"];
+pub(crate) const KEYS: [&str; 6] = ["a", "a/b", "a/c", "a/b\u{0}", "b", "b/b"];
+pub(crate) const BUCKETS: [&str; 3] = ["bucket", "other", "third"];
+pub(crate) const BACKENDS: [&str; 5] = ["one", "two", "three", "four", "five"];
+pub(crate) const NODES: [&str; 5] = ["node-1", "node-2", "node-3", "node-4", "node-5"];
 
 /// A kind of thing that happens. What exactly is left to the dice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Action {
+pub(crate) enum Action {
     Put,
     Copy,
     Delete,
@@ -79,7 +83,7 @@ pub(super) enum Action {
 }
 
 /// All of them, and how often each comes.
-pub(super) const ACTIONS: [(u32, Action); 61] = [
+pub(crate) const ACTIONS: [(u32, Action); 61] = [
     (30, Action::Put),
     (12, Action::Copy),
     (12, Action::Delete),
@@ -146,7 +150,7 @@ pub(super) const ACTIONS: [(u32, Action); 61] = [
 impl History {
     /// Lets something happen, if there is something that it can happen to. What is asked then, is left to
     /// other dice.
-    pub(super) fn act(&mut self, action: Action, mut dice: Dice, mut asking: Dice) {
+    pub(crate) fn act(&mut self, action: Action, mut dice: Dice, mut asking: Dice) {
         let (dice, asking) = (&mut dice, &mut asking);
         self.pass_time(dice);
         match action {
@@ -206,7 +210,7 @@ impl History {
     }
 
     /// A session that may send, mostly an open one.
-    pub(super) fn some_sender(&self, dice: &mut Dice) -> Option<usize> {
+    pub(crate) fn some_sender(&self, dice: &mut Dice) -> Option<usize> {
         let is_open = |sender: &Sender| {
             self.model
                 .session(sender.id)
@@ -244,7 +248,7 @@ impl History {
     }
 
     /// The command gets the next number of a session. Some are delivered later, out of order.
-    pub(super) fn deliver(&mut self, place: usize, command: Command, dice: &mut Dice, asking: &mut Dice) {
+    pub(crate) fn deliver(&mut self, place: usize, command: Command, dice: &mut Dice, asking: &mut Dice) {
         let (session, seq) = (self.senders[place].id, self.senders[place].next);
         self.senders[place].next += 1;
         let held = self.held.iter().filter_map(|envelope| match &envelope.proposal {
@@ -269,7 +273,7 @@ impl History {
     }
 
     /// Sends a command at once, so that what is put together of several comes about.
-    pub(super) fn send_now(&mut self, place: usize, command: Command, asking: &mut Dice) {
+    pub(crate) fn send_now(&mut self, place: usize, command: Command, asking: &mut Dice) {
         let Sender { id, next } = self.senders[place];
         self.senders[place].next += 1;
         self.at.position += 1;
@@ -278,21 +282,27 @@ impl History {
 
     /// An entry of the past arrives once more: it is answered as before, or refused, and changes nothing.
     fn repeat(&mut self, dice: &mut Dice, asking: &mut Dice) {
-        let Some((_, envelope)) = dice.pick(&self.log) else {
-            return;
-        };
+        let place = dice.below(self.log.len());
+        let envelope = self.log[place].1.clone();
         // What was refused as far above the floor has not happened, and may once the floor has come closer.
         if matches!(&envelope.proposal, Proposal::Numbered(numbered) if numbered.seq > SEQ_WINDOW) {
             return;
         }
-        let before = self.tables.clone();
+        let mut before = self.tables.clone();
         self.apply(&envelope, asking);
-        if let Proposal::Numbered(_) = envelope.proposal {
-            assert!(
-                self.tables == before,
-                "a repetition changed the state: {envelope:?}"
-            );
+        match (&envelope.proposal, &self.seen[place].1) {
+            (Proposal::Numbered(_), _) => {}
+            // Without a sequence number, a duplicate still advances the clock.
+            (Proposal::BindCluster(_), _) | (_, Outcome::SessionOpened(_)) => {
+                let clock = self.tables.get(&ClockKey.to_bytes()).unwrap();
+                before.write([(ClockKey.to_bytes(), clock)]);
+            }
+            _ => return,
         }
+        assert!(
+            self.tables == before,
+            "a repetition changed the state: {envelope:?}"
+        );
     }
 
     /// A number far above the floor, or of a session that never was.

@@ -5,27 +5,14 @@ use raft_types::commands::{
     AbandonReplicas, Command, ControlJob, DrainBackend, JobChange, MoveCursor, RaiseFeatureLevel,
 };
 use raft_types::records::DrainGoal;
-use raft_types::{BootNonce, FeatureLevel, NodeId, Outcome, limits};
+use raft_types::{BootNonce, FeatureLevel, limits};
 
 use super::dice::Dice;
 use super::history::History;
 
-pub(super) const JOBS: [&str; 2] = ["collect", "repair"];
+pub(crate) const JOBS: [&str; 2] = ["collect", "repair"];
 
 impl History {
-    pub(super) fn at_the_newest_level() -> Self {
-        let mut history = History::new();
-        // Every node must have said that it knows the level.
-        history.open_session(NodeId(3), 1, BootNonce([1; 16]));
-        let known_to = history.model.open_sessions().collect();
-        let raised = history.send_first(Command::RaiseFeatureLevel(RaiseFeatureLevel {
-            level: FeatureLevel::NEWEST,
-            known_to,
-        }));
-        assert_eq!(raised, Outcome::Done);
-        history
-    }
-
     pub(super) fn drain_some_backend(&mut self, dice: &mut Dice, asking: &mut Dice) {
         let Some(place) = self.some_operator(dice, asking) else {
             return;
