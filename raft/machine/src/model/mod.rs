@@ -13,6 +13,9 @@
 //! Deliberately not modelled: effects, which are only hints; the texts of malformed-command rejections and incidents;
 //! and the row limit per command (a reclaim step runs up to its own limit, and all keys of a bucket are destroyed
 //! with it). If several rejections apply, the first in check order is returned.
+//!
+//! A command that only stores or adds to a row needs no model. The generator does not send it, and it is tested in
+//! `apply/tests`.
 
 mod backend;
 mod backup;
@@ -422,6 +425,8 @@ impl Model {
             Command::BeginBackup(_) => self.begin_backup(),
             Command::CompleteBackup(command) => self.complete_backup(*command),
             Command::RaiseFeatureLevel(command) => self.raise_feature_level(command),
+            #[allow(unreachable_patterns, reason = "a new command does not have to be modelled")]
+            _ => malformed("the command is not modelled"),
         }
     }
 

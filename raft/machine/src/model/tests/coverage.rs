@@ -120,6 +120,16 @@ const REJECTIONS: [&str; 44] = [
     "UploadExists",
 ];
 
+/// Tables that no generated command writes. Findings and reservations have their own histories.
+const UNREACHED: &[Table] = &[
+    Table::Findings,
+    Table::Reservations,
+    Table::Usage,
+    Table::Native,
+    Table::Grants,
+    Table::Principals,
+];
+
 /// The name of a variant: what stands before its fields.
 fn variant(value: &impl std::fmt::Debug) -> String {
     let text = format!("{value:?}");
@@ -238,16 +248,10 @@ fn random_histories_come_by_everything_that_can_happen() {
         "Upload",
     ];
     assert_eq!(seen.releases, subjects.map(str::to_owned).into());
-    // Nothing writes these yet, but for reservations and findings, which have histories of their own.
-    let later = [
-        Table::Findings,
-        Table::Reservations,
-        Table::Usage,
-        Table::Native,
-        Table::Grants,
-        Table::Principals,
-    ];
-    let tables = Table::ALL.iter().copied().filter(|table| !later.contains(table));
+    let tables = Table::ALL
+        .iter()
+        .copied()
+        .filter(|table| !UNREACHED.contains(table));
     assert_eq!(seen.tables, tables.collect());
     assert!(seen.settled > 0 && seen.unfinished > 0 && seen.whole_lives);
     let levels = (FeatureLevel::OLDEST.0..=FeatureLevel::NEWEST.0).map(FeatureLevel);
