@@ -4,21 +4,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hmac::{Hmac, KeyInit, Mac};
+use cluster_tests_kit::sigv4::{self, Signer};
 use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::Client as HttpClient;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use sha2::{Digest, Sha256};
-
-const QUERY: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'~');
-const PATH: &AsciiSet = &QUERY.remove(b'/');
+use md5::Digest;
 
 /// How long an answer may take. Far above what a busy machine needs: a request that hangs fails its
 /// test instead of stopping it.
@@ -229,67 +221,27 @@ impl Client {
         headers: &[(&str, &str)],
         body: &Bytes,
     ) -> Request<Full<Bytes>> {
-        let timestamp = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-        let date = timestamp[..8].to_owned();
-        let path = utf8_percent_encode(path, PATH).to_string();
-        let mut query: Vec<(String, String)> = query.iter().map(|(n, v)| (escape(n), escape(v))).collect();
-        query.sort();
-        let query = query
-            .iter()
-            .map(|(n, v)| format!("{n}={v}"))
-            .collect::<Vec<_>>()
-            .join("&");
-        let payload = hex::encode(Sha256::digest(body));
-        let mut all: Vec<(String, String)> = headers
-            .iter()
-            .map(|(n, v)| (n.to_ascii_lowercase(), (*v).to_owned()))
-            .collect();
-        all.push(("host".to_owned(), self.address.to_string()));
-        all.push(("x-amz-content-sha256".to_owned(), payload.clone()));
-        all.push(("x-amz-date".to_owned(), timestamp.clone()));
-        all.sort();
-        let names = all.iter().map(|(n, _)| n.as_str()).collect::<Vec<_>>().join(";");
-        let lines: String = all.iter().map(|(n, v)| format!("{n}:{v}\n")).collect();
-        let canonical = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{payload}");
-        let scope = format!("{date}/us-east-1/s3/aws4_request");
-        let to_sign = format!(
-            "AWS4-HMAC-SHA256\n{timestamp}\n{scope}\n{}",
-            hex::encode(Sha256::digest(canonical.as_bytes()))
+        let target = sigv4::target(path, query);
+        let mut headers = sigv4::headers(headers);
+        headers.insert("host", self.address.to_string().parse().expect("a host"));
+        let signer = Signer::new(
+            &self.access_key,
+            &self.secret_key,
+            "us-east-1",
+            jiff::Timestamp::now(),
         );
-        let mut key = mac(format!("AWS4{}", self.secret_key).as_bytes(), date.as_bytes());
-        for step in ["us-east-1", "s3", "aws4_request"] {
-            key = mac(&key, step.as_bytes());
+        signer.sign(method.as_str(), &target, &mut headers, &sigv4::sha256_hex(body));
+        // The sender adds `host` again.
+        headers.remove("host");
+        if matches!(method, Method::PUT | Method::POST) {
+            headers.append("content-length", body.len().into());
         }
-        let signature = hex::encode(mac(&key, to_sign.as_bytes()));
-        let authorization = format!(
-            "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
-            self.access_key
-        );
-        let question = if query.is_empty() { "" } else { "?" };
-        let method_has_body = matches!(method, Method::PUT | Method::POST);
-        let uri = format!("http://{}{path}{question}{query}", self.address);
-        let mut request = Request::builder()
-            .method(method)
-            .uri(uri)
-            .header("authorization", authorization);
-        if method_has_body {
-            request = request.header("content-length", body.len());
-        }
-        for (name, value) in all.iter().filter(|(name, _)| name != "host") {
-            request = request.header(name, value);
-        }
-        request.body(Full::new(body.clone())).expect("a request")
+        let mut request = Request::new(Full::new(body.clone()));
+        *request.method_mut() = method;
+        *request.uri_mut() = format!("http://{}{target}", self.address).parse().expect("a URI");
+        *request.headers_mut() = headers;
+        request
     }
-}
-
-fn escape(text: &str) -> String {
-    utf8_percent_encode(text, QUERY).to_string()
-}
-
-fn mac(key: &[u8], message: &[u8]) -> Vec<u8> {
-    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("a key of any length");
-    mac.update(message);
-    mac.finalize().into_bytes().to_vec()
 }
 
 /// The ETag of a body written in one piece, with quotes.

@@ -13,6 +13,9 @@ use std::path::{Path, PathBuf};
 
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 
+/// Every crate may import the test kit, as a dev-dependency or through its `testing` feature.
+const KIT: &str = "cluster-tests-kit";
+
 /// For each crate of the workspace, the crates of the workspace that it may import.
 const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("raft-types", &[]),
@@ -79,15 +82,17 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         &[
             "api",
             "raft-types",
+            KIT,
             "cluster-tests-powercut",
             "cluster-tests-provider",
         ],
     ),
+    (KIT, &[]),
     ("cluster-tests-powercut", &[]),
     ("cluster-tests-provider", &[]),
     (
         "cluster-tests-bench",
-        &["cluster-tests-powercut", "cluster-tests-provider"],
+        &[KIT, "cluster-tests-powercut", "cluster-tests-provider"],
     ),
 ];
 
@@ -166,11 +171,15 @@ fn every_crate_imports_only_what_the_architecture_allows() {
             if !members.contains(&dependency.name) || may.contains(dependency.name.as_str()) {
                 continue;
             }
-            let for_tests = dependency.kind == DependencyKind::Development
-                && MAY_IMPORT_FOR_TESTS.iter().any(|(importer, imported, _)| {
-                    (*importer, *imported) == (package.name.as_str(), dependency.name.as_str())
-                });
-            if !for_tests {
+            let names = (package.name.as_str(), dependency.name.as_str());
+            let allowed_for_tests = dependency.name == KIT
+                || MAY_IMPORT_FOR_TESTS
+                    .iter()
+                    .any(|(importer, imported, _)| (*importer, *imported) == names);
+            let testing = package.features.get("testing");
+            let only_for_tests = dependency.kind == DependencyKind::Development
+                || testing.is_some_and(|enables| enables.contains(&format!("dep:{}", dependency.name)));
+            if !(allowed_for_tests && only_for_tests) {
                 broken.push(format!("{} may not import {}", package.name, dependency.name));
             }
         }

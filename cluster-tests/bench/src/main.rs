@@ -130,18 +130,3 @@ fn finish(report: &report::Report, out: &std::path::Path) -> ExitCode {
     );
     ExitCode::SUCCESS
 }
-
-/// Now, as SigV4 writes it.
-pub(crate) fn timestamp() -> String {
-    jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_time_of_signing_has_the_form_of_the_protocol() {
-        let timestamp = super::timestamp();
-        assert_eq!(timestamp.len(), 16, "{timestamp}");
-        assert_eq!((&timestamp[8..9], &timestamp[15..]), ("T", "Z"));
-    }
-}

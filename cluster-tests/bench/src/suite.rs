@@ -559,12 +559,7 @@ fn start(plan: &Plan) -> Result<Holdfast, ServerError> {
 }
 
 fn signer(node: &Holdfast) -> Presigner {
-    Presigner::new(
-        ACCESS_KEY,
-        SECRET_KEY,
-        &node.address.to_string(),
-        &crate::timestamp(),
-    )
+    Presigner::new(ACCESS_KEY, SECRET_KEY, &node.address.to_string())
 }
 
 /// Files for nginx to serve.

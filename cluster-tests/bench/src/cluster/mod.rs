@@ -102,7 +102,7 @@ struct ClusterSuite<'a> {
 }
 
 fn signer() -> Presigner {
-    Presigner::new(ACCESS_KEY, SECRET_KEY, HOST, &crate::timestamp())
+    Presigner::new(ACCESS_KEY, SECRET_KEY, HOST)
 }
 
 fn head(signer: &Presigner, method: &str, path: &str, length: usize) -> Vec<u8> {

@@ -113,7 +113,7 @@ impl<'a> Rig<'a> {
     }
 
     pub(super) fn direct(&self, provider: usize) -> Side {
-        let signer = Presigner::new(ACCESS_KEY, SECRET_KEY, HOST, &crate::timestamp());
+        let signer = Presigner::new(ACCESS_KEY, SECRET_KEY, HOST);
         Side {
             address: self.providers[provider].address(),
             signer,

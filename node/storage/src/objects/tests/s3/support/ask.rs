@@ -1,9 +1,8 @@
 //! Requests as clients make them, signed with Signature Version 4.
 
 use api::s3::S3Service;
-use aws_lc_rs::digest::{SHA256, digest};
-use aws_lc_rs::hmac;
 use bytes::Bytes;
+use cluster_tests_kit::sigv4::{Signer, sha256_hex};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 
@@ -51,9 +50,7 @@ pub(crate) struct Ask {
 pub(crate) struct Signed {
     pub(crate) request: Request<Full<Bytes>>,
     pub(crate) signature: String,
-    pub(crate) scope: String,
-    pub(crate) date: String,
-    pub(crate) key: [u8; 32],
+    pub(crate) signer: Signer,
 }
 
 /// An answer, read to its end.
@@ -156,68 +153,30 @@ impl Ask {
 
     /// The request signed by header; all of its headers are signed.
     pub(crate) fn sign(mut self, user: User) -> Signed {
-        let date = self.at.strftime("%Y%m%dT%H%M%SZ").to_string();
         let payload = match &self.payload {
-            Payload::Hashed => hex::encode(digest(&SHA256, &self.body)),
+            Payload::Hashed => sha256_hex(&self.body),
             Payload::Literal(text) => (*text).to_owned(),
         };
-        self.headers
-            .insert("x-amz-date", HeaderValue::try_from(&date).expect("a date"));
-        self.headers.insert(
-            "x-amz-content-sha256",
-            HeaderValue::try_from(&payload).expect("a hash"),
-        );
-        let (path, query) = self.target.split_once('?').unwrap_or((&self.target, ""));
-        let (names, headers) = canonical_headers(&self.headers);
-        let head = format!("{}\n{path}\n{}\n", self.method, canonical_query(query));
-        let tail = format!("\n{names}\n{payload}");
-        let canonical = [head.as_bytes(), &headers, tail.as_bytes()].concat();
-        let (signature, scope, key) = signature(user, &date, self.region, &canonical);
-        let authorization = format!(
-            "AWS4-HMAC-SHA256 Credential={}/{scope},SignedHeaders={names},Signature={signature}",
-            user.access_key
-        );
-        self.headers.insert(
-            "authorization",
-            HeaderValue::try_from(authorization).expect("a header"),
-        );
+        let signer = Signer::new(user.access_key, user.secret, self.region, self.at);
+        let signature = signer.sign(self.method.as_str(), &self.target, &mut self.headers, &payload);
         Signed {
             request: self.unsigned(),
             signature,
-            scope,
-            date,
-            key,
+            signer,
         }
     }
 
     /// The request with its signature in the query, valid for `expires` seconds. Only `host` and
     /// `x-amz-*` headers are signed.
     pub(crate) fn presign(mut self, user: User, expires: &str) -> Request<Full<Bytes>> {
-        let date = self.at.strftime("%Y%m%dT%H%M%SZ").to_string();
-        let day = date.get(..8).expect("a day");
-        let credential = format!(
-            "{}%2F{day}%2F{}%2Fs3%2Faws4_request",
-            user.access_key, self.region
-        );
         let signed: HeaderMap = self
             .headers
             .iter()
             .filter(|(name, _)| *name == "host" || name.as_str().starts_with("x-amz-"))
             .map(|(name, value)| (name.clone(), value.clone()))
             .collect();
-        let (names, headers) = canonical_headers(&signed);
-        let (path, query) = self.target.split_once('?').unwrap_or((&self.target, ""));
-        let separator = if query.is_empty() { "" } else { "&" };
-        let query = format!(
-            "{query}{separator}X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential={credential}&X-Amz-Date={date}\
-             &X-Amz-Expires={expires}&X-Amz-SignedHeaders={}",
-            names.replace(';', "%3B")
-        );
-        let head = format!("{}\n{path}\n{}\n", self.method, canonical_query(&query));
-        let tail = format!("\n{names}\nUNSIGNED-PAYLOAD");
-        let canonical = [head.as_bytes(), &headers, tail.as_bytes()].concat();
-        let (signature, _, _) = signature(user, &date, self.region, &canonical);
-        self.target = format!("{path}?{query}&X-Amz-Signature={signature}");
+        let signer = Signer::new(user.access_key, user.secret, self.region, self.at);
+        self.target = signer.presign(self.method.as_str(), &self.target, &signed, expires);
         self.unsigned()
     }
 
@@ -241,59 +200,6 @@ pub(crate) async fn send(service: &S3Service<TestGateway>, request: Request<Full
         headers: parts.headers,
         body,
     }
-}
-
-/// The names of the headers, and their lines.
-fn canonical_headers(headers: &HeaderMap) -> (String, Vec<u8>) {
-    let mut names: Vec<&str> = headers.keys().map(HeaderName::as_str).collect();
-    names.sort_unstable();
-    let line = |name: &&str| {
-        let values: Vec<&[u8]> = headers
-            .get_all(*name)
-            .iter()
-            .map(|value| value.as_bytes().trim_ascii())
-            .collect();
-        [name.as_bytes(), b":", &values.join(&b","[..]), b"\n"].concat()
-    };
-    (names.join(";"), names.iter().flat_map(line).collect())
-}
-
-fn canonical_query(query: &str) -> String {
-    let mut pairs: Vec<String> = query
-        .split('&')
-        .filter(|pair| !pair.is_empty())
-        .map(|pair| {
-            if pair.contains('=') {
-                pair.to_owned()
-            } else {
-                format!("{pair}=")
-            }
-        })
-        .collect();
-    pairs.sort_unstable();
-    pairs.join("&")
-}
-
-fn signature(user: User, date: &str, region: &str, canonical: &[u8]) -> (String, String, [u8; 32]) {
-    let day = date.get(..8).expect("a day");
-    let scope = format!("{day}/{region}/s3/aws4_request");
-    let hash = hex::encode(digest(&SHA256, canonical));
-    let mut key = format!("AWS4{}", user.secret).into_bytes();
-    for step in [day, region, "s3", "aws4_request"] {
-        key = mac(&key, step.as_bytes()).to_vec();
-    }
-    let signature = mac(
-        &key,
-        format!("AWS4-HMAC-SHA256\n{date}\n{scope}\n{hash}").as_bytes(),
-    );
-    (hex::encode(signature), scope, key.try_into().expect("32 bytes"))
-}
-
-pub(crate) fn mac(key: &[u8], text: &[u8]) -> [u8; 32] {
-    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text)
-        .as_ref()
-        .try_into()
-        .expect("32 bytes")
 }
 
 impl Answer {

@@ -1,8 +1,6 @@
 //! Bodies in `aws-chunked` framing.
 
-use aws_lc_rs::digest::{SHA256, digest};
-
-use super::ask::{Signed, mac};
+use super::ask::Signed;
 
 /// One chunk of `data`, the last chunk and `trailer`, all without signatures.
 pub(crate) fn unsigned(data: &[u8], trailer: &str) -> Vec<u8> {
@@ -26,14 +24,7 @@ pub(crate) fn signed(signed: &Signed, pieces: &[&[u8]]) -> Vec<Vec<u8>> {
         .copied()
         .chain([&[] as &[u8]])
         .map(|data| {
-            let string = format!(
-                "AWS4-HMAC-SHA256-PAYLOAD\n{}\n{}\n{previous}\n{}\n{}",
-                signed.date,
-                signed.scope,
-                hex::encode(digest(&SHA256, b"")),
-                hex::encode(digest(&SHA256, data)),
-            );
-            previous = hex::encode(mac(&signed.key, string.as_bytes()));
+            previous = signed.signer.sign_chunk(&previous, data);
             let mut chunk = format!("{:x};chunk-signature={previous}\r\n", data.len()).into_bytes();
             chunk.extend_from_slice(data);
             chunk.extend_from_slice(b"\r\n");

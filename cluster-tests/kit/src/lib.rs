@@ -1,0 +1,5 @@
+//! Test helpers shared by all crates. This crate imports no other crate of the workspace.
+
+#![allow(clippy::expect_used, clippy::panic, reason = "test helpers fail by panicking")]
+
+pub mod sigv4;
