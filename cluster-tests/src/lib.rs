@@ -55,11 +55,11 @@ pub mod seed;
 pub mod store;
 pub mod tools;
 pub mod trial;
-pub mod wait;
 pub mod workload;
 
 pub use budget::budget;
 pub use cluster::Cluster;
+pub use cluster_tests_kit::wait;
 pub use disk::Disk;
 pub use node::{Node, NodeConfig};
 pub use s3::{Answer, Client};

@@ -24,6 +24,7 @@ use crate::wait;
 
 /// How long a node may take to serve, or to end in order. Debug builds on a busy machine are slow.
 const PATIENCE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(10);
 /// The key of the tests' user.
 pub const ACCESS_KEY: &str = "TESTTESTTESTTESTTEST";
 /// Its secret.
@@ -182,7 +183,7 @@ impl Node {
                 "the node is not ready:\n{}",
                 self.log()
             );
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            tokio::time::sleep(POLL).await;
         }
     }
 
@@ -196,19 +197,10 @@ impl Node {
 
     /// Waits until its process has ended by itself.
     pub async fn end(&mut self) -> ExitStatus {
-        let begun = Instant::now();
-        loop {
-            if let Some(status) = self.ended() {
-                self.process = None;
-                return status;
-            }
-            assert!(
-                begun.elapsed() < PATIENCE,
-                "the node does not end:\n{}",
-                self.log()
-            );
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let exited = || std::future::ready(self.ended().ok_or_else(|| "it is running".to_owned()));
+        let status = wait::until_every("the exit of the node", PATIENCE, POLL, exited).await;
+        self.process = None;
+        status
     }
 
     /// SIGKILL.

@@ -3,9 +3,10 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::node::{ACCESS_KEY, SECRET_KEY};
+use crate::wait;
 
 /// Names the Python environment that `make test` prepares.
 const VENV: &str = "HOLDFAST_VENV";
@@ -101,17 +102,12 @@ pub fn start(command: &mut Command, log: &Path) -> Child {
 /// It does not end within `limit`; it is killed.
 #[track_caller]
 pub fn end_within(program: &mut Child, limit: Duration) -> ExitStatus {
-    let begun = Instant::now();
-    loop {
-        if let Some(status) = program.try_wait().expect("the state of the program") {
-            return status;
-        }
-        if begun.elapsed() >= limit {
-            program.kill().expect("SIGKILL");
-            panic!("a client did not come to an end within {limit:?}");
-        }
-        std::thread::sleep(POLL);
-    }
+    let exited = || program.try_wait().expect("the state of the program");
+    let Some(status) = wait::blocking(limit, POLL, exited) else {
+        program.kill().expect("SIGKILL");
+        panic!("a client did not come to an end within {limit:?}");
+    };
+    status
 }
 
 /// Runs a command to its end and expects success. Returns what it has said.

@@ -3,3 +3,4 @@
 #![allow(clippy::expect_used, clippy::panic, reason = "test helpers fail by panicking")]
 
 pub mod sigv4;
+pub mod wait;

@@ -2,7 +2,7 @@
 //! after each cell (one crash point in one fault mode).
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_tests::audit::Inventory;
@@ -272,16 +272,6 @@ pub(crate) async fn first_at(point: Failpoint) -> Held {
     wait::within("a task at the point", PATIENCE, point.reached()).await
 }
 
-async fn until<T, F: Future<Output = Result<T, String>>>(what: &str, mut look: impl FnMut() -> F) -> T {
-    let begun = Instant::now();
-    loop {
-        match look().await {
-            Ok(value) => return value,
-            Err(seen) => assert!(
-                begun.elapsed() < PATIENCE,
-                "{what} did not happen in time: {seen}"
-            ),
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
+async fn until<T, F: Future<Output = Result<T, String>>>(what: &str, look: impl FnMut() -> F) -> T {
+    wait::until_every(what, PATIENCE, PAUSE, look).await
 }

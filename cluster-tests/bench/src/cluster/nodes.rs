@@ -4,7 +4,9 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use cluster_tests_kit::wait;
 
 use crate::servers::{
     Holdfast, HoldfastSetup, ServerError, directory, free_address, output, write_master_key,
@@ -188,20 +190,16 @@ impl<'a> Nodes<'a> {
 
     /// Waits for a node that leads, of several that believe to the one of the newest term.
     pub(super) fn leadership(&self) -> Result<Leadership, SuiteError> {
-        let begun = Instant::now();
-        while begun.elapsed() < ELECTION_LIMIT {
+        let newest = || {
             let leaders = (0..3).filter_map(|number| {
                 let node = self.running[number].as_ref()?;
                 let leads = node.metric("holdfast_raft_leader")? > 0.0;
                 let term = node.metric("holdfast_raft_term")?;
                 leads.then_some(Leadership { leader: number, term })
             });
-            if let Some(newest) = leaders.max_by(|one, other| one.term.total_cmp(&other.term)) {
-                return Ok(newest);
-            }
-            std::thread::sleep(POLL);
-        }
-        Err(SuiteError::NoLeader)
+            leaders.max_by(|one, other| one.term.total_cmp(&other.term))
+        };
+        wait::blocking(ELECTION_LIMIT, POLL, newest).ok_or(SuiteError::NoLeader)
     }
 
     /// Measures, and measures anew if leadership has moved meanwhile: the figure would be that of another node.

@@ -375,16 +375,13 @@ impl Drop for Pending {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
+    use cluster_tests_kit::wait::{SOON, until_true};
     use raft_types::BackendName;
 
     use super::*;
     use crate::fs::{FsBackend, FsOptions, RootPolicy};
     use crate::{Backend, BackendKey, GetOptions};
 
-    /// Longer than anything here takes.
-    const SOON: Duration = Duration::from_secs(20);
     const PIECE: usize = 64 << 10;
     const PIECES: usize = 48;
 
@@ -403,11 +400,8 @@ mod tests {
     }
 
     async fn until_in_use(memory: &BodyMemory, bytes: u64) {
-        let begun = Instant::now();
-        while memory.in_use() != bytes {
-            assert!(begun.elapsed() < SOON, "{} bytes are in use", memory.in_use());
-            sleep(Duration::from_millis(1)).await;
-        }
+        let what = format!("the use of {bytes} bytes");
+        until_true(&what, SOON, || memory.in_use() == bytes).await;
     }
 
     #[tokio::test]

@@ -385,13 +385,10 @@ impl std::fmt::Debug for Shared {
 mod tests {
     use std::sync::mpsc;
 
+    use cluster_tests_kit::wait::{SOON, soon, until_true};
     use futures_util::FutureExt;
-    use tokio::time::timeout;
 
     use super::*;
-
-    /// Longer than anything here takes.
-    const SOON: Duration = Duration::from_secs(20);
 
     const PATIENT: Limits = Limits {
         threads: 3,
@@ -422,10 +419,6 @@ mod tests {
             began.recv_timeout(SOON).unwrap();
         }
         (release, steps)
-    }
-
-    async fn soon<T>(step: Step<T>) -> Result<T, Failure> {
-        timeout(SOON, step).await.expect("did not end in time")
     }
 
     #[tokio::test]
@@ -540,10 +533,9 @@ mod tests {
     }
 
     async fn gone(shared: &Shared) {
-        let begun = Instant::now();
-        while shared.pool.lock().threads > 0 {
-            assert!(begun.elapsed() < SOON, "a thread stays");
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        until_true("the exit of all threads", SOON, || {
+            shared.pool.lock().threads == 0
+        })
+        .await;
     }
 }

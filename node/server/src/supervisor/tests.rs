@@ -1,9 +1,9 @@
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_tests_kit::wait::soon;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
@@ -15,18 +15,10 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio::time::timeout;
 
 use super::signals::Signal;
 use super::*;
 use crate::lifecycle::{Lifecycle, Readiness, ReconfigureError};
-
-/// Longer than anything here takes, shorter than a person waits.
-const SOON: Duration = Duration::from_secs(20);
-
-async fn soon<T>(future: impl Future<Output = T>) -> T {
-    timeout(SOON, future).await.expect("did not happen in time")
-}
 
 /// A node whose steps a test watches and holds.
 #[derive(Clone)]

@@ -38,19 +38,14 @@ pub use world::{Options, World, bodies, open as open_store};
 
 use std::future::Future;
 use std::task::Poll;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long a test waits for what must happen.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Waits until `holds`; fails with what it said last.
-pub async fn until<F: Future<Output = Result<(), String>>>(what: &str, mut holds: impl FnMut() -> F) {
-    let began = Instant::now();
-    loop {
-        let Err(why) = holds().await else { return };
-        assert!(began.elapsed() < DEADLINE, "{what} did not happen in time: {why}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
+pub async fn until<F: Future<Output = Result<(), String>>>(what: &str, holds: impl FnMut() -> F) {
+    cluster_tests_kit::wait::until_every(what, DEADLINE, Duration::from_millis(2), holds).await;
 }
 
 /// Polls a future so many times, each time when it was woken, and drops it where it waits then. Its

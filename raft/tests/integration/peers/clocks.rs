@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use cluster_tests_kit::wait;
 use raft::{ClockVerdict, MetadataHandle};
 use raft_machine::queries;
 
-use crate::peers::cluster::{Cluster, create, soon, system_time};
+use crate::peers::cluster::{Cluster, LIMIT, create, soon, system_time};
 
 const YEAR_MS: i64 = 365 * 24 * 60 * 60 * 1000;
 /// A replicated time this near to the machine's is right; debug builds on a busy machine are slow.
@@ -61,12 +62,8 @@ async fn where_no_majority_of_clocks_agrees_writes_go_on_and_the_replicated_time
 
 /// Waits until every node says this of its clock.
 async fn until_clocks(cluster: &Cluster, verdict: ClockVerdict) {
-    soon("what the nodes think of their clocks", async {
-        while (0..3).any(|number| cluster.handle(number).clock_verdict() != verdict) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await;
+    let agreed = || (0..3).all(|number| cluster.handle(number).clock_verdict() == verdict);
+    wait::until_true("the expected clock verdict", LIMIT, agreed).await;
 }
 
 fn replicated(handle: &MetadataHandle) -> u64 {

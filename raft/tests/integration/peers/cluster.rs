@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use cluster_tests_kit::wait;
 use parking_lot::Mutex;
 use raft::{
     Admission, Clock, CompactionLimits, Fatal, Join, MetadataHandle, Node, NodeOptions, OpenOptions, Peering,
@@ -62,10 +63,8 @@ fn address(name: &NodeName) -> String {
 }
 
 /// Waits for something that must happen.
-pub(crate) async fn soon<T>(what: &str, happens: impl Future<Output = T>) -> T {
-    tokio::time::timeout(LIMIT, happens)
-        .await
-        .unwrap_or_else(|_| panic!("{what} does not happen"))
+pub(crate) fn soon<T>(what: &str, happens: impl Future<Output = T>) -> impl Future<Output = T> {
+    wait::within(what, LIMIT, happens)
 }
 
 impl Cluster {

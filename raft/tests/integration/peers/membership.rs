@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use cluster_tests_kit::wait;
 use raft::{Error, MemberRole, MetadataHandle, NodeOptions, Overview, Session, Whereabouts};
 use raft_machine::queries;
 use raft_types::commands::{Command, IssueToken, ReplaceNode, RetireNode, SetNodeVote};
 use raft_types::records::VoteWish;
 use raft_types::{JoinToken, NodeId, Outcome};
 
-use crate::peers::cluster::{Cluster, create, exists, soon};
+use crate::peers::cluster::{Cluster, LIMIT, create, exists, soon};
 
 /// How long is waited for a change to be looked for again.
 const GLANCE: Duration = Duration::from_millis(20);
@@ -42,23 +43,15 @@ fn seats(overview: &Overview) -> (Vec<u64>, Vec<u64>) {
 
 /// Waits until these are the voters and learners, as `handle` is told.
 async fn until_seated(handle: &MetadataHandle, voters: &[u64], learners: &[u64]) -> Overview {
-    let mut last = None;
-    let seated = async {
-        loop {
-            if let Ok(overview) = handle.overview().await {
-                let now = seats(&overview);
-                if now == (voters.to_vec(), learners.to_vec()) {
-                    return overview;
-                }
-                last = Some(now);
-            }
-            tokio::time::sleep(GLANCE).await;
-        }
-    };
-    match tokio::time::timeout(crate::peers::cluster::LIMIT, seated).await {
-        Ok(overview) => overview,
-        Err(_) => panic!("voters {voters:?} and learners {learners:?} are wished for, there are {last:?}"),
-    }
+    let what = format!("a membership of voters {voters:?} and learners {learners:?}");
+    let seated = wait::until(&what, LIMIT, || async {
+        let overview = handle.overview().await.map_err(|error| error.to_string())?;
+        let now = seats(&overview);
+        let reached = now == (voters.to_vec(), learners.to_vec());
+        reached.then_some(overview).ok_or_else(|| format!("{now:?}"))
+    });
+    // `until` checks its limit only between polls, and a poll may hang.
+    soon(&what, seated).await
 }
 
 async fn until_unknown(handle: &MetadataHandle, node: u64) {

@@ -3,8 +3,9 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use cluster_tests_kit::wait;
 use cluster_tests_provider::{ACCESS_KEY, BUCKET, Provider, SECRET_KEY};
 use serde_json::Value;
 
@@ -140,21 +141,18 @@ impl<'a> Rig<'a> {
 
     /// Waits until `holdfast admin backends list` shows this of a backend.
     pub(super) fn until(&self, name: &str, holds: impl Fn(&Value) -> bool) -> Result<(), SuiteError> {
-        let begun = Instant::now();
-        loop {
-            let rows = self.nodes.admin(&["backends", "list"])?;
-            if rows
-                .as_array()
-                .into_iter()
-                .flatten()
-                .any(|row| row["name"] == name && holds(row))
-            {
-                return Ok(());
-            }
-            if begun.elapsed() > JOB_LIMIT {
-                return Err(SuiteError::Stuck(rows.to_string()));
-            }
-            std::thread::sleep(POLL);
-        }
+        let mut rows = Value::Null;
+        let outcome = wait::blocking(JOB_LIMIT, POLL, || {
+            rows = match self.nodes.admin(&["backends", "list"]) {
+                Ok(listed) => listed,
+                Err(error) => return Some(Err(error)),
+            };
+            let found = rows
+                .as_array()?
+                .iter()
+                .any(|row| row["name"] == name && holds(row));
+            found.then_some(Ok(()))
+        });
+        outcome.unwrap_or_else(|| Err(SuiteError::Stuck(rows.to_string())))
     }
 }

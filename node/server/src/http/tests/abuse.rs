@@ -287,12 +287,8 @@ fn crowd(address: SocketAddr) -> tokio::task::JoinSet<()> {
 }
 
 async fn until_crowded(running: &Running) {
-    soon(async {
-        while *running.server.remaining.borrow() < CRAMPED.max_connections {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    })
-    .await;
+    let full = || *running.server.remaining.borrow() >= CRAMPED.max_connections;
+    until_true("the use of all connection slots", SOON, full).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

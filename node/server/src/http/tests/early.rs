@@ -1,5 +1,7 @@
 //! Responses sent before the request body ends.
 
+use tokio::time::timeout;
+
 use super::surface::REFUSAL;
 use super::*;
 use crate::http::linger::BOUNDS;

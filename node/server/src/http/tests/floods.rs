@@ -200,10 +200,8 @@ async fn sec_39_streams_reset_as_soon_as_they_are_opened_pile_up_nothing() {
 
 /// Waits until no handler runs.
 async fn gone(running: &Running) {
-    soon(async {
-        while running.surface.handled.now() > 0 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+    until_true("the end of all handlers", SOON, || {
+        running.surface.handled.now() == 0
     })
     .await;
 }

@@ -12,12 +12,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_tests_kit::wait::{SOON, soon, until_true};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::SetOnce;
-use tokio::time::timeout;
 
 use super::activity::IdleTimeouts;
 use super::tls::ReloadableTls;
@@ -26,9 +26,6 @@ use crate::lifecycle::{Failure, Lifecycle, Readiness, ReconfigureError};
 use crate::telemetry::Metrics;
 use node_config::{ClusterSettings, Config, Loader};
 use surface::TestSurface;
-
-/// Longer than anything here takes, shorter than a person waits.
-const SOON: Duration = Duration::from_secs(20);
 
 /// Bounds that no test reaches by accident.
 const PATIENT: ServerOptions = ServerOptions {
@@ -73,10 +70,6 @@ fn start_with(options: ServerOptions, extra: &str, tls: Option<Arc<ReloadableTls
 
 fn start(options: ServerOptions) -> Running {
     start_with(options, "", None)
-}
-
-async fn soon<T>(future: impl Future<Output = T>) -> T {
-    timeout(SOON, future).await.expect("did not happen in time")
 }
 
 /// A client that speaks in bytes, so that it can misbehave.

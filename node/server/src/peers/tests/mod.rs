@@ -12,6 +12,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_tests_kit::wait::soon;
 use raft::{Dial, PeerStream};
 use raft_types::NodeName;
 use rcgen::string::Ia5String;
@@ -25,7 +26,6 @@ use time::OffsetDateTime;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -35,18 +35,11 @@ use super::*;
 use crate::http::bind;
 use crate::pki::{Authority, Issued, Subject, Validity};
 
-/// Longer than anything here takes, shorter than a person waits.
-const SOON: Duration = Duration::from_secs(20);
-
 /// Bounds that no test reaches by accident.
 const PATIENT: ListenerLimits = ListenerLimits {
     handshakes: 64,
     handshake: Duration::from_secs(3600),
 };
-
-async fn soon<T>(future: impl Future<Output = T>) -> T {
-    timeout(SOON, future).await.expect("did not happen in time")
-}
 
 fn name(name: &str) -> NodeName {
     NodeName::new(name).unwrap()
