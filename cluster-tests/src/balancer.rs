@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use cluster_tests_kit::process::signal;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
@@ -102,7 +103,7 @@ impl Balancer {
 impl Drop for Balancer {
     fn drop(&mut self) {
         // SIGTERM: nginx is several processes, and its master ends the others.
-        let _ = Command::new("kill").arg(self.process.id().to_string()).status();
+        let _ = signal(self.process.id(), "TERM");
         let _ = self.process.wait();
     }
 }

@@ -2,9 +2,9 @@
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
+use cluster_tests_kit::process::signal;
 use cluster_tests_powercut::{Control, CutPolicy, CutReport, MountOptions, PowerCutFs};
 use tempfile::TempDir;
 
@@ -92,18 +92,12 @@ impl Disk {
 
     /// Lets it answer nothing any more, not even whether a folder is there, until [`recover`](Self::recover).
     pub fn hang(&self) {
-        self.signal("STOP");
+        signal(self.fs.process_id(), "STOP").expect("SIGSTOP");
     }
 
     /// Lets it answer what it was asked meanwhile.
     pub fn recover(&self) {
-        self.signal("CONT");
-    }
-
-    fn signal(&self, name: &str) {
-        let pid = self.fs.process_id().to_string();
-        let sent = Command::new("kill").arg(format!("-{name}")).arg(pid).status();
-        assert!(sent.expect("kill").success(), "SIG{name} could not be sent");
+        signal(self.fs.process_id(), "CONT").expect("SIGCONT");
     }
 
     /// Ends the process and the power, and brings the power back.

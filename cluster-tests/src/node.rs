@@ -4,10 +4,11 @@ use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cluster_tests_kit::process::Process;
 use http::Method;
 use http_body_util::{BodyExt, Empty};
 use hyper_util::client::legacy::Client as HttpClient;
@@ -72,7 +73,7 @@ pub struct Node {
     environment: Vec<(String, String)>,
     /// Another one than the binary under test.
     binary: Option<PathBuf>,
-    process: Option<Child>,
+    process: Option<Process>,
     http: HttpClient<hyper_util::client::legacy::connect::HttpConnector, Empty<bytes::Bytes>>,
     audit: Arc<AuditDuty>,
 }
@@ -137,23 +138,15 @@ impl Node {
 
     /// Starts the process.
     pub fn run(&mut self) {
-        let log = fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(self.folder.path().join("holdfast.log"))
-            .expect("the log");
-        let child = Command::new(self.binary.clone().unwrap_or_else(binary))
+        let mut command = Command::new(self.binary.clone().unwrap_or_else(binary));
+        command
             .arg("serve")
             .arg("--config")
             .arg(self.folder.path().join("holdfast.yaml"))
             .env(hooks::VARIABLE, self.hooks.path())
-            .envs(self.environment.iter().map(|(name, value)| (name, value)))
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .expect("the process");
-        self.process = Some(child);
+            .envs(self.environment.iter().map(|(name, value)| (name, value)));
+        let log = self.folder.path().join("holdfast.log");
+        self.process = Some(Process::spawn(&mut command, &log).expect("the process"));
     }
 
     /// Waits until it is ready.
@@ -189,10 +182,8 @@ impl Node {
 
     /// The status of its process once that has ended.
     pub fn ended(&mut self) -> Option<ExitStatus> {
-        self.process
-            .as_mut()?
-            .try_wait()
-            .expect("the state of the process")
+        let Process(child) = self.process.as_mut()?;
+        child.try_wait().expect("the state of the process")
     }
 
     /// Waits until its process has ended by itself.
@@ -205,10 +196,7 @@ impl Node {
 
     /// SIGKILL.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.process.take() {
-            child.kill().expect("SIGKILL");
-            child.wait().expect("the end of the process");
-        }
+        self.process = None;
     }
 
     /// SIGTERM; waits for the end in order.
@@ -326,13 +314,7 @@ impl Node {
 
     /// Sends a signal to its process, such as `TERM`.
     pub fn signal(&self, name: &str) {
-        let pid = self.process.as_ref().expect("a running node").id();
-        let sent = Command::new("kill")
-            .arg(format!("-{name}"))
-            .arg(pid.to_string())
-            .status()
-            .expect("kill");
-        assert!(sent.success(), "SIG{name} could not be sent");
+        self.process.as_ref().expect("a running node").signal(name);
     }
 
     /// Runs `holdfast admin` against this node. What it wrote to standard output, or what it said of its failure.

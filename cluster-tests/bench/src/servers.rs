@@ -5,8 +5,11 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
+
+use cluster_tests_kit::process::{Process, signal};
+use cluster_tests_kit::wait;
 
 /// How long a server may take until it answers.
 const START_LIMIT: Duration = Duration::from_secs(120);
@@ -76,7 +79,7 @@ pub(crate) fn output(command: &mut Command) -> Result<Vec<u8>, ServerError> {
 
 /// One Holdfast node.
 pub(crate) struct Holdfast {
-    child: Child,
+    process: Process,
     begun: Instant,
     /// Where it serves S3.
     pub(crate) address: SocketAddr,
@@ -145,23 +148,13 @@ impl Holdfast {
         );
         let file = folder.join("holdfast.yaml");
         write_private(&file, configuration.as_bytes())?;
-        let log = fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(folder.join("holdfast.log"))
-            .map_err(io("create the log"))?;
+        let mut command = Command::new(setup.binary);
+        command.arg("serve").arg("--config").arg(&file);
         let begun = Instant::now();
-        let child = Command::new(setup.binary)
-            .arg("serve")
-            .arg("--config")
-            .arg(&file)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
+        let process = Process::spawn(&mut command, &folder.join("holdfast.log"))
             .map_err(io(format!("start {}", setup.binary.display())))?;
         Ok(Holdfast {
-            child,
+            process,
             address,
             begun,
             ready_after: Duration::ZERO,
@@ -170,18 +163,17 @@ impl Holdfast {
 
     /// The process id.
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.0.id()
     }
 
     /// Ends the node by SIGTERM and waits for it.
     pub(crate) fn stop(mut self) -> Result<(), ServerError> {
-        terminate(&mut self.child, "holdfast")
+        terminate(&mut self.process, "holdfast")
     }
 
     /// Ends the node as a crash does.
-    pub(crate) fn kill(mut self) {
-        // Dropping it waits for the end.
-        let _ = self.child.kill();
+    pub(crate) fn kill(self) {
+        drop(self.process);
     }
 
     /// A metric that has one series; `None` where the node does not say it.
@@ -195,33 +187,24 @@ impl Holdfast {
 
     /// Waits until it is ready, and notes how long that took from its start.
     pub(crate) fn wait_until_ready(&mut self) -> Result<(), ServerError> {
-        let begun = self.begun;
-        while begun.elapsed() < START_LIMIT {
-            if matches!(self.child.try_wait(), Ok(Some(_))) {
-                break;
-            }
-            if status_of(self.address, "/health/ready") == Some(200) {
-                self.ready_after = begun.elapsed();
-                return Ok(());
-            }
-            std::thread::sleep(POLL);
+        let limit = START_LIMIT.saturating_sub(self.begun.elapsed());
+        let ready = wait::blocking(limit, POLL, || match self.process.0.try_wait() {
+            Ok(Some(_)) => Some(false),
+            _ => (status_of(self.address, "/health/ready") == Some(200)).then_some(true),
+        });
+        if ready != Some(true) {
+            let _ = self.process.0.kill();
+            return Err(ServerError::NotReady { name: "holdfast" });
         }
-        let _ = self.child.kill();
-        Err(ServerError::NotReady { name: "holdfast" })
-    }
-}
-
-impl Drop for Holdfast {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.ready_after = self.begun.elapsed();
+        Ok(())
     }
 }
 
 /// Two nginx processes: a reverse proxy with keep-alive to an origin that serves files.
 pub(crate) struct Nginx {
-    proxy: Child,
-    origin: Child,
+    proxy: Process,
+    origin: Process,
     /// Where the proxy answers.
     pub(crate) address: SocketAddr,
 }
@@ -247,29 +230,21 @@ impl Nginx {
             origin,
             address,
         };
-        let begun = Instant::now();
-        while begun.elapsed() < START_LIMIT {
-            if status_of(origin_address, "/").is_some() && status_of(address, "/").is_some() {
-                return Ok(nginx);
-            }
-            std::thread::sleep(POLL);
-        }
-        Err(ServerError::NotReady { name: "nginx" })
+        let both_respond = || status_of(origin_address, "/").and_then(|_| status_of(address, "/"));
+        wait::blocking(START_LIMIT, POLL, both_respond).ok_or(ServerError::NotReady { name: "nginx" })?;
+        Ok(nginx)
     }
 }
 
 impl Drop for Nginx {
     fn drop(&mut self) {
-        for child in [&mut self.proxy, &mut self.origin] {
-            if terminate(child, "nginx").is_err() {
-                let _ = child.kill();
-                let _ = child.wait();
-            }
-        }
+        // SIGTERM first, so that each master process stops its workers.
+        let _ = terminate(&mut self.proxy, "nginx");
+        let _ = terminate(&mut self.origin, "nginx");
     }
 }
 
-fn start_nginx(folder: &Path, server: &str) -> Result<Child, ServerError> {
+fn start_nginx(folder: &Path, server: &str) -> Result<Process, ServerError> {
     fs::create_dir_all(folder.join("tmp")).map_err(io(format!("create {}", folder.display())))?;
     let configuration = format!(
         "daemon off;\nworker_processes 2;\npid {folder}/nginx.pid;\nerror_log {folder}/error.log warn;\n\
@@ -286,15 +261,9 @@ fn start_nginx(folder: &Path, server: &str) -> Result<Child, ServerError> {
         .map(PathBuf::from)
         .into_iter()
         .find(|path| path.exists());
-    Command::new(binary.unwrap_or_else(|| PathBuf::from("nginx")))
-        .arg("-c")
-        .arg(&file)
-        .arg("-p")
-        .arg(folder)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
+    let mut command = Command::new(binary.unwrap_or_else(|| PathBuf::from("nginx")));
+    command.arg("-c").arg(&file).arg("-p").arg(folder);
+    Process::spawn(&mut command, &folder.join("error.log"))
         .map_err(io("start nginx (make bench installs it)"))
 }
 
@@ -325,24 +294,11 @@ fn ask(address: SocketAddr, path: &str) -> Option<BufReader<std::net::TcpStream>
 }
 
 /// SIGTERM by process id, then waits for the end.
-fn terminate(child: &mut Child, name: &'static str) -> Result<(), ServerError> {
-    Command::new("kill")
-        .arg("-TERM")
-        .arg(child.id().to_string())
-        .status()
-        .map_err(io(format!("stop {name}")))?;
-    let begun = Instant::now();
-    while begun.elapsed() < STOP_LIMIT {
-        if child
-            .try_wait()
-            .map_err(io(format!("wait for {name}")))?
-            .is_some()
-        {
-            return Ok(());
-        }
-        std::thread::sleep(POLL);
-    }
-    Err(ServerError::NotStopped { name })
+fn terminate(Process(child): &mut Process, name: &'static str) -> Result<(), ServerError> {
+    signal(child.id(), "TERM").map_err(io(format!("stop {name}")))?;
+    let exited = wait::blocking(STOP_LIMIT, POLL, || child.try_wait().transpose());
+    let status = exited.ok_or(ServerError::NotStopped { name })?;
+    status.map(drop).map_err(io(format!("wait for {name}")))
 }
 
 /// Draws a master key and writes it to a file.

@@ -2,5 +2,6 @@
 
 #![allow(clippy::expect_used, clippy::panic, reason = "test helpers fail by panicking")]
 
+pub mod process;
 pub mod sigv4;
 pub mod wait;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use cluster_tests::hooks::{self, Hooks};
 use cluster_tests::port::Port;
 use cluster_tests::{Client, backend, node, tools, wait};
+use cluster_tests_kit::process;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, ChildStdout, Command};
@@ -139,7 +140,7 @@ impl Demo {
         self.hooks
             .audit(&self.backends.each_ref().map(PathBuf::as_path))
             .await;
-        send(signal, self.process.id().unwrap());
+        process::signal(self.process.id().unwrap(), signal).unwrap();
         let status = wait::within("the end of the demo", PATIENCE, self.process.wait());
         let status = status.await.unwrap();
         let mut more = String::new();
@@ -147,17 +148,6 @@ impl Demo {
         assert_eq!(more, "", "standard output carries `ready` and nothing else");
         status
     }
-}
-
-fn send(signal: &str, pid: u32) {
-    let mut kill = std::process::Command::new("kill");
-    assert!(
-        kill.arg(format!("-{signal}"))
-            .arg(pid.to_string())
-            .status()
-            .unwrap()
-            .success()
-    );
 }
 
 /// Waits until no process uses this data directory. An exiting process loses its command line before it closes its
@@ -205,7 +195,7 @@ async fn a_demo_of_three_nodes_bears_the_death_of_one_stops_in_order_and_finds_i
     let mut demo = Demo::start(&data, &ports).await;
     demo.client[0].put("/demo/kept", "by all").await.expect(200);
 
-    send("KILL", demo.pid(2));
+    process::signal(demo.pid(2), "KILL").unwrap();
     for survivor in [0, 2] {
         let answer = demo.client[survivor].get("/demo/kept").await;
         assert_eq!(answer.expect(200).text(), "by all");

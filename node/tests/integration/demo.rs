@@ -4,7 +4,6 @@ use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::Stdio;
 
 use crate::support::{Running, get, holdfast, mode, output};
 use tempfile::TempDir;
@@ -21,14 +20,9 @@ fn demo(data: &Path, more: &[&str]) -> (Running, String) {
         data.to_str().unwrap(),
     ];
     arguments.extend(more);
-    let child = holdfast(&arguments)
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut running = Running(child);
+    let mut running = Running::spawn(&mut holdfast(&arguments));
     let mut first = Vec::new();
-    let stdout = running.0.stdout.as_mut().unwrap();
+    let stdout = running.child().stdout.as_mut().unwrap();
     // Byte by byte, so that nothing after the line is taken.
     while first.last() != Some(&b'\n') {
         let mut byte = [0];
@@ -40,11 +34,11 @@ fn demo(data: &Path, more: &[&str]) -> (Running, String) {
     }
     assert_eq!(first, b"ready\n");
     let mut words = String::new();
-    let mut stderr = BufReader::new(running.0.stderr.take().unwrap());
+    let mut stderr = BufReader::new(running.child().stderr.take().unwrap());
     while !words.contains("Ctrl-C") {
         assert!(stderr.read_line(&mut words).unwrap() > 0, "{words}");
     }
-    running.0.stderr = Some(stderr.into_inner());
+    running.child().stderr = Some(stderr.into_inner());
     (running, words)
 }
 
@@ -75,7 +69,7 @@ fn a_demo_serves_stops_in_order_and_finds_its_key_again() {
             .to_owned()
     };
     let (access, secret) = (key(&words, "access key"), key(&words, "secret key"));
-    let command_line = fs::read(format!("/proc/{}/cmdline", running.0.id())).unwrap();
+    let command_line = fs::read(format!("/proc/{}/cmdline", running.child().id())).unwrap();
     assert!(!String::from_utf8_lossy(&command_line).contains(&secret));
     for private in ["credentials", "master.key"] {
         assert_eq!(mode(&data.join(private)), 0o600, "{private}");

@@ -2,16 +2,17 @@
 //! a folder that stands for the root of the file system, with doubles for what would change the machine.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
 use node::lifecycle::Lifecycle;
 use tempfile::TempDir;
+
+use crate::support::Running;
 
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -108,49 +109,18 @@ impl Root {
         let _ = fs::remove_file(self.path("notify"));
         let socket = UnixDatagram::bind(self.path("notify")).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-        let child = command
-            .env("NOTIFY_SOCKET", self.path("notify"))
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut running = Running(child);
+        let mut running = Running::spawn(command.env("NOTIFY_SOCKET", self.path("notify")));
         let mut buffer = [0; 512];
         while !buffer.starts_with(b"READY=1") {
             buffer.fill(0);
             if let Err(error) = socket.recv(&mut buffer) {
-                running.0.kill().unwrap();
-                panic!("it does not serve ({error}):\n{}", running.end().1);
+                running.child().kill().unwrap();
+                panic!("it does not serve ({error}):\n{}", running.end().2);
             }
         }
-        let sent = Command::new("kill")
-            .arg(running.0.id().to_string())
-            .status()
-            .unwrap();
-        assert!(sent.success());
-        let (code, log) = running.end();
+        running.signal("TERM");
+        let (code, _, log) = running.end();
         assert_eq!(code, Some(0), "{log}");
-    }
-}
-
-/// A process that is killed when its test ends.
-struct Running(Child);
-
-impl Running {
-    fn end(&mut self) -> (Option<i32>, String) {
-        let log = BufReader::new(self.0.stderr.take().unwrap())
-            .lines()
-            .map_while(Result::ok)
-            .collect::<Vec<_>>()
-            .join("\n");
-        (self.0.wait().unwrap().code(), log)
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 

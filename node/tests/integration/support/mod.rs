@@ -1,7 +1,7 @@
 //! Helpers for tests that run the binary.
 
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{Read, Write, read_to_string};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
@@ -9,6 +9,7 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
+use cluster_tests_kit::process::Process;
 use tempfile::TempDir;
 
 pub(crate) fn holdfast(arguments: &[&str]) -> Command {
@@ -38,29 +39,26 @@ pub(crate) fn file(folder: &TempDir, yaml: &str) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-/// A process that is killed when its test ends.
-pub(crate) struct Running(pub(crate) Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+/// A process whose output the test reads through pipes.
+pub(crate) struct Running(Process);
 
 impl Running {
+    pub(crate) fn spawn(command: &mut Command) -> Self {
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        Self(Process(command.spawn().unwrap()))
+    }
+
+    pub(crate) fn child(&mut self) -> &mut Child {
+        &mut self.0.0
+    }
+
     pub(crate) fn signal(&self, name: &str) {
-        let sent = Command::new("kill")
-            .arg(format!("-{name}"))
-            .arg(self.0.id().to_string())
-            .status()
-            .unwrap();
-        assert!(sent.success());
+        self.0.signal(name);
     }
 
     /// Reads standard error to the end of these words, and no further. Returns what it has read.
     pub(crate) fn until_logged(&mut self, words: &str) -> String {
-        let (stderr, mut log) = (self.0.stderr.as_mut().unwrap(), Vec::new());
+        let (stderr, mut log) = (self.child().stderr.as_mut().unwrap(), Vec::new());
         while !log.ends_with(words.as_bytes()) {
             let mut byte = [0];
             stderr.read_exact(&mut byte).unwrap();
@@ -71,10 +69,10 @@ impl Running {
 
     /// Waits for the end; returns the code and what was left of standard output and error.
     pub(crate) fn end(&mut self) -> (Option<i32>, String, String) {
-        let mut rest = (String::new(), String::new());
-        self.0.stdout.take().unwrap().read_to_string(&mut rest.0).unwrap();
-        self.0.stderr.take().unwrap().read_to_string(&mut rest.1).unwrap();
-        (self.0.wait().unwrap().code(), rest.0, rest.1)
+        let child = self.child();
+        let stdout = read_to_string(child.stdout.take().unwrap()).unwrap();
+        let stderr = read_to_string(child.stderr.take().unwrap()).unwrap();
+        (child.wait().unwrap().code(), stdout, stderr)
     }
 }
 
@@ -91,14 +89,9 @@ impl Manager {
 
     /// Starts a node that tells it.
     pub(crate) fn serve(&self, folder: &TempDir, path: &str, environment: &[(&str, &str)]) -> Running {
-        let child = holdfast(&["serve", "--config", path])
-            .env("NOTIFY_SOCKET", folder.path().join("notify"))
-            .envs(environment.iter().copied())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        Running(child)
+        let mut command = holdfast(&["serve", "--config", path]);
+        command.env("NOTIFY_SOCKET", folder.path().join("notify"));
+        Running::spawn(command.envs(environment.iter().copied()))
     }
 
     /// Forgets what it was told and has not read.
