@@ -6,6 +6,7 @@
 //! [`ClockVerdict`].
 
 mod comparison;
+mod fake;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -14,6 +15,7 @@ use parking_lot::Mutex;
 use raft_types::MillisUtc;
 
 pub(crate) use comparison::PeerClocks;
+pub use fake::FakeClock;
 
 /// How far a clock may be off the others before it is not trusted, and how far it may jump against
 /// the monotonic clock before that is reported.
@@ -135,58 +137,46 @@ fn to_millis(duration: Duration) -> i128 {
 mod tests {
     use super::*;
 
-    #[derive(Clone, Default)]
-    struct Hands(Arc<Mutex<(u64, Option<ClockVerdict>)>>);
-
-    impl Clock for Hands {
-        fn now(&self) -> MillisUtc {
-            MillisUtc(self.0.lock().0)
-        }
-    }
-
-    impl ClockComparison for Hands {
+    impl ClockComparison for Mutex<ClockVerdict> {
         fn verdict(&self, _: MillisUtc) -> ClockVerdict {
-            self.0.lock().1.unwrap_or(ClockVerdict::TooFew)
+            *self.lock()
         }
     }
 
-    fn stamper() -> (Stamper, Hands) {
-        let hands = Hands::default();
-        let clock = ComparedClock {
-            clock: Arc::new(hands.clone()),
-            others: Arc::new(hands.clone()),
-        };
-        (Stamper::new(clock), hands)
+    /// A function that returns the stamp of one stamper for a given time and verdict.
+    fn stamper() -> impl Fn(u64, ClockVerdict) -> u64 {
+        let clock = Arc::new(FakeClock::default());
+        let others = Arc::new(Mutex::new(ClockVerdict::NotYet));
+        let stamper = Stamper::new(ComparedClock {
+            clock: clock.clone(),
+            others: others.clone(),
+        });
+        move |now, verdict| {
+            clock.set(MillisUtc(now));
+            *others.lock() = verdict;
+            stamper.stamp().0
+        }
     }
 
     #[test]
     fn stamps_never_go_backwards() {
-        let (stamper, hands) = stamper();
-        let mut stamps = Vec::new();
-        for now in [1000, 1500, 200, 1500, 1501] {
-            hands.0.lock().0 = now;
-            stamps.push(stamper.stamp().0);
-        }
+        let stamp = stamper();
+        let stamps = [1000, 1500, 200, 1500, 1501].map(|now| stamp(now, ClockVerdict::TooFew));
         assert_eq!(stamps, [1000, 1500, 1500, 1500, 1501]);
     }
 
     #[test]
     fn a_clock_that_is_not_trusted_repeats_the_last_stamp() {
-        let (stamper, hands) = stamper();
-        *hands.0.lock() = (1000, Some(ClockVerdict::Agrees));
-        assert_eq!(stamper.stamp(), MillisUtc(1000));
+        let stamp = stamper();
+        assert_eq!(stamp(1000, ClockVerdict::Agrees), 1000);
         for verdict in [ClockVerdict::NotYet, ClockVerdict::Off, ClockVerdict::NoMajority] {
-            *hands.0.lock() = (63_000_000_000, Some(verdict));
-            assert_eq!(stamper.stamp(), MillisUtc(1000));
+            assert_eq!(stamp(63_000_000_000, verdict), 1000);
         }
-        *hands.0.lock() = (2000, Some(ClockVerdict::Agrees));
-        assert_eq!(stamper.stamp(), MillisUtc(2000));
+        assert_eq!(stamp(2000, ClockVerdict::Agrees), 2000);
     }
 
     #[test]
     fn with_too_few_clocks_to_compare_the_own_one_counts() {
-        let (stamper, hands) = stamper();
-        *hands.0.lock() = (5000, None);
-        assert_eq!(stamper.stamp(), MillisUtc(5000));
+        assert_eq!(stamper()(5000, ClockVerdict::TooFew), 5000);
     }
 }

@@ -59,7 +59,7 @@ mod storage_suite;
 #[cfg(test)]
 mod testing;
 
-pub use clock::{Clock, ClockVerdict, SystemClock, TOLERANCE};
+pub use clock::{Clock, ClockVerdict, FakeClock, SystemClock, TOLERANCE};
 pub use compaction::CompactionLimits;
 pub use copy::{CopyAbout, CopyError, StateCopy, check_copy};
 pub use directory::{Condition, OpenOptions, Store};

@@ -3,11 +3,10 @@
 use std::path::Path;
 use std::process::Command as Process;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use raft::{
-    BarrierError, Clock, CompactionLimits, Condition, Error, ExecuteError, Fatal, Node, NodeOptions,
+    BarrierError, CompactionLimits, Condition, Error, ExecuteError, FakeClock, Fatal, Node, NodeOptions,
     OpenOptions, ProposeError, Role, Session, SessionOptions, Store, View,
 };
 use raft_machine::{Effect, queries};
@@ -207,27 +206,20 @@ async fn a_session_opened_again_has_another_boot_and_seals_the_first() {
     assert_eq!(store(folder.path()).boot(), last + 1);
 }
 
-struct Hands(AtomicU64);
-
-impl Clock for Hands {
-    fn now(&self) -> MillisUtc {
-        MillisUtc(self.0.load(Ordering::SeqCst))
-    }
-}
-
 #[tokio::test]
 async fn entries_carry_the_clock_of_the_leader_and_it_never_runs_backwards() {
     let folder = tempfile::tempdir().unwrap();
-    let hands = Arc::new(Hands(AtomicU64::new(1_000_000)));
+    let clock = Arc::new(FakeClock::default());
+    clock.set(MillisUtc(1_000_000));
     let options = NodeOptions {
-        clock: hands.clone(),
+        clock: clock.clone(),
         ..NodeOptions::default()
     };
     let node = store(folder.path()).bootstrap(options).await.unwrap();
     let session = session(&node).await;
     let mut seen = Vec::new();
     for now in [2_000_000, 1_500_000, 2_000_001] {
-        hands.0.store(now, Ordering::SeqCst);
+        clock.set(MillisUtc(now));
         session
             .execute(create_bucket(&format!("bucket-{}", seen.len())))
             .await

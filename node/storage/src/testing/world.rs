@@ -1,6 +1,5 @@
 //! A single-node cluster with its backends, use cases and jobs.
 
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
@@ -13,15 +12,13 @@ use node_crypto::EncryptionDisabled;
 use node_crypto::frame::ChunkSize;
 use node_crypto::keys::MasterKey;
 use raft::{
-    Beginning, Clock, Condition, Fatal, MetadataHandle, Node, NodeOptions, OpenOptions, Session,
-    SessionOptions, Store, SystemClock, View,
+    Beginning, Condition, FakeClock, Fatal, MetadataHandle, Node, NodeOptions, OpenOptions, Session,
+    SessionOptions, Store, View,
 };
 use raft_machine::queries;
 use raft_types::commands::SealSession;
 use raft_types::records::Identity;
-use raft_types::{
-    BackendId, BackendName, Command, Incarnation, IncarnationCounter, MillisUtc, NodeName, Outcome,
-};
+use raft_types::{BackendId, BackendName, Command, Incarnation, IncarnationCounter, NodeName, Outcome};
 use tempfile::TempDir;
 
 use super::{Wire, until};
@@ -116,29 +113,6 @@ impl Options {
     }
 }
 
-/// The clock that stamps entries: that of the machine, but so far off as a test says.
-#[derive(Debug, Default)]
-pub struct WrongClock(AtomicI64);
-
-impl WrongClock {
-    /// From now on it is so far behind.
-    pub(crate) fn set_behind(&self, by: Duration) {
-        self.0.store(-(by.as_millis() as i64), Ordering::SeqCst);
-    }
-
-    /// From now on it is so far ahead.
-    pub(crate) fn set_ahead(&self, by: Duration) {
-        self.0.store(by.as_millis() as i64, Ordering::SeqCst);
-    }
-}
-
-impl Clock for WrongClock {
-    fn now(&self) -> MillisUtc {
-        let off = self.0.load(Ordering::SeqCst);
-        MillisUtc(SystemClock.now().0.checked_add_signed(off).unwrap())
-    }
-}
-
 /// A backend of a world.
 #[derive(Debug)]
 pub struct TestBackend {
@@ -165,7 +139,7 @@ pub struct World {
     pub itself: Arc<LocalNodeStatus>,
     pub jobs: Steps,
     /// Stamps entries.
-    pub clock: Arc<WrongClock>,
+    pub clock: Arc<FakeClock>,
     pub(super) node: Node,
     pub master: Option<[u8; 32]>,
     _folder: TempDir,
@@ -246,10 +220,10 @@ impl World {
         master: Option<[u8; 32]>,
     ) -> Self {
         let store = open(&folder);
-        let clock = Arc::new(WrongClock::default());
+        let clock = Arc::new(FakeClock::default());
         clock.set_behind(options.clock_behind);
         let node = NodeOptions {
-            clock: Arc::<WrongClock>::clone(&clock),
+            clock: Arc::<FakeClock>::clone(&clock),
             ..NodeOptions::default()
         };
         let node = match store.condition() {

@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use raft_types::MillisUtc;
 
 use super::*;
-use crate::clock::{Clock, ComparedClock, PeerClocks};
+use crate::clock::{ComparedClock, FakeClock, PeerClocks};
 use crate::consensus::{Peer, log_id};
 use crate::state::Answers;
 
@@ -91,18 +91,12 @@ impl Log {
     }
 }
 
-struct Noon;
-
-impl Clock for Noon {
-    fn now(&self) -> MillisUtc {
-        MillisUtc(12)
-    }
-}
-
 fn proposer() -> (Arc<Proposer>, Log) {
     let log = Log::default();
+    let clock = Arc::new(FakeClock::default());
+    clock.set(MillisUtc(12));
     let stamper = Stamper::new(ComparedClock {
-        clock: Arc::new(Noon),
+        clock,
         others: Arc::new(PeerClocks::without_peers()),
     });
     (Arc::new(Proposer::start(log.clone(), stamper)), log)

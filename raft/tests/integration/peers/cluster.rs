@@ -2,20 +2,17 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use cluster_tests_kit::wait;
 use parking_lot::Mutex;
 use raft::{
-    Admission, Clock, CompactionLimits, Fatal, Join, MetadataHandle, Node, NodeOptions, OpenOptions, Peering,
-    Role, Session, SessionOptions, Store, SystemClock, Witness,
+    Admission, Clock, CompactionLimits, FakeClock, Fatal, Join, MetadataHandle, Node, NodeOptions,
+    OpenOptions, Peering, Role, Session, SessionOptions, Store, SystemClock, Witness,
 };
 use raft_machine::queries;
 use raft_types::commands::{Command, CreateBucket};
-use raft_types::{
-    BucketId, BucketName, Digest, JoinToken, MillisUtc, NodeId, NodeName, Outcome, PrincipalName,
-};
+use raft_types::{BucketId, BucketName, Digest, JoinToken, NodeId, NodeName, Outcome, PrincipalName};
 use tempfile::TempDir;
 use tokio::sync::watch;
 
@@ -33,20 +30,9 @@ pub(crate) struct Cluster {
     fatal: Arc<Mutex<Vec<String>>>,
     /// Where each node is now.
     addresses: Vec<String>,
-    clocks: Vec<Arc<ShiftedClock>>,
+    clocks: Vec<Arc<FakeClock>>,
     /// Heard by whoever founds a cluster.
     pub(crate) witness: Option<Arc<dyn Witness>>,
-}
-
-/// The machine's clock and so many milliseconds.
-#[derive(Debug, Default)]
-struct ShiftedClock(AtomicI64);
-
-impl Clock for ShiftedClock {
-    fn now(&self) -> MillisUtc {
-        let shift = self.0.load(Ordering::SeqCst);
-        MillisUtc(system_time().checked_add_signed(shift).unwrap())
-    }
 }
 
 /// Milliseconds since 1970.
@@ -200,7 +186,7 @@ impl Cluster {
         let open = self.open_options(number);
         let peering = self.peering_with(number, peers, join);
         let options = NodeOptions {
-            clock: Arc::<ShiftedClock>::clone(&self.clocks[number]),
+            clock: Arc::<FakeClock>::clone(&self.clocks[number]),
             ..self.options.clone()
         };
         async move {
@@ -239,7 +225,7 @@ impl Cluster {
 
     /// Lets a node's clock be wrong by so many milliseconds from now on.
     pub(crate) fn shift_clock(&self, number: usize, shift: i64) {
-        self.clocks[number].0.store(shift, Ordering::SeqCst);
+        self.clocks[number].set_offset(shift);
     }
 
     /// Cuts a node off all others.
