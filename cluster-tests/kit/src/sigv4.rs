@@ -54,12 +54,14 @@ impl Signer {
 
     /// Returns `target` with a signature in its query that covers all `headers` and lasts `expires` seconds.
     pub fn presign(&self, method: &str, target: &str, headers: &HeaderMap, expires: &str) -> String {
+        let credential = format!("{}/{}", self.access_key, self.scope);
+        let names = sorted_names(headers).join(";");
         let parameters = encode_query(&[
             ("X-Amz-Algorithm", "AWS4-HMAC-SHA256"),
-            ("X-Amz-Credential", &format!("{}/{}", self.access_key, self.scope)),
-            ("X-Amz-Date", &self.timestamp),
+            ("X-Amz-Credential", credential.as_str()),
+            ("X-Amz-Date", self.timestamp.as_str()),
             ("X-Amz-Expires", expires),
-            ("X-Amz-SignedHeaders", &sorted_names(headers).join(";")),
+            ("X-Amz-SignedHeaders", names.as_str()),
         ]);
         let separator = if target.contains('?') { '&' } else { '?' };
         let target = format!("{target}{separator}{parameters}");

@@ -44,14 +44,14 @@ fn seats(overview: &Overview) -> (Vec<u64>, Vec<u64>) {
 /// Waits until these are the voters and learners, as `handle` is told.
 async fn until_seated(handle: &MetadataHandle, voters: &[u64], learners: &[u64]) -> Overview {
     let what = format!("a membership of voters {voters:?} and learners {learners:?}");
-    let seated = wait::until(&what, LIMIT, || async {
-        let overview = handle.overview().await.map_err(|error| error.to_string())?;
+    wait::until(&what, LIMIT, || async {
+        let overview = soon("an overview", handle.overview()).await;
+        let overview = overview.map_err(|error| error.to_string())?;
         let now = seats(&overview);
         let reached = now == (voters.to_vec(), learners.to_vec());
         reached.then_some(overview).ok_or_else(|| format!("{now:?}"))
-    });
-    // `until` checks its limit only between polls, and a poll may hang.
-    soon(&what, seated).await
+    })
+    .await
 }
 
 async fn until_unknown(handle: &MetadataHandle, node: u64) {
