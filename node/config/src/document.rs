@@ -168,12 +168,17 @@ fn read_layer(
     environment: Environment<'_>,
 ) -> Result<(Section, ClusterSettings), Problems> {
     let layer = layer.map_err(unfit)?;
+    let mut warnings = layer.warnings();
     let layers = Figment::new().merge(layer);
     let mut check = Check::new(&layers, environment);
     let root = check.root(schema::ROOT);
+    warnings.extend(check.warnings);
     let mut problems = check.problems;
     let (settings, found) = build::settings(&root);
     problems.extend(found);
     problems.extend(too_long(settings.document().len()));
-    Problems::of(problems).map_or(Ok((root, settings)), Err)
+    match Problems::of(problems) {
+        Some(problems) => Err(problems.with_warnings(warnings)),
+        None => Ok((root, settings)),
+    }
 }

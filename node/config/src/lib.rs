@@ -37,8 +37,10 @@ mod source;
 mod statement;
 #[cfg(test)]
 mod tests;
+mod text;
 pub mod tls;
 mod tree;
+mod yaml;
 
 use std::path::Path;
 
@@ -110,6 +112,7 @@ pub struct Loader {
     /// Files that everybody on the machine may read, with their permission bits.
     open: Vec<(String, u32)>,
     problems: Vec<Problem>,
+    warnings: Vec<Warning>,
     /// A layer could not be read at all.
     incomplete: bool,
     environment: Variables,
@@ -153,6 +156,7 @@ impl Loader {
             layers: Figment::new(),
             open: Vec::new(),
             problems: Vec::new(),
+            warnings: Vec::new(),
             incomplete: false,
             environment: Box::new(process_environment),
         }
@@ -196,6 +200,7 @@ impl Loader {
         if let Exposure::Open(mode) = layer.exposure() {
             self.open.push((layer.name().to_owned(), mode));
         }
+        self.warnings.extend(layer.warnings());
         self.layers = self.layers.merge(layer);
         self
     }
@@ -239,7 +244,8 @@ impl Loader {
         }
         let mut check = Check::new(&self.layers, self.environment.as_ref());
         let root = check.root(schema::ROOT);
-        let (mut problems, mut warnings) = (self.problems, check.warnings);
+        let (mut problems, mut warnings) = (self.problems, self.warnings);
+        warnings.extend(check.warnings);
         // What is wrong with a key as YAML may make it wrong as a setting, too: said once.
         let as_yaml = problems.len();
         for problem in check.problems {
@@ -259,8 +265,7 @@ impl Loader {
                 });
             }
         }
-        let (config, found, more) = build::build(&root);
-        problems.extend(found);
+        let (config, mut problems, more) = build::build(&root, problems);
         warnings.extend(more);
         if let Some(config) = &config {
             problems.extend(too_long(config.cluster.document().len()));
@@ -274,7 +279,7 @@ impl Loader {
                 warnings,
                 effective: Effective(root),
             }),
-            (Some(problems), _) => Err(problems),
+            (Some(problems), _) => Err(problems.with_warnings(warnings)),
             // Whoever builds nothing says why; were that forgotten, starting would still be wrong.
             (None, None) => Err(Problems::unexplained()),
         }

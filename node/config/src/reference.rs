@@ -11,8 +11,9 @@ const INTRODUCTION: &str = "\
 *Generated from the schema in `node/config/src/schema`; a test keeps the two in sync. To regenerate:
 `make fix`.*
 
-Each node reads one YAML file: `holdfast serve --config FILE`. `holdfast config check FILE` reports all problems at once.
-`holdfast config print FILE` shows the effective configuration, with defaults filled in and secrets redacted.
+Each node reads one YAML file: `holdfast serve --config FILE`. `holdfast config check FILE` reports all errors and
+warnings at once. `holdfast config print FILE` shows the effective configuration, with defaults filled in and secrets
+redacted.
 
 - `${VAR}` in a value expands to the environment variable; an unset variable is an error. `$$` is a literal dollar sign,
   as is a dollar sign before anything but `{` or `$`. A variable cannot change the structure of the file, and can supply
@@ -22,6 +23,13 @@ Each node reads one YAML file: `holdfast serve --config FILE`. `holdfast config 
 - Addresses: `:9000` (every interface), `127.0.0.1:9000`, `[::1]:9000`.
 - Access keys, secrets and names are strings: quote them in YAML if they consist of digits.
 - An unknown key is an error, and the message suggests the closest known key. A key without a value counts as absent.
+- Anchors, aliases and merge keys (`<<: *defaults`) work. A merge is shallow, and the mapping's own keys take precedence.
+  To define an anchor outside the settings, use a top-level key that starts with `x-`, or any top-level mapping that is
+  merged elsewhere in the file, such as `defaults: &defaults`.
+- The file is one YAML document in UTF-8, or in UTF-16 with a byte order mark. Curly quotes and non-breaking spaces are
+  text in YAML, not syntax, and cause a warning.
+- Limits: 4 MiB per file, 32 levels of nesting, and 16 MiB after aliases are expanded, counting each key and value as its
+  text, its path and 32 bytes. Aliases can be expanded at most 100 times per YAML element in the file.
 
 Some keys belong to features that are not implemented yet. Setting one is an error (**not built**) if ignoring it could
 cost data, money or protection, and a warning (**no effect**) if it costs only speed, convenience or visibility.

@@ -3,18 +3,18 @@
 //! Each layer is parsed separately; figment then merges them and tracks the source of each value. Lists are
 //! replaced whole and sections are merged key by key.
 
-use std::cell::RefCell;
 use std::fmt;
 use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use figment::value::{Dict, Empty, Map, Tag, Value};
+use figment::value::{Dict, Map, Value};
 use figment::{Figment, Metadata, Profile, Provider};
-use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, Visitor};
 
-use super::problem::Problem;
+use super::problem::{Problem, Warning};
+use super::text::{decode, lookalikes};
+use super::yaml::parse;
 
 /// Largest file that is read: far above any real configuration, far below what would hurt.
 const MAX_FILE_BYTES: u64 = 4 << 20;
@@ -28,6 +28,7 @@ pub(crate) struct Layer {
     name: String,
     dict: Dict,
     exposure: Exposure,
+    hints: Vec<String>,
 }
 
 /// A layer that must not be used.
@@ -89,31 +90,40 @@ impl Layer {
         self.exposure
     }
 
+    /// Warnings about characters that look like YAML syntax but are not.
+    pub(crate) fn warnings(&self) -> Vec<Warning> {
+        let warning = |hint: &String| Warning {
+            path: String::new(),
+            message: hint.clone(),
+        };
+        self.hints.iter().map(warning).collect()
+    }
+
     /// Parses YAML that is called `name` in messages.
     pub(crate) fn text(name: impl Into<String>, yaml: &str) -> Result<Self, Unfit> {
         let name = name.into();
-        let found = RefCell::new(Vec::new());
-        let root = Node {
-            path: String::new(),
-            problems: &found,
-        };
-        let value = root
-            .deserialize(yaml_serde::Deserializer::from_str(yaml))
-            .map_err(|error| Problem::new("", format!("{name} is not valid YAML: {error}")))?;
-        let dict = match value {
-            Value::Dict(_, dict) => dict,
-            Value::Empty(..) => Dict::new(),
-            _ => {
-                let message = format!("{name} must be a mapping of sections such as `server:`");
-                return Err(Problem::new("", message).into());
+        let yaml = yaml.trim_start_matches('\u{feff}');
+        let hints = lookalikes(&name, yaml);
+        let (dict, mut problems) = match parse(&name, yaml) {
+            Ok(parsed) => parsed,
+            Err(error) => {
+                let messages = std::iter::once(error).chain(hints);
+                return Err(Unfit {
+                    problems: messages.map(|message| Problem::new("", message)).collect(),
+                    rest: None,
+                });
             }
         };
-        let mut problems = found.into_inner();
         for problem in &mut problems {
             problem.layer = (!problem.path.is_empty()).then(|| name.clone());
         }
         let exposure = Exposure::Kept;
-        let layer = Self { name, dict, exposure };
+        let layer = Self {
+            name,
+            dict,
+            exposure,
+            hints,
+        };
         if problems.is_empty() {
             return Ok(layer);
         }
@@ -157,7 +167,7 @@ impl Provider for Layer {
 }
 
 fn read(path: &Path) -> std::io::Result<(String, Exposure)> {
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let file = File::open(path)?;
     let metadata = file.metadata()?;
     let mode = metadata.mode() & 0o7777;
@@ -167,126 +177,15 @@ fn read(path: &Path) -> std::io::Result<(String, Exposure)> {
     } else {
         Exposure::Kept
     };
-    file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text)?;
-    if text.len() as u64 > MAX_FILE_BYTES {
+    file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(std::io::Error::new(
             std::io::ErrorKind::FileTooLarge,
             format!("the file is larger than {MAX_FILE_BYTES} bytes"),
         ));
     }
+    let text = decode(&bytes).map_err(std::io::Error::other)?;
     Ok((text, exposure))
-}
-
-/// A place in the document. Becomes a figment value; what YAML allows and a configuration does not
-/// (keys twice, keys that are no text, tags) is collected, so that it is all reported at once.
-struct Node<'a> {
-    path: String,
-    problems: &'a RefCell<Vec<Problem>>,
-}
-
-impl Node<'_> {
-    fn report(&self, path: &str, message: &str) {
-        self.problems.borrow_mut().push(Problem::new(path, message));
-    }
-
-    fn child(&self, path: String) -> Node<'_> {
-        Node {
-            path,
-            problems: self.problems,
-        }
-    }
-}
-
-impl<'de> DeserializeSeed<'de> for Node<'_> {
-    type Value = Value;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
-        deserializer.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Node<'_> {
-    type Value = Value;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a configuration value")
-    }
-
-    fn visit_bool<E: Error>(self, value: bool) -> Result<Value, E> {
-        Ok(Value::from(value))
-    }
-
-    fn visit_i64<E: Error>(self, value: i64) -> Result<Value, E> {
-        Ok(Value::from(value))
-    }
-
-    fn visit_u64<E: Error>(self, value: u64) -> Result<Value, E> {
-        Ok(Value::from(value))
-    }
-
-    fn visit_i128<E: Error>(self, value: i128) -> Result<Value, E> {
-        Ok(Value::from(value))
-    }
-
-    fn visit_u128<E: Error>(self, value: u128) -> Result<Value, E> {
-        Ok(Value::from(value))
-    }
-
-    fn visit_f64<E: Error>(self, value: f64) -> Result<Value, E> {
-        Ok(Value::from(value))
-    }
-
-    fn visit_str<E: Error>(self, value: &str) -> Result<Value, E> {
-        Ok(Value::from(value))
-    }
-
-    fn visit_unit<E: Error>(self) -> Result<Value, E> {
-        Ok(Value::Empty(Tag::Default, Empty::Unit))
-    }
-
-    fn visit_none<E: Error>(self) -> Result<Value, E> {
-        self.visit_unit()
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
-        let mut values = Vec::new();
-        while let Some(value) =
-            items.next_element_seed(self.child(format!("{}[{}]", self.path, values.len())))?
-        {
-            values.push(value);
-        }
-        Ok(Value::from(values))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
-        let mut dict = Dict::new();
-        while let Some(key) = entries.next_key_seed(self.child(self.path.clone()))? {
-            let Value::String(_, key) = key else {
-                self.report(&self.path, "a key in this section is not a string; quote it");
-                entries.next_value::<serde::de::IgnoredAny>()?;
-                continue;
-            };
-            let path = if self.path.is_empty() {
-                key.clone()
-            } else {
-                format!("{}.{key}", self.path)
-            };
-            if dict.contains_key(&key) {
-                self.report(&path, "is a duplicate key");
-            }
-            let value = entries.next_value_seed(self.child(path))?;
-            dict.insert(key, value);
-        }
-        Ok(Value::from(dict))
-    }
-
-    fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<Value, A::Error> {
-        use serde::de::VariantAccess;
-        self.report(&self.path, "YAML tags (!name) are not supported");
-        let (_, content) = tagged.variant::<serde::de::IgnoredAny>()?;
-        content.newtype_variant::<serde::de::IgnoredAny>()?;
-        Ok(Value::Empty(Tag::Default, Empty::Unit))
-    }
 }
 
 #[cfg(test)]
@@ -367,16 +266,51 @@ mod tests {
     }
 
     #[test]
-    fn alias_bombs_and_deep_nesting_end_in_a_problem() {
+    fn alias_expansion_is_limited() {
         let mut bomb = "a: &a [x, x, x, x, x, x, x, x, x]\n".to_owned();
         for (from, to) in ('a'..='y').zip('b'..='z') {
             bomb.push_str(&format!("{to}: &{to} [{}]\n", format!("*{from},").repeat(9)));
         }
         assert_eq!(problems(&bomb).len(), 1);
-        assert_eq!(
-            problems(&format!("a: {}1{}", "[".repeat(5000), "]".repeat(5000))).len(),
-            1
-        );
+
+        let long = "x".repeat(200_000);
+        for yaml in [
+            format!("a: &a {long}\nb: [{}]", "*a,".repeat(20_000)),
+            format!("a: &a {{k: {long}}}\nb: [{}]", "{<<: *a},".repeat(20_000)),
+            format!("? {long}\n: [{}]", "1,".repeat(20_000)),
+        ] {
+            assert_eq!(
+                problems(&yaml),
+                ["test.yaml expands to more than 16 MiB; use fewer aliases or values"]
+            );
+        }
+    }
+
+    #[test]
+    fn nesting_is_limited() {
+        let lists = |depth: usize| format!("a: {}1{}", "[".repeat(depth), "]".repeat(depth));
+        assert_eq!(problems(&lists(31)), [""; 0]);
+        for yaml in [
+            lists(32),
+            lists(100_000),
+            format!("a: {}", "[".repeat(100_000)),
+            format!("a: {}", "{a: ".repeat(100_000)),
+            format!("a: {}", "[']',".repeat(100_000)),
+            format!("{}a", "- ".repeat(1000)),
+            "a: &a [*a]".to_owned(),
+        ] {
+            assert_eq!(
+                problems(&yaml),
+                ["test.yaml is nested more than 32 levels deep at line 1"]
+            );
+        }
+    }
+
+    #[test]
+    fn brackets_in_strings_and_comments_are_not_nesting() {
+        let open = "[".repeat(100);
+        let yaml = format!("# {open}\na: x{open}\nb: 'it''s {open}'\nc: \"\\\" {open}\"\n");
+        assert_eq!(problems(&yaml), [""; 0]);
     }
 
     #[test]

@@ -46,11 +46,14 @@ impl Diagnostics {
     }
 }
 
-/// Builds both parts. The configuration is `None` when a name could not be built at all, which a
-/// problem then says.
-pub(super) fn build(tree: &Section) -> (Option<Config>, Vec<Problem>, Vec<Warning>) {
+/// Builds the node-local and cluster-wide parts, and appends to the `problems` found so far. The configuration is
+/// `None` if the node name is invalid.
+pub(super) fn build(tree: &Section, problems: Vec<Problem>) -> (Option<Config>, Vec<Problem>, Vec<Warning>) {
     let root = &RootKeys::from_section(tree);
-    let mut findings = Diagnostics::default();
+    let mut findings = Diagnostics {
+        problems,
+        warnings: Vec::new(),
+    };
     let node = node::build(root, &mut findings);
     let here = LocalContext {
         reserved: node::reserved_bucket_names(root),

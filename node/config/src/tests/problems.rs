@@ -345,6 +345,34 @@ fn a_problem_of_an_overlay_says_so() {
 }
 
 #[test]
+fn warnings_are_shown_after_the_problems() {
+    assert_eq!(
+        load("cache: {enabled: true}").unwrap_err().to_string(),
+        "backends: is required\nwarning: cache: has no effect: there is no object cache yet"
+    );
+}
+
+#[test]
+fn control_characters_from_the_file_are_escaped() {
+    assert_eq!(
+        problems_beside_minimal(r#""\e[2J\nxyzzy\u202e": 1"#),
+        [r"\u{1b}[2J\nxyzzy\u{202e}: is not a known key"]
+    );
+    for yaml in [
+        r#"node_name: "${\e[2J}""#,
+        r#"node_name: "\x9b2J""#,
+        r#"{"\e": 1, "\e": 2}"#,
+        r#""\e": !!int x"#,
+    ] {
+        let found = problems(yaml).concat();
+        assert!(
+            found.contains(r"\u{") && !found.contains(char::is_control),
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
 fn a_key_file_that_cannot_be_used_stops_the_start() {
     use std::os::unix::fs::PermissionsExt;
     let folder = tempfile::tempdir().unwrap();

@@ -1,0 +1,64 @@
+//! Decodes configuration files and finds characters that look like YAML syntax but are not.
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark, which Windows PowerShell writes.
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
+    let text = match bytes {
+        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        _ => Some(utf8(bytes)?),
+    };
+    // NUL characters indicate UTF-32, UTF-16 without a byte order mark, or a binary file.
+    text.filter(|text| !text.contains('\0'))
+        .ok_or_else(|| "the encoding is not recognized; save the file as UTF-8".to_owned())
+}
+
+fn utf8(bytes: &[u8]) -> Result<String, String> {
+    std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
+        let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
+        format!("line {line} is not valid UTF-8; save the file as UTF-8")
+    })
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
+    let (pairs, rest) = bytes.as_chunks::<2>();
+    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
+    String::from_utf16(&units).ok().filter(|_| rest.is_empty())
+}
+
+/// Describes the first of each kind of lookalike outside comments. Such characters come from web pages and word
+/// processors. They are not replaced, because a secret may contain them on purpose.
+pub(crate) fn lookalikes(name: &str, text: &str) -> Vec<String> {
+    let mut found: Vec<(usize, &str)> = Vec::new();
+    for (number, line) in (1..).zip(text.lines()) {
+        let mut previous = ' ';
+        for c in line.chars() {
+            if c == '#' && previous.is_ascii_whitespace() {
+                break;
+            }
+            if let Some(kind) = lookalike(previous, c)
+                && found.iter().all(|(_, seen)| *seen != kind)
+            {
+                found.push((number, kind));
+            }
+            previous = c;
+        }
+    }
+    found
+        .into_iter()
+        .map(|(number, kind)| format!("line {number} of {name} has {kind}"))
+        .collect()
+}
+
+fn lookalike(previous: char, c: char) -> Option<&'static str> {
+    let starts_token = previous.is_whitespace() || matches!(previous, '[' | '{' | ',');
+    match c {
+        '“' | '”' | '„' | '‘' | '’' if starts_token => {
+            Some("a curly quote, which YAML reads as part of the value; use a straight quote")
+        }
+        '\u{200b}' | '\u{2060}' | '\u{feff}' => Some("an invisible zero-width character; retype the line"),
+        _ if c.is_whitespace() && !c.is_ascii() => {
+            Some("a non-breaking or other Unicode space, which YAML reads as text; use a plain space")
+        }
+        _ => None,
+    }
+}
