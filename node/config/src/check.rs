@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use figment::value::{Dict, Num, Tag, Value as Raw};
+use figment::value::{Dict, Tag, Value as Raw};
 use figment::{Figment, Profile, Provider};
 
 use super::expand::{Environment, expand};
@@ -236,7 +236,7 @@ impl<'a> Check<'a> {
                 })
             }
             (Form::Flag, Raw::Bool(_, flag)) => Ok(Value::Flag(*flag)),
-            (Form::Count(..) | Form::Size(..), Raw::Num(_, number)) if !is_float(number) => {
+            (Form::Count(..) | Form::Size(..), Raw::Num(..)) => {
                 let read =
                     |text: String| read(form, &text).map_err(|why| format!("{text} is invalid: {why}"));
                 number_text(raw).map_or_else(|| Err(expected(form).to_owned()), read)
@@ -295,14 +295,14 @@ impl<'a> Check<'a> {
     }
 }
 
-fn is_float(number: &Num) -> bool {
-    matches!(number, Num::F32(_) | Num::F64(_))
-}
-
+/// A YAML number as text. YAML reads `1e10` as a float. Floats below 1000 are refused, because `10.000` may have been
+/// meant as ten thousand.
 fn number_text(raw: &Raw) -> Option<String> {
+    let float = raw.to_f64().filter(|number| *number >= 1000.0);
     raw.to_u128()
         .map(|number| number.to_string())
         .or_else(|| raw.to_i128().map(|number| number.to_string()))
+        .or_else(|| float.map(|number| number.to_string()))
 }
 
 fn shown(text: &str) -> String {

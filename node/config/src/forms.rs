@@ -116,32 +116,37 @@ pub fn is_host_name(name: &str) -> bool {
 /// are read here; the unambiguous `KiB`, `MiB` mean the same.
 const SIZE_UNITS: [(&[&str], u32); 6] = [
     (&["", "b"], 0),
-    (&["k", "kb", "kib"], 10),
-    (&["m", "mb", "mib"], 20),
-    (&["g", "gb", "gib"], 30),
-    (&["t", "tb", "tib"], 40),
-    (&["p", "pb", "pib"], 50),
+    (&["k", "kb", "ki", "kib"], 10),
+    (&["m", "mb", "mi", "mib"], 20),
+    (&["g", "gb", "gi", "gib"], 30),
+    (&["t", "tb", "ti", "tib"], 40),
+    (&["p", "pb", "pi", "pib"], 50),
 ];
 
-/// Reads a number of bytes: a whole number with an optional unit.
+/// Reads a number of bytes, such as `512`, `1e10`, `10Gi` or `1.5GB`. A fraction of a unit is rounded down to bytes.
 pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let unit = unit.trim().to_ascii_lowercase();
-    if number.is_empty() {
-        return Err("expected a whole number of bytes, such as 10737418240, 256MB or 10GiB");
-    }
+    const FORM: &str = "expected a number of bytes, such as 10737418240, 256MB or 1.5GiB";
+    let text = text.trim_end();
+    let (number, unit) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
+    let (number, unit) = (number.trim_end(), unit.to_ascii_lowercase());
+    let value = number.parse::<f64>().map_err(|_| FORM)?;
+    // Only a number with an exponent goes through a float, so that large integers stay exact.
+    let number = if number.contains(['e', 'E']) {
+        value.to_string()
+    } else {
+        number.to_owned()
+    };
     let Some((_, shift)) = SIZE_UNITS
         .iter()
         .find(|(names, _)| names.contains(&unit.as_str()))
     else {
         return Err("the unit must be one of B, KB, MB, GB, TB, KiB, MiB, GiB, TiB");
     };
-    number
-        .parse::<u64>()
-        .ok()
-        .and_then(|number| number.checked_mul(1 << shift))
-        .ok_or("the size is too large")
+    let is_valid = |byte: u8| byte.is_ascii_digit() || (byte == b'.' && *shift > 0);
+    if !number.bytes().all(is_valid) {
+        return Err(FORM);
+    }
+    scale(&number, 1_u64 << shift).ok_or("the size is too large")
 }
 
 /// Writes a number of bytes in the largest unit that is exact.
@@ -156,22 +161,21 @@ pub(crate) fn format_size(bytes: u64) -> String {
         )
 }
 
-/// Units of durations in nanoseconds: those of Go, and days.
-const DURATION_UNITS: [(&str, u64); 8] = [
-    ("ns", 1),
-    ("us", 1_000),
-    ("µs", 1_000),
-    ("ms", 1_000_000),
-    ("s", 1_000_000_000),
-    ("m", 60_000_000_000),
-    ("h", 3_600_000_000_000),
-    ("d", 86_400_000_000_000),
+/// Units of durations in nanoseconds: those of Go, days, and their longer spellings.
+const DURATION_UNITS: [(&[&str], u64); 7] = [
+    (&["ns"], 1),
+    (&["us", "µs"], 1_000),
+    (&["ms", "msec"], 1_000_000),
+    (&["s", "sec", "secs", "second", "seconds"], 1_000_000_000),
+    (&["m", "min", "mins", "minute", "minutes"], 60_000_000_000),
+    (&["h", "hr", "hrs", "hour", "hours"], 3_600_000_000_000),
+    (&["d", "day", "days"], 86_400_000_000_000),
 ];
 
 /// Most digits after a decimal point that count; further ones are below a nanosecond.
 const FRACTION_DIGITS: usize = 9;
 
-/// Reads a duration: numbers with units one after the other, such as `1h30m`, `1.5s` or `768h`.
+/// Reads a duration: numbers with units one after the other, such as `1h30m`, `1.5s` or `2 min`.
 pub fn parse_duration(text: &str) -> Result<Duration, &'static str> {
     const FORM: &str = "expected a duration with a unit, such as 500ms, 30s, 5m or 1h30m";
     if text == "0" {
@@ -195,7 +199,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, &'static str> {
         let (unit, tail) = tail.split_at(unit_len);
         let unit = DURATION_UNITS
             .iter()
-            .find(|(name, _)| *name == unit)
+            .find(|(names, _)| names.contains(&unit.trim()))
             .map(|(_, nanos)| *nanos);
         let part = unit.and_then(|unit| scale(number, unit)).ok_or(FORM)?;
         nanos = nanos.checked_add(part).ok_or("the duration is too long")?;
@@ -250,11 +254,11 @@ pub(crate) fn format_duration(duration: Duration) -> String {
     text
 }
 
-/// Reads `true` or `false`.
+/// Reads `true` or `false`, or their YAML 1.1 spellings.
 pub(crate) fn parse_flag(text: &str) -> Result<bool, &'static str> {
     match text.to_ascii_lowercase().as_str() {
-        "true" => Ok(true),
-        "false" => Ok(false),
+        "true" | "yes" | "on" => Ok(true),
+        "false" | "no" | "off" => Ok(false),
         _ => Err("expected true or false"),
     }
 }
@@ -279,6 +283,11 @@ mod tests {
             ("10G", 10 << 30),
             ("5368709120", 5 << 30),
             ("50TB", 50 << 40),
+            ("10Gi", 10 << 30),
+            ("1.5GB", 3 << 29),
+            ("1.1 KB", 1126),
+            ("1e10", 10_000_000_000),
+            ("2.5E+3MB", 2500 << 20),
         ] {
             assert_eq!(parse_size(text), Ok(bytes), "{text}");
         }
@@ -290,7 +299,11 @@ mod tests {
             "",
             "MB",
             "-1",
-            "1.5GB",
+            "1.5",
+            "1.000",
+            "1,5GB",
+            "1e-3",
+            "1e30",
             "10XB",
             "1 0",
             "18446744073709551616",
@@ -314,6 +327,9 @@ mod tests {
             ("1m0.25s", 60_250),
             ("2d", 2 * 86_400_000),
             ("1500us", 1),
+            ("2min", 120_000),
+            ("30 seconds", 30_000),
+            ("1h 30m", 5_400_000),
         ] {
             assert_eq!(parse_duration(text).map(|d| d.as_millis()), Ok(millis), "{text}");
         }
@@ -328,7 +344,8 @@ mod tests {
             "30",
             "s",
             "-5s",
-            "5 s",
+            "1 5s",
+            "5M",
             "1..5s",
             "1.2.3s",
             ".s",

@@ -18,8 +18,9 @@ redacted.
 - `${VAR}` in a value expands to the environment variable; an unset variable is an error. `$$` is a literal dollar sign,
   as is a dollar sign before anything but `{` or `$`. A variable cannot change the structure of the file, and can supply
   a numeric value.
-- Sizes: `10737418240`, `256MB`, `10GiB`. `KB`, `MB`, `GB`, `TB` are powers of 1024, like `KiB`, `MiB`, `GiB`, `TiB`.
-- Durations: `500ms`, `30s`, `5m`, `1h30m`, `768h`, `7d`.
+- Sizes: `10737418240`, `1e10`, `256MB`, `1.5GiB`. All units are powers of 1024: `G`, `GB`, `Gi` and `GiB` are the same.
+- Durations: `500ms`, `30s`, `5m`, `2min`, `1h30m`, `768h`, `7 days`.
+- Booleans: `true`, `yes` or `on`, and `false`, `no` or `off`.
 - Addresses: `:9000` (every interface), `127.0.0.1:9000`, `[::1]:9000`.
 - Access keys, secrets and names are strings: quote them in YAML if they consist of digits.
 - An unknown key is an error, and the message suggests the closest known key. A key without a value counts as absent.

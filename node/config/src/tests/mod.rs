@@ -10,6 +10,7 @@ mod problems;
 mod s3;
 mod seeds;
 mod settings;
+mod variants;
 
 use std::path::{Path, PathBuf};
 

@@ -34,7 +34,7 @@ const REFUSED: &[(&str, &[&str])] = &[
     (
         "server: {max_object_size: -1}",
         &[
-            "server.max_object_size: -1 is invalid: expected a whole number of bytes, such as 10737418240, 256MB or 10GiB",
+            "server.max_object_size: -1 is invalid: expected a number of bytes, such as 10737418240, 256MB or 1.5GiB",
         ],
     ),
     (
@@ -48,6 +48,10 @@ const REFUSED: &[(&str, &[&str])] = &[
     (
         "server: {max_connections: 0}",
         &["server.max_connections: 0 is invalid: must be between 1 and 1000000"],
+    ),
+    (
+        "server: {max_connections: 10.000}",
+        &["server.max_connections: expected a whole number"],
     ),
     (
         "server: {root_health: 1}",
