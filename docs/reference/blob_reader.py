@@ -474,7 +474,10 @@ def self_test(directory):
 
 def read_key(path):
     data = path.read_bytes()
-    key = data if len(data) == 32 else base64.b64decode(data.strip(), validate=True)
+    if len(data) == 32:
+        return data
+    text = data.removeprefix(b"\xef\xbb\xbf").strip()
+    key = base64.b16decode(text, casefold=True) if len(text) == 64 else base64.b64decode(text, validate=True)
     require(len(key) == 32, "a master key has 32 bytes")
     return key
 
@@ -483,7 +486,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--self-test", metavar="DIRECTORY", type=pathlib.Path)
     parser.add_argument("--keyring", type=pathlib.Path, help="the keyring object")
-    parser.add_argument("--master-key-file", type=pathlib.Path, help="32 raw bytes or their base64")
+    parser.add_argument("--master-key-file", type=pathlib.Path, help="32 raw bytes, or their base64 or hex")
     parser.add_argument("--clear", action="store_true", help="the blob was stored unencrypted")
     parser.add_argument("--footer-only", action="store_true", help="print the footer to standard output")
     parser.add_argument("blob", nargs="?", type=pathlib.Path)

@@ -14,9 +14,9 @@ use super::secret::Secret;
 /// checked, so that a key that cannot be had stops a start before anything else happens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MasterKeySource {
-    /// A file with 32 raw bytes or their base64.
+    /// A file with 32 raw bytes, or their base64 or hex.
     File(PathBuf),
-    /// The base64 of 32 bytes in the configuration itself.
+    /// The base64 or hex of 32 bytes in the configuration itself.
     Inline(Secret),
 }
 

@@ -78,9 +78,9 @@ section! {
         /// configured. A bucket that already has a key stays encrypted: `false` affects only buckets without one,
         /// and the master key is required as long as encrypted buckets exist.
         pub mode: EncryptionMode = key(Form::Flag).named("enabled").default("false");
-        /// Master key: 32 random bytes in base64 (`openssl rand -base64 32`).
+        /// Master key: 32 random bytes in base64 (`openssl rand -base64 32`) or hex.
         master_key: Option<Secret> = key(Form::Secret).local();
-        /// File containing the master key: 32 bytes, raw or base64. Rejected if other users can read it.
+        /// File containing the master key: 32 bytes, raw, base64 or hex. Rejected if other users can read it.
         master_key_file: Option<PathBuf> = key(Form::Path).local();
         /// Size of each encrypted chunk; must be a power of two. Range reads fetch whole chunks.
         pub chunk_size: u32 = key(Form::Size(1 << 12, 1 << 20)).default("64KiB");

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::secret::{KEY_LEN, NoEntropy, SecretKey, WeakKey};
 
-/// A key file is never longer: 44 characters of base64 and a line end, with room for blanks.
+/// Maximum length of a key file: enough for 64 hex digits and surrounding white space.
 const MAX_FILE_LEN: usize = 256;
 /// Any right for others is too much. Owner and group are the operator's business: a service reads
 /// its key by group (`root:holdfast 0640`).
@@ -41,8 +41,8 @@ pub enum KeyFileError {
         /// Its permission bits.
         mode: u32,
     },
-    /// Neither 32 bytes nor their base64.
-    #[error("key file {} must contain 32 raw bytes or 32 base64-encoded bytes", .0.display())]
+    /// The contents are not 32 bytes in raw, base64 or hex form.
+    #[error("key file {} must contain 32 bytes: raw, in base64 or in hex", .0.display())]
     Format(PathBuf),
     /// A key that nobody drew.
     #[error("key file {}: {source}", .path.display())]
@@ -57,7 +57,7 @@ pub enum KeyFileError {
     NoEntropy(#[from] NoEntropy),
 }
 
-/// Reads a key file: exactly 32 raw bytes, or their base64, with or without a line end.
+/// Reads a key file: exactly 32 raw bytes, or their base64 or hex, with or without a line end.
 ///
 /// # Errors
 /// The file is missing, open to others, of another form, or holds a key that is not random.
@@ -141,13 +141,20 @@ fn write_new(path: &Path, contents: &[u8]) -> io::Result<()> {
     File::open(folder).and_then(|folder| folder.sync_all())
 }
 
-/// Reads the base64 of 32 bytes, as configurations hold it.
-pub(crate) fn parse_base64(text: &[u8]) -> Option<Zeroizing<[u8; KEY_LEN]>> {
+/// Decodes 32 bytes from hex or base64, which differ in length.
+pub(crate) fn parse_text(text: &[u8]) -> Option<Zeroizing<[u8; KEY_LEN]>> {
+    let text = text
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(text)
+        .trim_ascii();
+    if text.len() == 2 * KEY_LEN {
+        let mut key = Zeroizing::new([0_u8; KEY_LEN]);
+        hex::decode_to_slice(text, key.as_mut_slice()).ok()?;
+        return Some(key);
+    }
     // The decoder wants room for what it estimates, which is up to 2 bytes more.
     let mut out = Zeroizing::new([0; KEY_LEN + 4]);
-    let len = STANDARD
-        .decode_slice(text.trim_ascii(), out.as_mut_slice())
-        .ok()?;
+    let len = STANDARD.decode_slice(text, out.as_mut_slice()).ok()?;
     let key = out[..len].try_into().ok()?;
     Some(Zeroizing::new(key))
 }
@@ -156,6 +163,6 @@ fn parse(contents: &[u8]) -> Option<Zeroizing<[u8; KEY_LEN]>> {
     match contents.try_into() {
         Ok(raw) => Some(Zeroizing::new(raw)),
         Err(_) if contents.len() > MAX_FILE_LEN => None,
-        Err(_) => parse_base64(contents),
+        Err(_) => parse_text(contents),
     }
 }

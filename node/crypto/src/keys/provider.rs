@@ -12,7 +12,7 @@ use crate::secret::WeakKey;
 /// Why a provider has no key to give.
 #[derive(Debug, thiserror::Error)]
 pub enum ProviderError {
-    /// The configured text is not the base64 of 32 bytes.
+    /// The configured text is not the base64 or hex of 32 bytes.
     #[error("the inline master key must be 32 base64-encoded bytes")]
     Inline,
     /// The configured key was not drawn at random.
@@ -89,7 +89,7 @@ impl KeyProvider for InlineKey {
     }
 
     fn load(&self, _request: LoadRequest<'_>) -> Result<LoadedKey, ProviderError> {
-        let bytes = key_file::parse_base64(self.0.as_bytes()).ok_or(ProviderError::Inline)?;
+        let bytes = key_file::parse_text(self.0.as_bytes()).ok_or(ProviderError::Inline)?;
         Ok(LoadedKey {
             key: MasterKey::new(&bytes)?,
             sealed: Vec::new(),
@@ -97,7 +97,7 @@ impl KeyProvider for InlineKey {
     }
 }
 
-/// `encryption.master_key_file`: 32 raw bytes, or their base64 with a line end.
+/// `encryption.master_key_file`: 32 raw bytes, or their base64 or hex.
 #[derive(Debug)]
 pub struct KeyFileProvider(PathBuf);
 

@@ -41,7 +41,7 @@ fn random_bytes() -> [u8; 32] {
 }
 
 #[test]
-fn a_key_file_holds_32_raw_bytes_or_their_base64() {
+fn a_key_file_holds_32_bytes_raw_or_in_base64_or_hex() {
     let dir = tempfile::tempdir().unwrap();
     let raw = random_bytes();
     let base64 = STANDARD.encode(raw);
@@ -53,6 +53,10 @@ fn a_key_file_holds_32_raw_bytes_or_their_base64() {
         format!("{base64}\n").into_bytes(),
         format!("{base64}\r\n").into_bytes(),
         format!("  {base64}\n\n").into_bytes(),
+        format!("\u{feff}{base64}\r\n").into_bytes(),
+        // As `openssl rand -hex 32` writes it.
+        format!("{}\n", hex::encode(raw)).into_bytes(),
+        hex::encode_upper(raw).into_bytes(),
     ];
     for contents in forms {
         for mode in [0o600, 0o640, 0o400, 0o440] {
@@ -96,7 +100,8 @@ fn a_key_file_of_another_length_or_form_is_refused() {
         unpadded.into_bytes(),
         base64.replace('=', "").replace(['+', '/'], "-").into_bytes(),
         format!("{base64}\n{base64}\n").into_bytes(),
-        hex::encode(raw).into_bytes(),
+        hex::encode(&raw[..31]).into_bytes(),
+        format!("{}zz", hex::encode(&raw[..31])).into_bytes(),
         vec![b'A'; 300],
         vec![b'\n'; 10_000],
     ] {
@@ -187,10 +192,11 @@ fn what_a_crash_left_of_a_key_file_stops_no_later_try_and_is_never_a_key() {
 }
 
 #[test]
-fn the_inline_key_is_the_base64_of_32_bytes() {
+fn the_inline_key_is_the_base64_or_hex_of_32_bytes() {
     let raw = random_bytes();
     let inline = |text: &str| load(&InlineKey::new(Zeroizing::new(text.to_owned())));
     assert_eq!(inline(&STANDARD.encode(raw)).unwrap().expose(), &raw);
+    assert_eq!(inline(&hex::encode(raw)).unwrap().expose(), &raw);
     assert_eq!(
         inline(&format!(" {}\n", STANDARD.encode(raw))).unwrap().expose(),
         &raw
