@@ -129,7 +129,7 @@ impl<'a> Check<'a> {
                 return Value::Invalid;
             }
             KeySupport::NotBuilt { why, .. } if matches!(key.form, Form::Any) => {
-                self.report(raw.tag(), path, format!("is not built yet: {why}"));
+                self.report(raw.tag(), path, not_built(why, &[]));
                 return Value::Invalid;
             }
             KeySupport::NoEffect(why) => {
@@ -150,7 +150,7 @@ impl<'a> Check<'a> {
                 .iter()
                 .any(|text| read(key.form, text).is_ok_and(|same| same == value))
         {
-            self.report(raw.tag(), path, format!("is not built yet: {why}"));
+            self.report(raw.tag(), path, not_built(why, harmless));
         }
         value
     }
@@ -292,6 +292,13 @@ impl<'a> Check<'a> {
             message,
             layer,
         });
+    }
+}
+
+fn not_built(why: &str, harmless: &[&str]) -> String {
+    match harmless.first() {
+        Some(value) => format!("is not built yet: {why}. Remove this key or set it to {value}"),
+        None => format!("is not built yet: {why}. Remove this key"),
     }
 }
 

@@ -51,7 +51,7 @@ const REFUSED: &[(&str, &[&str])] = &[
         &[
             "buckets[0].credentials[0].access_key_id: is required",
             "buckets[0].credentials[0].secret_access_key: is required",
-            "buckets[0].credentials[0].token: is not built yet: requests are authenticated by signatures only",
+            "buckets[0].credentials[0].token: is not built yet: requests are authenticated by signatures only. Remove this key",
         ],
     ),
     (

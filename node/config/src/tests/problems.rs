@@ -90,7 +90,7 @@ const REFUSED: &[(&str, &[&str])] = &[
     (
         "server: {max_concurrent_requests: 10}",
         &[
-            "server.max_concurrent_requests: is not built yet: in-flight requests cannot be limited yet (see server.max_connections)",
+            "server.max_concurrent_requests: is not built yet: in-flight requests cannot be limited yet (see server.max_connections). Remove this key or set it to 0",
         ],
     ),
     (

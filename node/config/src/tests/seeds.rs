@@ -13,9 +13,9 @@ fn the_orchestrators_systemd_example_is_refused_for_exactly_what_is_missing() {
     assert_eq!(
         problems(SYSTEMD),
         [
-            "backends[0].api_request_limit: is not built yet: monthly budgets are not enforced yet",
-            "backends[0].egress_byte_limit: is not built yet: monthly budgets are not enforced yet",
-            "rate_limit.enabled: is not built yet: requests are not rate-limited yet",
+            "backends[0].api_request_limit: is not built yet: monthly budgets are not enforced yet. Remove this key or set it to 0",
+            "backends[0].egress_byte_limit: is not built yet: monthly budgets are not enforced yet. Remove this key or set it to 0",
+            "rate_limit.enabled: is not built yet: requests are not rate-limited yet. Remove this key or set it to false",
             "database: Holdfast needs no database: it stores its metadata in data_dir. Remove this section",
         ]
     );
@@ -48,7 +48,7 @@ fn the_iam_proxy_is_refused_for_its_provider_account_and_its_missing_backends() 
         problems(IAM),
         [
             "backends: is required",
-            "master_credentials: is not built yet: accounts cannot be passed through yet; configure a bucket under backends",
+            "master_credentials: is not built yet: accounts cannot be passed through yet; configure a bucket under backends. Remove this key",
         ]
     );
 }
@@ -104,7 +104,7 @@ fn key_rotation_is_refused_and_both_of_its_variables_are_looked_at() {
         problems_beside_minimal(ROTATION),
         [
             "encryption.master_key: the environment variable NEW_ENCRYPTION_KEY is not set",
-            "encryption.previous_keys: is not built yet: master keys cannot be rotated yet",
+            "encryption.previous_keys: is not built yet: master keys cannot be rotated yet. Remove this key",
         ]
     );
 }
