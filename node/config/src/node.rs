@@ -14,21 +14,21 @@ use super::{ClusterConfig, LoggingConfig, MetadataConfig, ServerConfig};
 pub struct NodeConfig {
     /// Name of this node.
     pub name: NodeName,
-    /// Folder of the metadata; absolute.
+    /// Absolute path of the metadata directory.
     pub data_dir: PathBuf,
-    /// Their snapshots and their log.
+    /// Metadata snapshots and Raft log retention.
     pub metadata: MetadataConfig,
     /// The S3 listener.
     pub server: ServerConfig,
-    /// Where metrics are served; `None` when they are not.
+    /// The metrics endpoint; `None` if metrics are disabled.
     pub metrics: Option<MetricsConfig>,
-    /// Log lines.
+    /// Log level and format.
     pub logging: LoggingConfig,
-    /// Where the master key comes from; always there when encryption is on.
+    /// Source of the master key; always set if encryption is enabled.
     pub master_key: Option<MasterKeySource>,
-    /// What it signs requests to providers with.
+    /// Credentials for the S3 backends.
     pub backend_secrets: BackendSecrets,
-    /// Its peers; `None` for a cluster of one that listens to no other.
+    /// Cluster membership; `None` for a single node without a peer listener.
     pub cluster: Option<ClusterConfig>,
 }
 
@@ -40,16 +40,16 @@ impl NodeConfig {
     }
 }
 
-/// How an unsigned `GET /` is answered.
+/// The response to an unsigned `GET /`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RootAnswer {
-    /// As S3 does, with an error.
+    /// An error, as in S3.
     S3,
-    /// With 200, for health checks that can ask nothing else.
+    /// 200, for health checks that cannot use another path.
     Health,
 }
 
-/// A version of TLS.
+/// A TLS version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TlsVersion {
     /// TLS 1.2.
@@ -58,44 +58,44 @@ pub enum TlsVersion {
     V1_3,
 }
 
-/// The versions of HTTP that a listener speaks.
+/// The HTTP versions that a listener supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HttpProtocols {
     /// HTTP/1.1 only.
     Http1,
-    /// HTTP/1.1, and HTTP/2 where the client chooses it in the TLS handshake.
+    /// HTTP/1.1, and HTTP/2 if the client negotiates it with ALPN.
     Http1AndHttp2,
 }
 
-/// Where metrics are served.
+/// The metrics endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetricsConfig {
-    /// A listener of their own; without it they are on the S3 listener.
+    /// Address of a separate listener; `None` to use the S3 listener.
     pub address: Option<ListenAddr>,
-    /// Their path.
+    /// URL path.
     pub path: String,
 }
 
 /// Severity of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogLevel {
-    /// Everything, that of libraries included.
+    /// The most verbose level.
     Trace,
-    /// What helps to find a mistake.
+    /// Details for debugging.
     Debug,
-    /// One line per request, and what changes.
+    /// Requests and state changes.
     Info,
-    /// What will need somebody.
+    /// Conditions that need an operator's attention.
     Warn,
-    /// What failed.
+    /// Failures.
     Error,
 }
 
-/// Form of a log line.
+/// Format of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
     /// One JSON object per line.
     Json,
-    /// For people.
+    /// Human-readable text.
     Text,
 }

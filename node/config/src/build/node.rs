@@ -15,7 +15,7 @@ use crate::{
     ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, ServerConfig, TlsConfig, master_key,
 };
 
-/// First segments of paths that the S3 listener answers itself while it is shared.
+/// First path segments that the S3 listener reserves for its own endpoints.
 const RESERVED: [&str; 3] = ["health", "admin", "ui"];
 
 pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeConfig> {
@@ -42,11 +42,11 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
             .map_err(|invalid| findings.problem(root.node_name.path(), invalid_name(&invalid)))
             .ok()
     });
-    let itself = LocalNode {
+    let local = LocalNode {
         name: name.as_ref(),
         listeners: listeners(root, metrics.as_ref()),
     };
-    let cluster = peers::build(root, &itself, findings);
+    let cluster = peers::build(root, &local, findings);
     let backend_secrets = super::s3::secrets(root, findings);
     Some(NodeConfig {
         name: name?,
@@ -61,7 +61,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
     })
 }
 
-/// The listeners that every node has, by their keys.
+/// The S3 and metrics listen addresses, each with its configuration key.
 fn listeners<'a>(root: &'a RootKeys, metrics: Option<&'a MetricsConfig>) -> Vec<(&'a str, &'a ListenAddr)> {
     let s3 = (root.server.listen_addr.path(), &*root.server.listen_addr);
     let metrics = metrics
@@ -148,7 +148,7 @@ fn first_segment(path: &str) -> &str {
     path.trim_start_matches('/').split('/').next().unwrap_or_default()
 }
 
-/// Names that no bucket may bear, because the listener answers paths that begin with them itself.
+/// Bucket names that would collide with the S3 listener's own endpoints.
 pub(super) fn reserved_bucket_names(root: &RootKeys) -> Vec<String> {
     let mut ignored = Diagnostics::default();
     let metrics = metrics(root, &mut ignored);
@@ -168,7 +168,7 @@ pub(crate) fn reserved_names(metrics: Option<&MetricsConfig>) -> Vec<String> {
         .collect()
 }
 
-/// Whether one of the two folders lies in the other, or both are the same.
+/// Whether the directories are the same or one contains the other.
 pub(super) fn overlap(one: &Path, other: &Path) -> bool {
     one.starts_with(other) || other.starts_with(one)
 }
