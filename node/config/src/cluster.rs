@@ -11,11 +11,14 @@ use node_backend::breaker::BreakerSettings;
 use node_backend::s3::S3Options;
 use node_common::{ReplicationSettings, Shortage};
 use node_planner::RoutingStrategy;
-use raft_types::{BackendName, BucketName, Feature, PrincipalName};
+use raft_types::{BackendName, BucketName, Feature};
 use zeroize::Zeroizing;
 
 use super::secret::Secret;
-use super::{BackendSettings, EncryptionSettings, GarbageSettings, SessionSettings, UploadSettings};
+use super::{
+    BackendSettings, BucketSettings, EncryptionSettings, GarbageSettings, SessionSettings, UploadSettings,
+    UserSettings,
+};
 
 /// Owner of the buckets that the configuration names. No user may bear this name, since it would own
 /// all of them.
@@ -56,15 +59,6 @@ pub struct ClusterSettings {
     pub(super) document: Statement,
 }
 
-/// A bucket of the configuration.
-#[derive(Clone, Debug)]
-pub struct BucketSettings {
-    /// Its name.
-    pub name: BucketName,
-    /// Keys that may use this bucket and nothing else.
-    pub credentials: Vec<CredentialSettings>,
-}
-
 /// An access key with its secret.
 #[derive(Clone, Debug)]
 pub struct CredentialSettings {
@@ -72,19 +66,6 @@ pub struct CredentialSettings {
     pub access_key_id: String,
     /// The secret that signs.
     pub secret_access_key: Secret,
-}
-
-/// A user of the configuration.
-#[derive(Clone, Debug)]
-pub struct UserSettings {
-    /// Its name; the access key where none is given.
-    pub name: PrincipalName,
-    /// Its key.
-    pub credential: CredentialSettings,
-    /// The buckets that it may use beside its own.
-    pub allowed: AllowedBuckets,
-    /// Whether it may create buckets.
-    pub creation: BucketCreation,
 }
 
 /// The buckets that a user may use, whoever owns them.

@@ -48,8 +48,8 @@ use figment::Figment;
 
 pub use backend_secrets::BackendSecrets;
 pub use cluster::{
-    AllowedBuckets, BackendKind, BucketCreation, BucketSettings, ClusterSettings, CredentialSettings,
-    EncryptionMode, Fingerprint, OPERATOR, Sharing, UserSettings,
+    AllowedBuckets, BackendKind, BucketCreation, ClusterSettings, CredentialSettings, EncryptionMode,
+    Fingerprint, OPERATOR, Sharing,
 };
 pub use differences::SettingChange;
 pub use document::data_dir;
@@ -65,6 +65,7 @@ pub use peers::{JoinConfig, PeerConfig, TokenSource};
 pub use places::Places;
 pub use problem::{Problem, Problems, Warning};
 pub use reference::reference_page;
+pub use schema::access::{BucketSettings, UserSettings};
 pub use schema::cluster::ClusterConfig;
 pub use schema::jobs::{GarbageSettings, SessionSettings, UploadSettings};
 pub use schema::metadata::MetadataConfig;

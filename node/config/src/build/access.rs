@@ -5,12 +5,10 @@ use std::collections::BTreeMap;
 use raft_types::{BucketName, PrincipalName};
 
 use super::{Diagnostics, invalid_name};
-use crate::cluster::{
-    AllowedBuckets, BucketCreation, BucketSettings, CredentialSettings, OPERATOR, UserSettings,
-};
+use crate::cluster::{AllowedBuckets, BucketCreation, CredentialSettings, OPERATOR};
 use crate::field::Entry;
 use crate::schema::RootKeys;
-use crate::schema::access::{BucketKeys, UserKeys};
+use crate::schema::access::{BucketKeys, BucketSettings, UserKeys, UserSettings};
 use crate::secret::Secret;
 
 /// Stands for every bucket in `allowed_buckets`.
@@ -82,7 +80,7 @@ fn buckets(
             Ok(name) if built.iter().any(|other| other.name == name) => {
                 findings.problem(path, "duplicates the name of another bucket");
             }
-            Ok(name) => built.push(BucketSettings { name, credentials }),
+            Ok(name) => built.push(BucketSettings::from_keys(section, name, credentials)),
         }
     }
     built
@@ -117,12 +115,9 @@ fn user(section: &UserKeys, seen: &mut Seen, findings: &mut Diagnostics) -> Opti
         return None;
     }
     match PrincipalName::new(name) {
-        Ok(name) => Some(UserSettings {
-            name,
-            credential,
-            allowed,
-            creation,
-        }),
+        Ok(name) => Some(UserSettings::from_keys(
+            section, name, credential, allowed, creation,
+        )),
         Err(invalid) => {
             findings.problem(path, invalid_name(&invalid));
             None

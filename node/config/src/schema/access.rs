@@ -1,8 +1,10 @@
 //! Schema of `buckets` and `users`: credentials and permissions.
 
+use raft_types::{BucketName, PrincipalName};
+
 use super::{ANY_COUNT, Form, key};
-use crate::Secret;
 use crate::field::List;
+use crate::{AllowedBuckets, BucketCreation, CredentialSettings, Secret};
 
 section! {
     struct BucketKeys {
@@ -13,6 +15,15 @@ section! {
         /// Maximum number of multipart uploads in progress; 0 means no limit.
         max_multipart_uploads =
             key(ANY_COUNT).not_built(&["0"], "the number of multipart uploads cannot be limited yet");
+    }
+
+    /// A bucket defined in the configuration.
+    #[derive(Clone, Debug)]
+    pub struct BucketSettings {
+        /// Bucket name.
+        pub name: BucketName,
+        /// Credentials that can access only this bucket.
+        pub credentials: Vec<CredentialSettings>,
     }
 }
 
@@ -40,5 +51,18 @@ section! {
         /// Whether the user can create buckets. A user owns the buckets it creates and can delete only those.
         /// Defaults to true if `allowed_buckets` has `*`, otherwise false.
         create_buckets: Option<bool> = key(Form::Flag);
+    }
+
+    /// A user defined in the configuration.
+    #[derive(Clone, Debug)]
+    pub struct UserSettings {
+        /// User name; defaults to the access key ID.
+        pub name: PrincipalName,
+        /// The user's access key.
+        pub credential: CredentialSettings,
+        /// Buckets the user can access in addition to its own.
+        pub allowed: AllowedBuckets,
+        /// Whether the user can create buckets.
+        pub creation: BucketCreation,
     }
 }

@@ -87,6 +87,7 @@ macro_rules! section {
         }
 
         impl $name {
+            #[allow(unused_variables, reason = "a section may have no `pub` key")]
             pub(crate) fn from_keys(keys: &$keys $(, $derived: $derived_ty)*) -> Self {
                 Self { $($field: keys.$field.value(),)* $($derived,)* }
             }
