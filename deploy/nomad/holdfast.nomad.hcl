@@ -8,11 +8,19 @@
 #     max_kill_timeout = "60s"                                  # lets a stopping node finish its requests
 #     host_volume "holdfast[0]"     { path = "/var/lib/holdfast" }
 #     host_volume "holdfast-shared" { path = "/srv/holdfast" }  # shared by all machines, such as NFS
+#     template {
+#       nomad_retry { attempts = 0 }                            # retry without limit
+#     }
 #   }
 #
-# On each machine, install the binary as /usr/local/bin/holdfast and create the service user:
+# Without `nomad_retry`, an outage of the Nomad servers of about five minutes kills all three healthy nodes with
+# "Template failed", because the templates below watch a Nomad variable. The job cannot set this option itself.
+#
+# On each machine, install the binary as /usr/local/bin/holdfast, mount the shared directory, and create the service
+# user and the directories before the Nomad client starts:
 #
 #   useradd --system --uid 990 --shell /usr/sbin/nologin holdfast
+#   install -d -m 0700 -o holdfast -g holdfast /var/lib/holdfast /srv/holdfast
 #
 # Store the certificates and secrets in one Nomad variable, which only this job can read:
 #

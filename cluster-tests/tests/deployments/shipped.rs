@@ -257,6 +257,38 @@ async fn what_the_nomad_job_renders_for_its_three_allocations_is_one_cluster() {
 }
 
 #[test]
+fn haproxy_accepts_the_tls_health_check() {
+    let Some(haproxy) = tools::find_or_skip("haproxy_accepts_the_tls_health_check", "haproxy") else {
+        return;
+    };
+    let machines = Machines::new(["node-1", "node-2", "node-3"]);
+    let shipped = fs::read_to_string(deploy("three-nodes/haproxy.cfg")).unwrap();
+    let with_tls = shipped.replace(
+        "#default-server check-ssl ca-file /etc/haproxy/holdfast-ca.crt",
+        &format!(
+            "default-server check-ssl ca-file {}",
+            machines.pki("ca.crt").display()
+        ),
+    );
+    assert_ne!(shipped, with_tls);
+    let path = machines.pki("haproxy.cfg");
+    fs::write(&path, with_tls).unwrap();
+    tools::succeed(Command::new(haproxy).args(["-c", "-f"]).arg(path));
+}
+
+#[test]
+fn nginx_has_a_descriptor_for_every_connection() {
+    let shipped = fs::read_to_string(deploy("three-nodes/nginx.conf")).unwrap();
+    let number = |directive: &str| -> u32 {
+        let value = shipped
+            .lines()
+            .find_map(|line| line.trim().strip_prefix(directive));
+        value.unwrap().trim_matches([' ', ';']).parse().unwrap()
+    };
+    assert!(number("worker_rlimit_nofile") > number("worker_connections"));
+}
+
+#[test]
 fn units_start_a_node_again_for_as_long_as_it_takes_unless_only_an_operator_can_help() {
     for unit in ["three-nodes/holdfast.service", "examples/holdfast.service"] {
         let lines = fs::read_to_string(deploy(unit)).unwrap();
