@@ -11,17 +11,15 @@ use bytes::Bytes;
 use futures_util::Stream;
 use tokio::sync::mpsc;
 
-/// Pieces that a [`BodyWriter`] may be ahead of the backend. One being written, one ready and two
-/// under way keep both sides busy; a piece is at most one chunk of a blob frame (1 MiB), so that a
-/// body holds at most 4 MiB.
+/// Maximum number of pieces that a [`BodyWriter`] may be ahead of the backend. One being written, one ready and two in
+/// transit keep both sides busy. A piece is at most one frame chunk (1 MiB), so a body buffers at most 4 MiB.
 pub(crate) const CHANNEL_PIECES: usize = 4;
 
 /// A body of known length.
 ///
-/// It ends after exactly [`length`](Self::length) bytes, or fails: a source that ends early or runs
-/// over is a [`BodyError`], which no implementation may take for an end. So a writer aborts a put by
-/// dropping its end before the last byte, and a stream by failing at any time, even in place of its
-/// end.
+/// The body yields exactly [`length`](Self::length) bytes or fails. A source that is too short or too long causes a
+/// [`BodyError`], which backends must not treat as the end of the body. To abort a put, drop the writer before the last
+/// byte, or fail the stream at any point, even after its last byte.
 pub struct Body {
     length: u64,
     taken: u64,
@@ -33,7 +31,7 @@ enum Source {
     Memory(Bytes),
     Channel(mpsc::Receiver<Bytes>),
     Stream(Pin<Box<dyn Stream<Item = Result<Bytes, BoxError>> + Send>>),
-    /// Ended or failed; nothing more comes.
+    /// The body has ended or failed.
     Spent,
 }
 
@@ -45,33 +43,33 @@ pub struct BodyWriter {
     sender: mpsc::Sender<Bytes>,
 }
 
-/// How far a backend has come with a [`Body`], seen from outside and while it runs.
+/// A handle for observing how much of a [`Body`] a backend has consumed.
 #[derive(Debug, Clone, Default)]
 pub struct Progress(Arc<Come>);
 
 #[derive(Debug, Default)]
 struct Come {
     taken: AtomicU64,
-    /// Things that were done beside taking bytes.
+    /// Counts progress other than consuming bytes, such as a completed sync.
     steps: AtomicU64,
     starved: AtomicBool,
 }
 
-/// Why a body could not be taken to its end.
+/// Why a body could not be read completely.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
     /// The source ended, or its writer was dropped, before the last byte.
     #[error("the body ended after {got} of {expected} bytes")]
     Short {
-        /// The length that was announced, in bytes.
+        /// The declared length, in bytes.
         expected: u64,
-        /// The bytes that came.
+        /// The number of bytes received.
         got: u64,
     },
-    /// The source gave more than was announced.
+    /// The source yielded more than the declared length.
     #[error("the body exceeds its declared length of {expected} bytes")]
     Long {
-        /// The length that was announced, in bytes.
+        /// The declared length, in bytes.
         expected: u64,
     },
     /// The source failed.
@@ -85,19 +83,19 @@ pub enum BodyError {
 pub struct Closed;
 
 impl Body {
-    /// A body that is wholly in memory.
+    /// Creates a body from bytes in memory.
     pub fn from_bytes(bytes: Bytes) -> Self {
         Self::of(bytes.len() as u64, Source::Memory(bytes))
     }
 
-    /// A body of `length` bytes that is written piece by piece, with backpressure. It is complete with
-    /// its last byte: what is written after that is refused.
+    /// Creates a body of `length` bytes that is written piece by piece, with backpressure. The body is complete after
+    /// its last byte, and further writes fail.
     pub fn channel(length: u64) -> (BodyWriter, Self) {
         let (sender, receiver) = mpsc::channel(CHANNEL_PIECES);
         (BodyWriter { sender }, Self::of(length, Source::Channel(receiver)))
     }
 
-    /// A body of `length` bytes that is pulled from `stream`, to its end.
+    /// Creates a body of `length` bytes that reads `stream` to its end.
     pub fn from_stream<S>(length: u64, stream: S) -> Self
     where
         S: Stream<Item = Result<Bytes, BoxError>> + Send + 'static,
@@ -114,26 +112,26 @@ impl Body {
         }
     }
 
-    /// The length in bytes, known before the first one.
+    /// The declared length in bytes.
     pub fn length(&self) -> u64 {
         self.length
     }
 
-    /// Whether all of it was taken, or it failed: nothing more comes. After the last byte of a stream
-    /// this takes one more [`next`](Self::next), since the stream may yet fail.
+    /// Whether the body has ended or failed. After a stream's last byte, this becomes true only with one more call to
+    /// [`next`](Self::next), because the stream may still fail.
     pub fn is_finished(&self) -> bool {
         matches!(self.source, Source::Spent)
     }
 
-    /// Watches how far a backend comes with it.
+    /// Returns a handle that tracks the backend's progress on this body.
     pub fn progress(&mut self) -> Progress {
         self.progress.get_or_insert_default().clone()
     }
 
-    /// The whole body if it is in memory and untouched, else the body as it was.
+    /// Returns the whole body if it is in memory and unread.
     ///
     /// # Errors
-    /// Gives the body back when it has to be streamed.
+    /// Returns the body unchanged if it must be streamed.
     pub fn into_memory(mut self) -> Result<Bytes, Self> {
         if self.taken != 0 {
             return Err(self);
@@ -150,15 +148,14 @@ impl Body {
         }
     }
 
-    /// Says that the backend has come further with what it took before.
+    /// Reports that the backend has made progress on bytes that it already consumed.
     pub(crate) fn came_further(&self) {
         if let Some(progress) = &self.progress {
             progress.0.steps.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Says that nobody waits for the next piece any more, although it has not come: what takes its time
-    /// from here on is the backend.
+    /// Reports that the backend has stopped waiting for the next piece. Any further delay counts against the backend.
     pub(crate) fn stop_waiting(&self) {
         if let Some(progress) = &self.progress {
             progress.0.starved.store(false, Ordering::Relaxed);
@@ -168,7 +165,7 @@ impl Body {
     /// The next piece, never an empty one; `None` after exactly [`length`](Self::length) bytes.
     ///
     /// # Errors
-    /// The source failed, ended early or ran over. Nothing comes after an error.
+    /// The source failed, or was too short or too long. An error ends the body.
     pub async fn next(&mut self) -> Option<Result<Bytes, BodyError>> {
         std::future::poll_fn(|cx| self.poll_piece(cx)).await
     }
@@ -239,10 +236,10 @@ impl Body {
 }
 
 impl BodyWriter {
-    /// Hands over the next piece; waits while the backend is behind.
+    /// Sends the next piece, waiting while the channel is full.
     ///
     /// # Errors
-    /// The put has ended; its own result says why.
+    /// The put has ended. Its result contains the reason.
     pub async fn write(&mut self, piece: Bytes) -> Result<(), Closed> {
         self.sender.send(piece).await.map_err(|_| Closed)
     }
@@ -254,18 +251,17 @@ impl BodyWriter {
 }
 
 impl Progress {
-    /// Bytes taken so far.
+    /// The number of bytes consumed so far.
     pub fn taken(&self) -> u64 {
         self.0.taken.load(Ordering::Relaxed)
     }
 
-    /// Changes whenever the backend comes further: with each piece that it takes, and in between.
+    /// A value that changes whenever the backend consumes a piece or reports other progress.
     pub(crate) fn mark(&self) -> (u64, u64) {
         (self.taken(), self.0.steps.load(Ordering::Relaxed))
     }
 
-    /// Whether the backend has asked for more and the source has nothing yet: what is slow then is
-    /// the source, not the backend.
+    /// Whether the backend is waiting for the source. Any delay is then caused by the source, not the backend.
     pub fn is_starved(&self) -> bool {
         self.0.starved.load(Ordering::Relaxed)
     }

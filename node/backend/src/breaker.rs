@@ -27,12 +27,12 @@ use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Listing, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
-/// A backend that breaks a get off whose reader has kept it waiting so long is not at fault: providers close idle
-/// connections. Summed over the body, since buffers hide from the provider that a slow reader moves, and from the
-/// reader that the connection is gone. A backend that is down fails the get that follows.
+/// If a reader has stalled a get for this long, a disconnect is not counted against the backend, because providers
+/// close idle connections. The time is summed over the whole body: buffering hides a slow reader's progress from the
+/// provider, and a closed connection from the reader. A backend that is really down fails the next get.
 const LONG_UNREAD: Duration = Duration::from_secs(5);
 
-/// Watches the requests to a backend. One that is dropped counts neither way.
+/// Records the outcome of each request to a backend. A cancelled request counts as neither success nor failure.
 #[derive(Debug)]
 pub struct Breaker<B> {
     inner: B,
@@ -40,7 +40,7 @@ pub struct Breaker<B> {
 }
 
 impl<B: Backend> Breaker<B> {
-    /// Tells `circuit` of the requests to `inner`.
+    /// Reports the outcomes of requests to `inner` to `circuit`.
     pub fn new(inner: B, circuit: Arc<Circuit>) -> Self {
         Self { inner, circuit }
     }
@@ -53,7 +53,7 @@ impl<B: Backend> Breaker<B> {
         result
     }
 
-    /// A get succeeds with its last byte: a backend that breaks every body off is not healthy.
+    /// Counts a get as successful only after its last byte, because a backend that truncates every body is not healthy.
     fn watch(&self, body: ReadBody) -> ReadBody {
         let mut left = body.length();
         let mut is_streamed = false;
@@ -83,8 +83,8 @@ impl<B: Backend> Breaker<B> {
     }
 }
 
-/// Counts what speaks against the backend as a whole. An error of one key or of the caller does not, or a client could
-/// put a backend out of use; nor does the lack of one permission, unless it is that to read.
+/// Counts errors that affect the whole backend. Errors specific to a key or a caller do not count, or a client could
+/// open the circuit. A missing permission counts only for gets.
 fn note_error(circuit: &Circuit, error: &Error) {
     let is_locked_out = matches!(
         (error.kind(), error.operation()),

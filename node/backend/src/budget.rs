@@ -13,19 +13,19 @@ use tokio::sync::{Mutex, Notify};
 use crate::body::CHANNEL_PIECES;
 use crate::fs::{READ_BUFFERS, WRITE_BUFFERS};
 
-/// A budget of bytes. Cheap to clone; all clones are the same one.
+/// A memory budget in bytes. Cheap to clone; clones share the budget.
 ///
-/// While there is room nobody waits and nothing is locked. Once somebody waits, whoever comes later
-/// waits behind: a large body is not overtaken by small ones for ever.
+/// Acquiring is lock-free while enough bytes are available. Otherwise callers wait in FIFO order, so that small bodies
+/// cannot starve a large one.
 #[derive(Debug, Clone)]
 pub struct BodyMemory(Arc<Budget>);
 
-/// Bytes taken from a budget; given back when dropped.
+/// A grant of bytes from a budget, released on drop.
 #[derive(Debug)]
 pub struct Taken {
     budget: Arc<Budget>,
     bytes: u64,
-    /// How many budgets they were taken from: this one, what it is a share of, and so on.
+    /// The number of budgets charged, starting with `budget` and continuing through its parents.
     levels: usize,
 }
 
@@ -34,44 +34,43 @@ struct Budget {
     all: u64,
     free: AtomicU64,
     waiting: AtomicUsize,
-    /// Held by the one who waits for room; the others wait for this, first come, first served.
+    /// Held by the waiter at the head of the queue. The others wait for this lock in FIFO order.
     turn: Mutex<()>,
     freed: Notify,
-    /// What this is a share of.
+    /// The parent budget, if this is a share.
     whole: Option<Arc<Self>>,
 }
 
-/// Counts one who waits.
+/// A guard that counts one waiter.
 struct Waiting<'a>(&'a AtomicUsize);
 
-/// What a put of a body that comes in pieces of at most `piece` bytes holds: in its channel, and in the
-/// backend.
+/// The maximum memory that a streamed put uses in its channel and in the backend, for pieces of at most `piece` bytes.
 #[must_use]
 pub const fn streamed_put(piece: u64) -> u64 {
     CHANNEL_PIECES as u64 * piece + WRITE_BUFFERS + 2 * piece
 }
 
-/// What a get holds that is longer than one buffer.
+/// The maximum memory used by a get that is longer than one buffer.
 #[must_use]
 pub const fn streamed_get() -> u64 {
     READ_BUFFERS
 }
 
 impl BodyMemory {
-    /// So many bytes.
+    /// Creates a budget of `bytes` bytes.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
         Self::of(bytes, None)
     }
 
-    /// More than there can be.
+    /// Creates an unlimited budget.
     #[must_use]
     pub fn unbounded() -> Self {
         Self::new(u64::MAX)
     }
 
-    /// So many bytes of this budget for somebody who may have no more: what is taken from the share is taken
-    /// from here, too. Whoever waits for room in the share holds up nobody else.
+    /// Creates a child budget limited to `bytes`. Grants from it are also charged to this budget. A caller that waits
+    /// for the child's limit does not block other users of this budget.
     #[must_use]
     pub fn share(&self, bytes: u64) -> Self {
         Self::of(bytes.min(self.0.all), Some(Arc::clone(&self.0)))
@@ -88,7 +87,7 @@ impl BodyMemory {
         }))
     }
 
-    /// So many bytes, or all there are where that is less; waits until they are free.
+    /// Acquires `bytes`, capped at the budget's size, waiting until they are available.
     pub async fn take(&self, bytes: u64) -> Taken {
         let mut taken = self.nothing_yet(bytes);
         for budget in self.0.levels() {
@@ -98,7 +97,7 @@ impl BodyMemory {
         taken
     }
 
-    /// So many bytes if they are free and nobody waits for any; none at all can always be had.
+    /// Acquires `bytes` if they are available and no caller is waiting. A request for zero bytes always succeeds.
     #[must_use]
     pub fn try_take(&self, bytes: u64) -> Option<Taken> {
         let mut taken = self.nothing_yet(bytes);
@@ -111,13 +110,13 @@ impl BodyMemory {
         Some(taken)
     }
 
-    /// All bytes, taken or not.
+    /// The total size in bytes.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.0.all
     }
 
-    /// Bytes that are taken.
+    /// The number of bytes currently granted.
     #[must_use]
     pub fn in_use(&self) -> u64 {
         self.0.all - self.0.free.load(Ordering::SeqCst)
@@ -133,7 +132,7 @@ impl BodyMemory {
 }
 
 impl Budget {
-    /// This one, what it is a share of, and so on.
+    /// This budget, followed by its ancestors.
     fn levels(&self) -> impl Iterator<Item = &Self> {
         successors(Some(self), |budget| budget.whole.as_deref())
     }
@@ -174,7 +173,7 @@ impl Budget {
 }
 
 impl Taken {
-    /// As many parts as that, which are given back each for itself.
+    /// Splits the grant into `parts` grants that are released independently.
     pub fn split(mut self, parts: usize) -> impl Iterator<Item = Self> {
         let share = self.bytes / (parts.max(1) as u64);
         (0..parts).rev().map(move |left| {

@@ -4,68 +4,68 @@ use std::time::Instant;
 
 use raft_types::MillisUtc;
 
-/// What a backend can do. A remote one learns this by a probe, so a caller asks each time.
+/// A backend's capabilities. Remote backends detect them with a probe, so callers must not cache them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Capabilities {
-    /// What happens to a [`PutMode::Create`](crate::PutMode::Create) whose key is taken.
+    /// How a [`PutMode::Create`](crate::PutMode::Create) handles an existing key.
     pub create: CreateSupport,
-    /// What a put gives back as proof of what was stored.
+    /// The checksum that a put returns for the stored data.
     pub evidence: EvidenceSupport,
-    /// Whether a delete that names no version frees the bytes.
+    /// Whether a delete without a version frees the data.
     pub versions: VersionSupport,
-    /// In which order a listing comes.
+    /// The order of listings.
     pub order: ListOrder,
-    /// The longest body of one put that it is known to take, in bytes.
+    /// The largest body that a single put is known to accept, in bytes.
     pub max_put: u64,
-    /// The time that it has told last, if it tells any.
+    /// The latest reading of the backend's clock, if it reports one.
     pub clock: Option<ClockReading>,
 }
 
-/// What the clock of a provider has shown.
+/// A reading of a provider's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClockReading {
-    /// Its time, give or take a second.
+    /// The provider's time, accurate to about one second.
     pub shown: MillisUtc,
-    /// When, by this machine's monotonic clock.
+    /// When the reading was taken, on the local monotonic clock.
     pub at: Instant,
 }
 
-/// What happens to a create whose key is taken.
+/// How a create handles an existing key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CreateSupport {
-    /// It is refused, and of many racing creates exactly one wins.
+    /// The create is rejected. Exactly one of several concurrent creates succeeds.
     Refused,
-    /// The backend knows no condition and would overwrite: only keys that are drawn once are safe.
+    /// The backend has no conditional writes and overwrites the key. Only keys that are never reused are safe.
     Unchecked,
 }
 
-/// What a put gives back as proof of what was stored.
+/// The checksum that a put returns for the stored data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EvidenceSupport {
-    /// CRC64-NVME of the bytes as the backend took them.
+    /// The CRC64-NVME of the bytes that the backend received.
     Crc64,
-    /// Their MD5.
+    /// The MD5 of the bytes that the backend received.
     Md5,
-    /// Nothing: ask with a head.
+    /// No checksum. Verify with a head request.
     None,
 }
 
-/// Whether a delete that names no version frees the bytes.
+/// Whether a delete without a version frees the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VersionSupport {
     /// One key holds one body; a delete frees it.
     Unversioned,
-    /// Every put makes a version and a delete without one only hides it: callers name the version
-    /// that the put returned.
+    /// Every put creates a version, and a delete without a version only hides it. Callers must delete the version that
+    /// the put returned.
     Versioned,
 }
 
-/// In which order a listing comes.
+/// The order of listings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ListOrder {
-    /// By the bytes of the key.
+    /// Sorted by key, bytewise.
     ByKey,
-    /// In an order of its own, stable across the pages of one listing.
+    /// An unspecified order that is stable across the pages of one listing.
     Unordered,
 }

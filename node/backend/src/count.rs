@@ -17,31 +17,31 @@ use crate::key::{BackendKey, KeyKind, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
-/// How many kinds of keys there are.
+/// The number of key kinds.
 const KINDS: usize = 3;
 
-/// How many operations there are.
+/// The number of operations.
 const OPERATIONS: usize = Operation::ALL.len();
 
-/// Counts the requests that reach `inner`, when they are made and whatever becomes of them.
+/// Counts the requests to `inner` when they start, regardless of their outcome.
 #[derive(Debug)]
 pub struct Count<B> {
     inner: B,
     counters: Arc<Counters>,
 }
 
-/// Counters that are read while the backend is in use.
+/// Counters that can be read while the backend is in use.
 #[derive(Debug)]
 pub struct Counters {
     requests: [[AtomicU64; KINDS]; OPERATIONS],
     deleted_keys: AtomicU64,
 }
 
-/// How many requests were made, up to a moment or between two.
+/// Request counts: a snapshot, or the difference between two snapshots.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
     requests: [[u64; KINDS]; OPERATIONS],
-    /// Targets of all deletes.
+    /// The total number of targets in all deletes.
     pub deleted_keys: u64,
 }
 
@@ -54,7 +54,7 @@ impl<B: Backend> Count<B> {
         }
     }
 
-    /// The counters, to be kept where the backend is handed away.
+    /// Returns a handle to the counters that stays valid after the backend is moved.
     pub fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.counters)
     }
@@ -65,7 +65,7 @@ impl<B: Backend> Count<B> {
 }
 
 impl Counters {
-    /// What was counted so far.
+    /// A snapshot of the counters.
     pub fn now(&self) -> Counts {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Counts {
@@ -78,18 +78,18 @@ impl Counters {
 }
 
 impl Counts {
-    /// Requests of an operation.
+    /// The number of requests for an operation.
     pub fn of(&self, operation: Operation) -> u64 {
         self.requests[operation as usize].iter().sum()
     }
 
-    /// Requests of an operation on keys of a kind. A delete counts by its first key; a listing and a
-    /// tidying as [`KeyKind::Other`].
+    /// The number of requests for an operation and key kind. A delete is classified by its first key; `list` and `tidy`
+    /// count as [`KeyKind::Other`].
     pub fn of_kind(&self, operation: Operation, kind: KeyKind) -> u64 {
         self.requests[operation as usize][kind as usize]
     }
 
-    /// All requests that a provider would bill; tidying is none.
+    /// The number of requests that a provider would bill, which excludes `tidy`.
     pub fn total(&self) -> u64 {
         self.requests.iter().flatten().sum::<u64>() - self.of(Operation::Tidy)
     }
@@ -108,7 +108,7 @@ impl Default for Counters {
 impl Sub for Counts {
     type Output = Self;
 
-    /// What was counted between `earlier` and this.
+    /// The requests counted since `earlier`.
     fn sub(self, earlier: Self) -> Self {
         let requests = array::from_fn(|operation| {
             array::from_fn(|kind| self.requests[operation][kind] - earlier.requests[operation][kind])

@@ -15,27 +15,26 @@ use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::key::BackendKey;
 use crate::port::Head;
 
-/// The answer to a get.
+/// The response to a get.
 #[derive(Debug)]
 pub struct Download {
-    /// The whole stored body, whatever part of it was asked for.
+    /// Metadata of the whole object, even if only a range was requested.
     pub head: Head,
-    /// The bytes asked for.
+    /// The requested bytes.
     pub body: ReadBody,
 }
 
-/// A part of a stored body, not empty.
+/// A non-empty byte range of a stored body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ByteRange {
     offset: u64,
     length: NonZeroU64,
 }
 
-/// Bytes of a stored body, as a stream of pieces that are never empty.
+/// The bytes of a stored body, as a stream of non-empty pieces.
 ///
-/// It gives exactly [`length`](Self::length) bytes and ends, or gives an error: a connection that
-/// ends early is [`ErrorKind::Corrupt`] here, whichever backend it came from. Dropping it ends the
-/// request.
+/// The stream yields exactly [`length`](Self::length) bytes or an error. A source that ends early causes
+/// [`ErrorKind::Corrupt`], for every kind of backend. Dropping the body cancels the request.
 pub struct ReadBody {
     length: u64,
     given: u64,
@@ -56,33 +55,33 @@ enum ReadSource {
 }
 
 impl ByteRange {
-    /// `length` bytes from `offset`; `None` when empty or beyond what 64 bits can address.
+    /// `length` bytes from `offset`. Returns `None` if the range is empty or its end overflows `u64`.
     pub fn new(offset: u64, length: u64) -> Option<Self> {
         let length = NonZeroU64::new(length)?;
         offset.checked_add(length.get())?;
         Some(Self { offset, length })
     }
 
-    /// The first byte.
+    /// The offset of the first byte.
     pub fn offset(self) -> u64 {
         self.offset
     }
 
-    /// How many bytes, at least one.
+    /// The length in bytes, at least one.
     pub fn length(self) -> u64 {
         self.length.get()
     }
 
-    /// First byte and the one after the last.
+    /// The range as half-open bounds.
     pub fn bounds(self) -> Range<u64> {
         self.offset..self.offset + self.length.get()
     }
 
-    /// What of a body of `size` bytes an optional range names.
+    /// Resolves an optional range against a body of `size` bytes.
     ///
     /// # Errors
-    /// The body ends before the range does. Ranges come from what the cluster knows about a blob,
-    /// so it is the stored body that is short: [`ErrorKind::Corrupt`].
+    /// [`ErrorKind::Corrupt`] if the range extends past the end of the body. Ranges are derived from the blob's
+    /// metadata, so the stored body must be truncated.
     pub fn resolve(range: Option<Self>, size: u64) -> Result<Range<u64>, ErrorKind> {
         let Some(range) = range else { return Ok(0..size) };
         let bounds = range.bounds();
@@ -98,7 +97,7 @@ impl ByteRange {
 }
 
 impl ReadBody {
-    /// A body that is wholly in memory.
+    /// Creates a body from bytes in memory.
     pub fn from_bytes(bytes: Bytes) -> Self {
         let length = bytes.len() as u64;
         Self {
@@ -108,7 +107,7 @@ impl ReadBody {
         }
     }
 
-    /// A body of `length` bytes from `stream`; backend and key name it in an error.
+    /// Creates a body of `length` bytes from `stream`. `backend` and `key` are used in errors.
     pub fn from_stream(
         length: u64,
         stream: ByteStream,
@@ -127,12 +126,12 @@ impl ReadBody {
         }
     }
 
-    /// How many bytes it gives in all.
+    /// The total length in bytes.
     pub fn length(&self) -> u64 {
         self.length
     }
 
-    /// The whole body if it is in memory and untouched, without waiting.
+    /// Returns the whole body if it is in memory and unread.
     pub fn as_memory(&self) -> Option<&Bytes> {
         match &self.source {
             ReadSource::Memory(bytes) => Some(bytes),
@@ -140,8 +139,8 @@ impl ReadBody {
         }
     }
 
-    /// Puts a stream around that of a streamed body; one in memory has nothing more to wait for and
-    /// stays as it is. The new stream must give as many bytes as the old one.
+    /// Wraps the stream of a streamed body. A body in memory is returned unchanged. The new stream must yield the same
+    /// number of bytes.
     #[must_use]
     pub fn map_stream(mut self, wrap: impl FnOnce(ByteStream) -> ByteStream) -> Self {
         self.source = match self.source {
@@ -160,11 +159,11 @@ impl ReadBody {
         std::future::poll_fn(|cx| self.poll_piece(cx)).await
     }
 
-    /// All of it in one piece; without a copy where it came in one.
+    /// Collects the body into one buffer, without copying if it has a single piece. The caller must first check that
+    /// [`length`](Self::length) bytes fit in memory.
     ///
     /// # Errors
-    /// What the stream failed with. The caller has looked at [`length`](Self::length) and can
-    /// afford that much memory.
+    /// The stream's error.
     pub async fn collect(mut self) -> Result<Bytes> {
         let Some(first) = self.next().await.transpose()? else {
             return Ok(Bytes::new());

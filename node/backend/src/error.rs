@@ -11,29 +11,28 @@ use raft_types::BackendName;
 use crate::body::BodyError;
 use crate::key::BackendKey;
 
-/// The outcome of one call of the port.
+/// The result of a backend call.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// A failed call: which [`Operation`] on which backend and key, what [`ErrorKind`], and why
-/// ([`source`](StdError::source)).
+/// A failed call, with its [`Operation`], backend, key, [`ErrorKind`] and [`source`](StdError::source).
 ///
 /// | kind | class | what the caller does |
 /// |---|---|---|
 /// | [`NotFound`](ErrorKind::NotFound) | [`Suspect`](Class::Suspect) | reads another replica and reports this one; metadata is never removed because of it |
-/// | [`Corrupt`](ErrorKind::Corrupt) | [`Suspect`](Class::Suspect) | the same; after a put: gives the attempt up |
-/// | [`Throttled`](ErrorKind::Throttled) | [`Retry`](Class::Retry) | goes elsewhere, comes back after the time named |
-/// | [`Unavailable`](ErrorKind::Unavailable) | [`Retry`](Class::Retry) | goes elsewhere, comes back with backoff |
-/// | [`Full`](ErrorKind::Full) | [`Elsewhere`](Class::Elsewhere) | writes elsewhere; reads and deletes go on here |
-/// | [`Denied`](ErrorKind::Denied) | [`Elsewhere`](Class::Elsewhere) | goes elsewhere and tells the operator |
+/// | [`Corrupt`](ErrorKind::Corrupt) | [`Suspect`](Class::Suspect) | the same; after a put, discards the attempt |
+/// | [`Throttled`](ErrorKind::Throttled) | [`Retry`](Class::Retry) | uses another backend, and retries after the given delay |
+/// | [`Unavailable`](ErrorKind::Unavailable) | [`Retry`](Class::Retry) | uses another backend, and retries with backoff |
+/// | [`Full`](ErrorKind::Full) | [`Elsewhere`](Class::Elsewhere) | writes to another backend; reads and deletes continue on this one |
+/// | [`Denied`](ErrorKind::Denied) | [`Elsewhere`](Class::Elsewhere) | uses another backend and alerts the operator |
 /// | [`NotOurs`](ErrorKind::NotOurs) | [`Stop`](Class::Stop) | stops using the backend from this node |
-/// | [`AlreadyExists`](ErrorKind::AlreadyExists) | [`Caller`](Class::Caller) | the key was used before: draws another attempt |
-/// | [`Body`](ErrorKind::Body) | [`Caller`](Class::Caller) | its own body failed; the backend is not to blame |
-/// | [`Invalid`](ErrorKind::Invalid) | [`Caller`](Class::Caller) | a defect in the caller; never sent again |
+/// | [`AlreadyExists`](ErrorKind::AlreadyExists) | [`Caller`](Class::Caller) | starts a new attempt, because the key was used before |
+/// | [`Body`](ErrorKind::Body) | [`Caller`](Class::Caller) | handles the failure of its own body; the backend is not at fault |
+/// | [`Invalid`](ErrorKind::Invalid) | [`Caller`](Class::Caller) | does not retry; this is a bug in the caller |
 ///
-/// **After a failed put** the bytes may or may not be there, whatever the kind, [`Body`](ErrorKind::Body)
-/// alone excepted: that put left nothing visible. A caller gives the attempt up and never uses its key
-/// again. **After a failed delete** the same keys are deleted again later; deleting is idempotent.
-/// A put whose error [`is_unsent`](Self::is_unsent) has left nothing to delete.
+/// **After a failed put** the data may or may not be stored, except after a [`Body`](ErrorKind::Body) error, which
+/// leaves nothing visible. The caller discards the attempt and never reuses its key. If the error
+/// [`is_unsent`](Self::is_unsent), there is nothing to delete. **After a failed delete** the caller retries the same
+/// keys later; deletes are idempotent.
 pub struct Error(Box<Inner>);
 
 struct Inner {
@@ -45,34 +44,34 @@ struct Inner {
     is_unsent: bool,
 }
 
-/// What went wrong. Closed: a new kind is a decision about every caller.
+/// The kind of an error. Deliberately exhaustive, so that every caller must decide how to handle a new kind.
 #[derive(Debug, thiserror::Error)]
 pub enum ErrorKind {
-    /// There is nothing under the key.
+    /// The key does not exist.
     #[error("not found")]
     NotFound,
-    /// The key of a [`PutMode::Create`](crate::PutMode::Create) is taken; what is there is untouched.
+    /// The key of a [`PutMode::Create`](crate::PutMode::Create) already exists. Its data is unchanged.
     #[error("the key already exists")]
     AlreadyExists,
-    /// The backend, or a limit of ours before it, asks for fewer requests.
+    /// The backend or a local limit is throttling requests.
     #[error("request throttled")]
     Throttled {
-        /// How long to wait at least, where the backend named it.
+        /// The minimum delay before a retry, if the backend specified one.
         retry_after: Option<Duration>,
     },
-    /// No answer, or one that says "later": a lost connection, a timeout, a 5xx, an I/O error.
+    /// A transient failure: a lost connection, a timeout, a 5xx response or an I/O error.
     #[error("unavailable")]
     Unavailable,
-    /// Credentials, permissions or a read-only place refuse the operation.
+    /// The credentials are invalid, a permission is missing, or the storage is read-only.
     #[error("denied")]
     Denied,
-    /// No room, or a quota of the provider is used up.
+    /// The backend is out of space, or a provider quota is exhausted.
     #[error("full")]
     Full,
-    /// The bytes there are not what they must be: short, long, unreadable, of another checksum.
+    /// The stored data is too short, too long or unreadable, or has the wrong checksum.
     #[error("corrupt: {what}")]
     Corrupt {
-        /// What is wrong with them.
+        /// A description of the corruption.
         what: Cow<'static, str>,
     },
     /// The identity of the backend is not the one this cluster wrote (see [`crate::guard`]).
@@ -81,33 +80,33 @@ pub enum ErrorKind {
         /// What was found instead.
         what: Cow<'static, str>,
     },
-    /// The body that the caller handed in failed, ended early or ran over. Nothing became visible.
+    /// The caller's body failed, or was too short or too long. Nothing became visible.
     #[error("failed to read the body to store")]
     Body(#[source] BodyError),
     /// A request that this backend can never fulfil.
     #[error("invalid request: {what}")]
     Invalid {
-        /// What is wrong with it.
+        /// Why the request is invalid.
         what: Cow<'static, str>,
     },
 }
 
-/// What a caller can do about an [`Error`].
+/// How a caller can handle an [`Error`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Class {
-    /// This replica is in doubt; others and the backend itself are not.
+    /// This replica is suspect. The backend and its other replicas are not.
     Suspect,
-    /// The backend is in trouble; the same request may succeed later. Counts for a circuit breaker.
+    /// The backend is failing, and the request may succeed later. Counted by the circuit breaker.
     Retry,
-    /// This backend will go on refusing until someone acts; another one may do it.
+    /// This backend rejects the request until an operator acts. Another backend may accept it.
     Elsewhere,
-    /// The backend is not to be used from this node at all.
+    /// This node must stop using the backend.
     Stop,
-    /// The caller's own doing; no other backend would fare better.
+    /// The caller caused the error, so any other backend would fail too.
     Caller,
 }
 
-/// The operations of the port.
+/// A backend operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Operation {
     /// [`Backend::put`](crate::Backend::put)
@@ -139,38 +138,38 @@ impl Error {
         }))
     }
 
-    /// Names the key that the operation was about.
+    /// Sets the key of the failed operation.
     #[must_use]
     pub fn with_key(mut self, key: &BackendKey) -> Self {
         self.0.key = Some(key.clone());
         self
     }
 
-    /// Names the cause.
+    /// Sets the cause.
     #[must_use]
     pub fn with_source(mut self, source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
         self.0.source = Some(source.into());
         self
     }
 
-    /// Says that the request is known never to have left.
+    /// Marks the request as never sent.
     #[must_use]
     pub fn unsent(mut self) -> Self {
         self.0.is_unsent = true;
         self
     }
 
-    /// Whether the request is known never to have left, so that it has no effect, now or later.
+    /// Whether the request was definitely never sent, so that it cannot take effect, now or later.
     pub fn is_unsent(&self) -> bool {
         self.0.is_unsent
     }
 
-    /// What went wrong.
+    /// The kind of error.
     pub fn kind(&self) -> &ErrorKind {
         &self.0.kind
     }
 
-    /// What a caller can do about it.
+    /// How the caller can handle the error.
     pub fn class(&self) -> Class {
         self.0.kind.class()
     }
@@ -180,22 +179,22 @@ impl Error {
         self.0.operation
     }
 
-    /// The backend it failed on, by the label that people know.
+    /// The configured name of the backend.
     pub fn backend(&self) -> &Arc<BackendName> {
         &self.0.backend
     }
 
-    /// The key it was about, if about one.
+    /// The key of the failed operation, if it has one.
     pub fn key(&self) -> Option<&BackendKey> {
         self.0.key.as_ref()
     }
 
-    /// Whether there is nothing under the key.
+    /// Whether the key does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self.0.kind, ErrorKind::NotFound)
     }
 
-    /// How long the backend asks to wait, where it said so.
+    /// The retry delay that the backend requested, if any.
     pub fn retry_after(&self) -> Option<Duration> {
         match self.0.kind {
             ErrorKind::Throttled { retry_after } => retry_after,
@@ -205,22 +204,22 @@ impl Error {
 }
 
 impl ErrorKind {
-    /// A [`Corrupt`](Self::Corrupt) that says `what`.
+    /// Creates a [`Corrupt`](Self::Corrupt) with the message `what`.
     pub fn corrupt(what: impl Into<Cow<'static, str>>) -> Self {
         Self::Corrupt { what: what.into() }
     }
 
-    /// An [`Invalid`](Self::Invalid) that says `what`.
+    /// Creates an [`Invalid`](Self::Invalid) with the message `what`.
     pub fn invalid(what: impl Into<Cow<'static, str>>) -> Self {
         Self::Invalid { what: what.into() }
     }
 
-    /// A [`NotOurs`](Self::NotOurs) that says `what`.
+    /// Creates a [`NotOurs`](Self::NotOurs) with the message `what`.
     pub fn not_ours(what: impl Into<Cow<'static, str>>) -> Self {
         Self::NotOurs { what: what.into() }
     }
 
-    /// What a caller can do about it.
+    /// How the caller can handle this kind of error.
     pub fn class(&self) -> Class {
         match self {
             Self::NotFound | Self::Corrupt { .. } => Class::Suspect,

@@ -4,48 +4,50 @@ use std::fmt;
 
 use crate::capabilities::{CreateSupport, ListOrder};
 
-/// What a provider was seen to do with a bucket and a key.
+/// The capabilities that a probe detected for one bucket and access key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Findings {
-    /// Whether it honours `If-None-Match: *`. That it does so under a race, too, is taken on trust.
+    /// Whether the provider honours `If-None-Match: *`. The probe does not test concurrent creates.
     pub create: CreateSupport,
-    /// How it takes a CRC64-NVME.
+    /// How the provider accepts a CRC64-NVME.
     pub checksums: ChecksumSupport,
     /// Whether the ETag of a put is the MD5 of its body.
     pub etag_is_md5: bool,
-    /// Whether it copies an object by itself.
+    /// Whether the provider supports server-side copy.
     pub copies: bool,
-    /// In which order it lists.
+    /// The order of listings.
     pub order: ListOrder,
-    /// The longest of a few lengths at which it asked for the body of a put; `None` where it does not say.
+    /// The largest of the probed lengths for which the provider sent `100 Continue`; `None` if it gave no indication.
     pub largest_put: Option<u64>,
     /// Whether the bucket keeps versions.
     pub versioning: Versioning,
-    /// Seconds that its clock is ahead of ours, give or take one; `None` where it tells no time.
+    /// How many seconds the provider's clock is ahead of this node's, accurate to one second; `None` if it reports no
+    /// time.
     pub clock_offset: Option<i64>,
 }
 
-/// How a provider takes a CRC64-NVME: it checks the body against it, and says it back.
+/// How a provider accepts a CRC64-NVME. It must verify the body against the checksum and return the checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChecksumSupport {
-    /// Not at all, or the configuration forbids sending one.
+    /// Unsupported, or disabled in the configuration.
     None,
-    /// Before the body.
+    /// In a header.
     Header,
-    /// Before the body or after it.
+    /// In a header or a trailer.
     Trailer,
 }
 
 /// Whether a bucket keeps versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Versioning {
-    /// The provider cannot list versions. Some such name one for each put all the same, which means nothing.
+    /// The provider cannot list versions. Some such providers still return a version id for each put, which is
+    /// meaningless.
     Unsupported,
-    /// The key may not list versions.
+    /// The access key is not allowed to list versions.
     Undisclosed,
-    /// It has never kept any.
+    /// Versioning has never been enabled.
     Off,
-    /// It does, or did.
+    /// Versioning is enabled or suspended.
     On,
 }
 

@@ -49,15 +49,15 @@ use threads::Threads;
 pub use tree::RootPolicy;
 use tree::Tree;
 
-/// The longest file: what the file systems of Linux hold in common (ext4 with 4 KiB blocks).
+/// Maximum file size: the lowest limit among common Linux file systems (ext4 with 4 KiB blocks).
 const MAX_FILE: u64 = 16 << 40;
 
-/// Where a directory backend lies.
+/// Options for a directory backend.
 #[derive(Debug, Clone)]
 pub struct FsOptions {
     /// The directory.
     pub path: PathBuf,
-    /// Whether it may be made.
+    /// Whether to create the directory if it is missing.
     pub root: RootPolicy,
 }
 
@@ -70,7 +70,7 @@ pub struct FsBackend {
 }
 
 impl FsBackend {
-    /// Opens the directory. It stays open: what is mounted over it later is not seen.
+    /// Opens the directory and keeps it open. A file system mounted over it later is not visible.
     ///
     /// # Errors
     /// [`NotFound`](ErrorKind::NotFound) when it is missing and [`RootPolicy::MustExist`];
@@ -90,8 +90,7 @@ impl FsBackend {
         }
     }
 
-    /// Takes the memory of larger buffers, with which long bodies are faster, from `memory` while there
-    /// is some.
+    /// Uses spare capacity in `memory` for larger write buffers, which speed up large bodies.
     #[must_use]
     pub fn with_memory(self, memory: BodyMemory) -> Self {
         Self { memory, ..self }
@@ -152,7 +151,7 @@ impl FsBackend {
     }
 }
 
-/// The place of a key that is to be read: nothing is stored under one that has none.
+/// The path of a key to read. A key that maps to no path is reported as not found.
 fn place_of_stored(key: &BackendKey) -> Result<Place, Failure> {
     Place::of(key).map_err(|_| Failure::of(ErrorKind::NotFound))
 }

@@ -25,10 +25,10 @@ use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 /// | [`Missing`](Verdict::Missing) | pass | refused | reads first |
 /// | [`EarlierIncarnation`](Verdict::EarlierIncarnation), [`Foreign`](Verdict::Foreign) | refused | refused | reads first |
 ///
-/// What is refused fails as [`NotOurs`](ErrorKind::NotOurs). The identity itself is neither written nor
-/// deleted through a guard: that is done on the backend inside, by [`crate::identity`].
+/// A refused request fails with [`NotOurs`](ErrorKind::NotOurs). The identity object cannot be written or deleted
+/// through a guard; [`crate::identity`] does that on the inner backend.
 ///
-/// A refused backend is looked at again only when somebody calls [`check`](Self::check), or deletes.
+/// After a mismatch, the identity is reread only by [`check`](Self::check) or a delete.
 #[derive(Debug)]
 pub struct Guard<B> {
     inner: B,
@@ -36,7 +36,7 @@ pub struct Guard<B> {
     identity_key: BackendKey,
     expected: Identity,
     verdict: Mutex<Option<Verdict>>,
-    /// Held while the first verdict is being found, so that it costs one read.
+    /// Held during the first identity check, so that concurrent requests share one read.
     first: AsyncMutex<()>,
 }
 
@@ -44,7 +44,7 @@ impl<B: Backend> Guard<B> {
     /// Guards `inner`, whose prefix must hold the identity `expected`.
     ///
     /// # Errors
-    /// The prefix is so long that it leaves no room for a key.
+    /// The prefix is too long to form a key.
     pub fn new(inner: B, prefix: KeyPrefix, expected: Identity) -> Result<Self, KeyError> {
         let identity_key = BackendKey::identity(&prefix)?;
         let (verdict, first) = (Mutex::new(None), AsyncMutex::new(()));
@@ -58,25 +58,25 @@ impl<B: Backend> Guard<B> {
         })
     }
 
-    /// The backend inside, for those who write identities.
+    /// The inner backend, for writing the identity.
     pub fn inner(&self) -> &B {
         &self.inner
     }
 
-    /// The identity that must be there.
+    /// The expected identity.
     pub fn expected(&self) -> &Identity {
         &self.expected
     }
 
-    /// What was found when it was last looked at.
+    /// The result of the last identity check.
     pub fn verdict(&self) -> Option<Verdict> {
         *self.verdict.lock()
     }
 
-    /// Looks now.
+    /// Rereads the identity and updates the verdict.
     ///
     /// # Errors
-    /// The backend could not be asked; the last verdict stays.
+    /// The request failed. The last verdict is kept.
     pub async fn check(&self) -> Result<Verdict> {
         let verdict = self
             .expected
@@ -88,7 +88,7 @@ impl<B: Backend> Guard<B> {
         Ok(verdict)
     }
 
-    /// The last verdict, or the first.
+    /// The last verdict. Reads the identity if there is none yet.
     async fn known(&self) -> Result<Verdict> {
         if let Some(verdict) = self.verdict() {
             return Ok(verdict);

@@ -27,71 +27,71 @@ use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Listing, Position, Target};
 use crate::port::{Backend, GetOptions, PutMode, PutOptions};
 
-/// The first line; its number is that of the format.
+/// The first line, which ends with the format version.
 const TITLE: &str = "holdfast backend identity 1";
 
-/// What is longer than this is no identity and is not read, in bytes. One takes about 200.
+/// Maximum size of an identity object in bytes. Larger objects are not read. A valid one has about 200 bytes.
 const MAX_LENGTH: u64 = 4_096;
 
-/// Whose a backend is.
+/// The owner of a backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Identity {
     /// The cluster that attached it.
     pub cluster: ClusterId,
-    /// The life of the cluster that wrote this.
+    /// The cluster incarnation that wrote this identity.
     pub incarnation: Incarnation,
-    /// Its number in that cluster.
+    /// The backend's id in that cluster.
     pub backend: BackendId,
-    /// Drawn when it was attached; equal to that of its row.
+    /// A random value generated when the backend was attached, also stored in the backend record.
     pub nonce: BackendNonce,
 }
 
-/// What was found where the identity must be.
+/// The contents of the identity key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Found {
-    /// Nothing.
+    /// The object does not exist.
     Missing,
-    /// An identity.
+    /// A valid identity.
     Identity(Identity),
-    /// Something else.
+    /// An object that is not a valid identity.
     Unreadable,
 }
 
-/// What an identity means to who expects another.
+/// The result of comparing a backend's identity with the expected one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Verdict {
-    /// It is the one expected.
+    /// The identity matches.
     Ours,
-    /// There is none. What lies there may be read, not changed, until it is attached again.
+    /// The identity is missing. The backend is read-only until it is attached again.
     Missing,
-    /// An earlier life of this cluster wrote it, for this very row: the backend was away during a
-    /// restore and is to be taken over by [`take_over`].
+    /// An earlier incarnation of this cluster wrote the identity for the same backend record. The backend was
+    /// unreachable during a restore and needs a [`take_over`].
     EarlierIncarnation(Identity),
-    /// Somebody else's. Not to be used at all.
+    /// The backend has another owner and must not be used.
     Foreign(Foreign),
 }
 
-/// Why an identity is somebody else's.
+/// How a foreign identity differs from the expected one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Foreign {
     /// Another cluster attached it.
     OtherCluster(Identity),
-    /// This cluster attached it as another backend: one place was entered twice.
+    /// This cluster attached it under another id: the same storage is configured twice.
     OtherBackend(Identity),
-    /// The row was attached anew elsewhere, or this is another place than it was.
+    /// The backend was attached again on other storage, or its location now points to other storage.
     OtherNonce(Identity),
-    /// A later life of this cluster wrote it: we are the past and stop.
+    /// A later incarnation of this cluster wrote it. This node is outdated and must stop.
     LaterIncarnation(Identity),
     /// Another restore from the same point wrote it.
     OtherRestore(Identity),
-    /// What lies there cannot be read as an identity.
+    /// The object is not a valid identity.
     Unreadable,
 }
 
-/// Reads the identity of what lies under a prefix.
+/// Reads the identity object under `prefix`.
 ///
 /// # Errors
-/// The backend could not be asked. What was found, or not found, is no error.
+/// The request failed. A missing or malformed identity is not an error.
 pub async fn read_identity(backend: &dyn Backend, prefix: &KeyPrefix) -> Result<Found> {
     let key = identity_key(backend, prefix, Operation::Get)?;
     let download = match backend.get(&key, GetOptions::default()).await {
@@ -106,16 +106,14 @@ pub async fn read_identity(backend: &dyn Backend, prefix: &KeyPrefix) -> Result<
     Ok(Identity::parse(&bytes).map_or(Found::Unreadable, Found::Identity))
 }
 
-/// Writes the identity of a backend that has none, and reads it back. Writing again what is there is
-/// success, so that the job which attaches can be repeated.
+/// Writes the identity of a backend that has none, and reads it back. Idempotent, so that attaching can be retried.
 ///
-/// Where the backend knows no conditions ([`CreateSupport::Unchecked`]) two clusters that attach at
-/// the same moment may both believe they won until one of them reads again; no session uses a backend
-/// before it has read the identity itself.
+/// Without conditional writes ([`CreateSupport::Unchecked`]), two clusters that attach a backend concurrently may both
+/// appear to succeed until one of them rereads the identity. Every session reads the identity before it uses a backend.
 ///
 /// # Errors
-/// [`NotOurs`](ErrorKind::NotOurs) when another identity is there; nothing was changed then. Errors of
-/// the backend.
+/// [`NotOurs`](ErrorKind::NotOurs) if the backend has a different identity, which is left unchanged, or any backend
+/// error.
 ///
 /// [`CreateSupport::Unchecked`]: crate::capabilities::CreateSupport::Unchecked
 pub async fn write_identity(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Identity) -> Result<()> {
@@ -127,11 +125,11 @@ pub async fn write_identity(backend: &dyn Backend, prefix: &KeyPrefix, identity:
     put_and_read_back(backend, prefix, identity, PutMode::Create).await
 }
 
-/// Removes what processes that died while they wrote an identity have left of it. Only for a backend whose
-/// identity is there: whoever still writes one fails.
+/// Deletes incomplete identity writes left by crashed processes. Call this only if the backend has an identity, because
+/// it makes any concurrent identity write fail.
 ///
 /// # Errors
-/// Errors of the backend.
+/// Any backend error.
 pub async fn remove_unfinished(backend: &dyn Backend, prefix: &KeyPrefix) -> Result<()> {
     let key = identity_key(backend, prefix, Operation::List)?;
     let Ok(home) = KeyPrefix::parse(key.folder()) else {
@@ -153,12 +151,12 @@ pub async fn remove_unfinished(backend: &dyn Backend, prefix: &KeyPrefix) -> Res
     backend.delete(&targets).await?.into_iter().collect()
 }
 
-/// Rewrites the identity that an earlier life of the cluster wrote for the same row, and reads it back.
-/// The job of a restore, and of a backend that was away during one.
+/// Replaces the identity that an earlier incarnation wrote for the same backend record, and reads it back. Used during
+/// a restore, and later for backends that were unreachable during it.
 ///
 /// # Errors
-/// [`NotOurs`](ErrorKind::NotOurs) when anything else is there, also nothing; nothing was changed then.
-/// Errors of the backend.
+/// [`NotOurs`](ErrorKind::NotOurs) if the identity is missing or foreign, in which case nothing is changed, or any
+/// backend error.
 pub async fn take_over(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Identity) -> Result<()> {
     match identity.judge(read_identity(backend, prefix).await?) {
         Verdict::Ours => return Ok(()),
@@ -168,12 +166,12 @@ pub async fn take_over(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Ide
     put_and_read_back(backend, prefix, identity, PutMode::Replace).await
 }
 
-/// Deletes keyrings, what probes have left, and last the identity of a backend that leaves, so that the
-/// place can be attached anew.
+/// Deletes the keyrings, leftover probe objects and finally the identity of a backend that is being removed, so that
+/// its storage can be attached again.
 ///
 /// # Errors
-/// [`NotOurs`](ErrorKind::NotOurs) when another identity is there, or none; nothing was changed then. Errors of the
-/// backend.
+/// [`NotOurs`](ErrorKind::NotOurs) if the identity is missing or different, in which case nothing is changed, or any
+/// backend error.
 pub async fn vacate(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Identity) -> Result<()> {
     match identity.judge(read_identity(backend, prefix).await?) {
         Verdict::Ours => {}
@@ -243,7 +241,7 @@ fn not_ours(backend: &dyn Backend, operation: Operation, verdict: Verdict) -> Er
 }
 
 impl Identity {
-    /// What an identity that was found means to who expects this one.
+    /// Compares `found` with this expected identity.
     pub fn judge(&self, found: Found) -> Verdict {
         let found = match found {
             Found::Missing => return Verdict::Missing,
@@ -268,7 +266,7 @@ impl Identity {
         }
     }
 
-    /// Reads the object; `None` for what [`Display`](fmt::Display) would never write.
+    /// Parses an identity object. Accepts only the exact output of [`Display`](fmt::Display).
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(bytes).ok()?;
         let mut lines = text.lines();
@@ -288,7 +286,7 @@ impl Identity {
 }
 
 impl Verdict {
-    /// The error of an operation that this verdict forbids.
+    /// The error for an operation that this verdict forbids.
     pub fn refusal(&self, operation: Operation, backend: &Arc<BackendName>) -> Error {
         Error::new(ErrorKind::not_ours(self.to_string()), operation, backend)
     }

@@ -6,32 +6,32 @@ use std::sync::Arc;
 use raft_types::address::{FOLDER, IDENTITY_KEY};
 use raft_types::{ClusterId, EpochId, Incarnation, PhysicalKey};
 
-/// The longest key, in bytes: the limit of S3.
+/// Maximum key length in bytes, as in S3.
 const MAX_KEY_BYTES: usize = 1_024;
 
-/// The key of a stored body: segments between slashes, none of them empty, `.` or `..`, none with a
-/// control character, at most 1,024 bytes of UTF-8 in all.
+/// The key of a stored body: at most 1,024 bytes of UTF-8, in slash-separated segments. No segment may be empty, `.` or
+/// `..`, or contain a control character.
 ///
-/// Nothing of what a client says enters a key; only the configured prefix is a person's choice.
+/// Keys never contain client input. Only the prefix is configurable.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct BackendKey(Arc<str>);
 
-/// Whose key it is, by its shape.
+/// The kind of a key, determined by its format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum KeyKind {
-    /// An attempt to write a blob: `<prefix>/` and a [`PhysicalKey`]. Drawn once, never replaced.
+    /// An attempt to write a blob: `<prefix>/` and a [`PhysicalKey`]. Never reused or overwritten.
     Attempt,
-    /// One of our few other objects: identity, keyring, backup, probe.
+    /// Another Holdfast object: identity, keyring, backup or probe.
     System,
-    /// None of ours.
+    /// A key that Holdfast did not create.
     Other,
 }
 
-/// A folder of keys: nothing, or segments as those of a [`BackendKey`], each followed by a slash.
+/// A key prefix: empty, or [`BackendKey`] segments that each end with a slash.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct KeyPrefix(Arc<str>);
 
-/// A text that is not a key.
+/// An invalid key or prefix.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid key {text:?}: {reason}")]
 pub struct KeyError {
@@ -40,10 +40,10 @@ pub struct KeyError {
 }
 
 impl BackendKey {
-    /// Takes a key of any shape.
+    /// Parses a key of any kind.
     ///
     /// # Errors
-    /// Names what is wrong with the text.
+    /// The text is not a valid key.
     pub fn parse(text: &str) -> Result<Self, KeyError> {
         check(text)?;
         Ok(Self(Arc::from(text)))
@@ -52,7 +52,7 @@ impl BackendKey {
     /// The key of an attempt under a configured prefix.
     ///
     /// # Errors
-    /// The prefix is so long that the key is too long.
+    /// The prefix makes the key too long.
     pub fn attempt(prefix: &KeyPrefix, attempt: &PhysicalKey) -> Result<Self, KeyError> {
         Self::parse(&format!("{prefix}{attempt}"))
     }
@@ -60,7 +60,7 @@ impl BackendKey {
     /// The key of the identity object under a configured prefix.
     ///
     /// # Errors
-    /// The prefix is so long that the key is too long.
+    /// The prefix makes the key too long.
     pub fn identity(prefix: &KeyPrefix) -> Result<Self, KeyError> {
         Self::parse(&format!("{prefix}{IDENTITY_KEY}"))
     }
@@ -73,7 +73,7 @@ impl BackendKey {
         Self::parse(&format!("{prefix}{FOLDER}/{name}"))
     }
 
-    /// Whose key it is, by its shape.
+    /// The kind of key, determined by its format.
     pub fn kind(&self) -> KeyKind {
         let Some(ours) = self.ours() else {
             return KeyKind::Other;
@@ -84,12 +84,12 @@ impl BackendKey {
         }
     }
 
-    /// The attempt that lies under this key, if it is one under exactly this prefix.
+    /// Parses the key as an attempt directly under `prefix`.
     pub fn physical(&self, prefix: &KeyPrefix) -> Option<PhysicalKey> {
         self.0.strip_prefix(prefix.as_str())?.parse().ok()
     }
 
-    /// From our folder's name on.
+    /// The part of the key from the last `.holdfast` segment on.
     fn ours(&self) -> Option<&str> {
         let mut from = 0;
         let mut found = None;
@@ -107,7 +107,7 @@ impl BackendKey {
         &self.0
     }
 
-    /// The folder the key lies in.
+    /// The key up to and including its last slash.
     pub fn folder(&self) -> &str {
         self.0.rfind('/').map_or("", |slash| &self.0[..=slash])
     }
@@ -117,7 +117,7 @@ impl BackendKey {
         self.0.rfind('/').map_or(&self.0, |slash| &self.0[slash + 1..])
     }
 
-    /// Whether the key lies under `prefix`.
+    /// Whether the key starts with `prefix`.
     pub fn is_under(&self, prefix: &KeyPrefix) -> bool {
         self.0.starts_with(prefix.as_str())
     }
@@ -129,10 +129,10 @@ impl KeyPrefix {
         Self(Arc::from(""))
     }
 
-    /// Takes a prefix with or without its last slash.
+    /// Parses a prefix, with or without a trailing slash.
     ///
     /// # Errors
-    /// Names what is wrong with the text.
+    /// The text is not a valid prefix.
     pub fn parse(text: &str) -> Result<Self, KeyError> {
         let segments = text.strip_suffix('/').unwrap_or(text);
         if segments.is_empty() && text.is_empty() {
@@ -142,7 +142,7 @@ impl KeyPrefix {
         Ok(Self(Arc::from(format!("{segments}/"))))
     }
 
-    /// The prefix of everything of ours under a configured one: `<prefix>/.holdfast/`.
+    /// The prefix of all Holdfast objects under a configured prefix: `<prefix>/.holdfast/`.
     #[must_use]
     pub fn home(&self) -> Self {
         Self(Arc::from(format!("{self}{FOLDER}/")))
@@ -155,7 +155,7 @@ impl KeyPrefix {
         Self(Arc::from(format!("{self}{below}")))
     }
 
-    /// The prefix without its last slash.
+    /// The prefix without its trailing slash.
     pub fn folder_path(&self) -> &str {
         self.0.strip_suffix('/').unwrap_or(&self.0)
     }

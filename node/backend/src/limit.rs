@@ -20,9 +20,9 @@ use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
-/// Lets a bounded number of requests through at once and a bounded number wait; what comes on top
-/// fails at once as [`Throttled`](ErrorKind::Throttled), so that a slow backend does not gather all
-/// requests of the node. A get counts until its body has ended or been dropped.
+/// Limits the number of concurrent and queued requests. Excess requests fail immediately with
+/// [`Throttled`](ErrorKind::Throttled), so that a slow backend cannot tie up all of the node's requests. A get holds
+/// its slot until its body ends or is dropped.
 #[derive(Debug)]
 pub struct Limit<B> {
     inner: B,
@@ -31,26 +31,26 @@ pub struct Limit<B> {
     max_waiting: usize,
 }
 
-/// How many requests a backend may have.
+/// The request limits of a backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LimitOptions {
-    /// At once; at most [`LimitOptions::MAX`].
+    /// Maximum number of concurrent requests, capped at [`LimitOptions::MAX`].
     pub concurrent: NonZeroUsize,
-    /// Waiting for their turn.
+    /// Maximum number of queued requests.
     pub waiting: usize,
 }
 
-/// A stream that holds a slot to its end.
+/// A stream that holds a slot until it ends.
 struct Holding {
     stream: ByteStream,
     slot: Option<OwnedSemaphorePermit>,
 }
 
-/// Counts one who waits.
+/// A guard that counts one queued request.
 struct Waiting<'a>(&'a AtomicUsize);
 
 impl LimitOptions {
-    /// What tokio's semaphore can count.
+    /// The maximum number of permits in a tokio semaphore.
     pub const MAX: usize = Semaphore::MAX_PERMITS;
 }
 
@@ -66,7 +66,7 @@ impl<B: Backend> Limit<B> {
         }
     }
 
-    /// The backend inside.
+    /// The inner backend.
     pub fn inner(&self) -> &B {
         &self.inner
     }

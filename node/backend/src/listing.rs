@@ -8,107 +8,107 @@ use raft_types::BackendName;
 use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::key::{BackendKey, KeyError, KeyPrefix};
 
-/// Most keys of one delete: the limit of S3's DeleteObjects.
+/// Maximum number of keys per delete, as in S3's DeleteObjects.
 pub const MAX_DELETE_BATCH: usize = 1_000;
 
-/// Most entries of one page: the limit of S3's listings. A backend may give fewer.
+/// Maximum number of entries per page, as in S3. A backend may return fewer.
 pub const MAX_PAGE: u32 = 1_000;
 
-/// The provider's name of one version of a stored body, at most 1,024 bytes.
+/// The provider's version id of a stored body, at most 1,024 bytes.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ProviderVersion(Arc<str>);
 
-/// The provider's name of one upload that is not complete; on a directory, of a temporary file.
+/// The provider's id of an incomplete upload, or the tag of a temporary file in a directory backend.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct IncompleteId(Arc<str>);
 
-/// Which page of which listing.
+/// A request for one page of a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListRequest {
     /// What to list.
     pub listing: Listing,
-    /// Under which prefix.
+    /// The prefix to list.
     pub prefix: KeyPrefix,
-    /// Strictly after which position; what an earlier page gave as [`Page::next`], or any other.
+    /// List only entries after this position: the [`Page::next`] of an earlier page, or any other position.
     pub after: Option<Position>,
-    /// At most how many entries; 1 to [`MAX_PAGE`], what is outside is moved to the nearer bound.
+    /// Maximum number of entries, clamped to the range from 1 to [`MAX_PAGE`].
     pub limit: u32,
 }
 
-/// What a listing lists.
+/// The kind of entries to list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Listing {
-    /// What a get would find: at most one entry per key, without delete markers.
+    /// Current objects: at most one entry per key, without delete markers.
     Objects,
-    /// Every version of every key, delete markers too. The same as [`Objects`](Self::Objects) on a
-    /// backend without versions. This is what a sweep lists.
+    /// All versions and delete markers. Equivalent to [`Objects`](Self::Objects) on an unversioned backend. Used by
+    /// sweeps.
     Versions,
-    /// Uploads that were begun and neither completed nor given up. This, too, is what a sweep lists.
+    /// Uploads that were started but neither completed nor aborted. Also used by sweeps.
     Incomplete,
 }
 
-/// A place in a listing: a key and, where one key can have several entries, which of them.
+/// A position in a listing: a key and, if the key can have several entries, the id of one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// The key, as the backend writes it.
+    /// The key, as returned by the backend.
     pub key: String,
-    /// Version or upload; `None` is after all entries of the key.
+    /// A version or upload id. `None` is the position after all entries of the key.
     pub id: Option<String>,
 }
 
 /// One page of a listing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Page {
-    /// What was found. May be empty although more follows.
+    /// The entries. May be empty even if more pages follow.
     pub entries: Vec<Entry>,
     /// Where the next page begins; `None` when this is the last one.
     pub next: Option<Position>,
 }
 
-/// One thing that lies on a backend.
+/// An entry in a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Its key as the backend has it. It may be of any shape: whoever wants to act on it parses it.
+    /// The key, as returned by the backend. Not validated, so callers must parse it before use.
     pub key: String,
-    /// Its size in bytes; of an upload, what has come so far where the backend tells.
+    /// The size in bytes. For an incomplete upload, the bytes received so far, if the backend reports them.
     pub size: u64,
-    /// What it is.
+    /// The kind of entry.
     pub kind: EntryKind,
 }
 
-/// What lies under a key.
+/// The kind of a listing entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EntryKind {
-    /// A stored body; with its version on a backend that has them.
+    /// A stored body, with its version on a versioned backend.
     Object(Option<ProviderVersion>),
-    /// A marker of a backend with versions: the key looks deleted.
+    /// A delete marker on a versioned backend.
     DeleteMarker(ProviderVersion),
-    /// An upload that is not complete.
+    /// An incomplete upload.
     Incomplete(IncompleteId),
 }
 
-/// One thing to delete.
+/// The target of a delete.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Target {
-    /// Its key.
+    /// The key.
     pub key: BackendKey,
-    /// What of the key.
+    /// Which entry of the key to delete.
     pub kind: TargetKind,
 }
 
-/// What of a key is to be deleted.
+/// Which entry of a key to delete.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum TargetKind {
-    /// The body under the key. On a backend with versions this only hides it.
+    /// The current body. On a versioned backend this only hides it.
     Current,
-    /// One version, or delete marker, of it.
+    /// One version or delete marker.
     Version(ProviderVersion),
-    /// One upload that is not complete.
+    /// One incomplete upload.
     Incomplete(IncompleteId),
 }
 
 impl ListRequest {
-    /// The first page, of the usual size.
+    /// Requests the first page, with the maximum page size.
     pub fn first(listing: Listing, prefix: KeyPrefix) -> Self {
         Self {
             listing,
@@ -125,7 +125,7 @@ impl ListRequest {
         self
     }
 
-    /// The page size within its bounds.
+    /// The page size, clamped to its valid range.
     pub fn bounded_limit(&self) -> usize {
         self.limit.clamp(1, MAX_PAGE) as usize
     }
@@ -142,7 +142,7 @@ impl Position {
 }
 
 impl Entry {
-    /// Where this entry stands, to go on after it.
+    /// The position of this entry, for resuming a listing after it.
     pub fn position(&self) -> Position {
         let id = match &self.kind {
             EntryKind::Object(version) => version.as_ref().map(|version| version.as_str().to_owned()),
@@ -155,10 +155,10 @@ impl Entry {
         }
     }
 
-    /// What deletes exactly this entry.
+    /// The target that deletes exactly this entry.
     ///
     /// # Errors
-    /// The key is of a shape that no call of the port takes; such a key is not ours.
+    /// The key is not a valid [`BackendKey`], so Holdfast did not create it.
     pub fn target(&self) -> Result<Target, KeyError> {
         let kind = match &self.kind {
             EntryKind::Object(None) => TargetKind::Current,
@@ -175,7 +175,7 @@ impl Entry {
 }
 
 impl Target {
-    /// The body under `key`, on a backend without versions.
+    /// Targets the current body of `key`, on an unversioned backend.
     pub fn current(key: BackendKey) -> Self {
         Self {
             key,
@@ -183,7 +183,7 @@ impl Target {
         }
     }
 
-    /// What a put stored: the version where it returned one.
+    /// Targets the body that a put stored, by version if the put returned one.
     pub fn stored(key: BackendKey, version: Option<ProviderVersion>) -> Self {
         let kind = version.map_or(TargetKind::Current, TargetKind::Version);
         Self { key, kind }
@@ -203,24 +203,24 @@ impl Target {
 }
 
 impl ProviderVersion {
-    /// Takes what a provider named a version.
+    /// Wraps a provider's version id.
     pub fn new(id: impl AsRef<str>) -> Self {
         Self(Arc::from(id.as_ref()))
     }
 
-    /// The provider's name.
+    /// The version id.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
 impl IncompleteId {
-    /// Takes what a provider named an upload.
+    /// Wraps a provider's upload id.
     pub fn new(id: impl AsRef<str>) -> Self {
         Self(Arc::from(id.as_ref()))
     }
 
-    /// The provider's name.
+    /// The upload id.
     pub fn as_str(&self) -> &str {
         &self.0
     }

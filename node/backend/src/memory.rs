@@ -21,10 +21,10 @@ use crate::listing::{
 };
 use crate::port::{Backend, Evidence, GetOptions, Head, PutMode, PutOptions, Reply, Stored};
 
-/// The longest body, in bytes: nothing here wants more of a machine's memory at once.
+/// Maximum body size in bytes, which bounds the memory of one put.
 const MAX_PUT: u64 = 4 << 30;
 
-/// Bodies in memory. Clones share them.
+/// A backend that stores bodies in memory. Clones share the same data.
 #[derive(Debug, Clone)]
 pub struct MemoryBackend {
     name: Arc<BackendName>,
@@ -32,16 +32,16 @@ pub struct MemoryBackend {
     store: Arc<Mutex<Store>>,
 }
 
-/// Keys are owned text, since a test may plant keys that no call of the port takes.
+/// Keys are plain strings, because tests may insert keys that are not a valid [`BackendKey`].
 #[derive(Debug, Default)]
 struct Store {
-    /// By key and, newest last, by version. Without versions a key has one of them.
+    /// The versions of each key, newest last. An unversioned backend has one per key.
     bodies: BTreeMap<String, Vec<Version>>,
-    /// By key and id: what puts have taken so far.
+    /// The bytes received so far by each running put, by key and upload id.
     incomplete: BTreeMap<(String, u64), u64>,
-    /// Numbers versions and uploads.
+    /// The counter for version and upload ids.
     drawn: u64,
-    /// What a test has it announce instead of [`MAX_PUT`].
+    /// A test override for the reported [`MAX_PUT`].
     max_put: Option<u64>,
     clock: Option<ClockReading>,
 }
@@ -53,14 +53,14 @@ struct Version {
     body: Option<Bytes>,
 }
 
-/// An upload that is not complete; forgotten with its put.
+/// An incomplete upload, removed when its put ends.
 struct Upload<'a> {
     store: &'a Mutex<Store>,
     id: (String, u64),
 }
 
 impl MemoryBackend {
-    /// An empty one whose deletes free the bytes.
+    /// Creates an empty, unversioned backend.
     pub fn new(name: BackendName) -> Self {
         Self {
             name: Arc::new(name),
@@ -69,7 +69,7 @@ impl MemoryBackend {
         }
     }
 
-    /// An empty one that behaves like a provider whose buckets are always versioned.
+    /// Creates an empty backend that behaves like a bucket with versioning enabled.
     pub fn versioned(name: BackendName) -> Self {
         Self {
             versions: VersionSupport::Versioned,
@@ -77,7 +77,7 @@ impl MemoryBackend {
         }
     }
 
-    /// All keys that a get would find, in order.
+    /// The keys of all current objects, in order.
     pub fn keys(&self) -> Vec<String> {
         let store = self.store.lock();
         let visible = store
@@ -87,13 +87,13 @@ impl MemoryBackend {
         visible.map(|(key, _)| key.clone()).collect()
     }
 
-    /// What a get of this key would give.
+    /// The current body of `key`.
     pub fn bytes(&self, key: &str) -> Option<Bytes> {
         let store = self.store.lock();
         current(store.bodies.get(key)?)?.body.clone()
     }
 
-    /// Bytes of all versions of all keys: what a provider would bill.
+    /// The total size of all versions of all keys, which a provider would bill.
     pub fn stored_bytes(&self) -> u64 {
         let store = self.store.lock();
         store
@@ -105,7 +105,7 @@ impl MemoryBackend {
             .sum()
     }
 
-    /// Changes what lies under a key behind everybody's back, or plants it.
+    /// Inserts or overwrites a key directly, to simulate an external change.
     pub fn plant(&self, key: &str, body: Bytes) {
         let mut store = self.store.lock();
         let number = store.draw();
@@ -118,29 +118,29 @@ impl MemoryBackend {
         );
     }
 
-    /// Plants a body that was begun under a key by somebody who will not go on with it.
+    /// Inserts an abandoned incomplete upload.
     pub fn plant_unfinished(&self, key: &str, size: u64) {
         let mut store = self.store.lock();
         let id = (key.to_owned(), store.draw());
         store.incomplete.insert(id, size);
     }
 
-    /// Announces this as its longest put, and goes on taking longer ones, as a provider may.
+    /// Sets the reported maximum put size. Larger puts still succeed, as they may at a provider.
     pub fn announce_max_put(&self, bytes: u64) {
         self.store.lock().max_put = Some(bytes);
     }
 
-    /// Tells this time, as a provider does with each answer.
+    /// Sets the reported clock reading, which a provider sends with each response.
     pub fn tell_time(&self, reading: ClockReading) {
         self.store.lock().clock = Some(reading);
     }
 
-    /// How many bodies were begun and are not stored.
+    /// The number of incomplete uploads.
     pub fn unfinished(&self) -> usize {
         self.store.lock().incomplete.len()
     }
 
-    /// Loses what lies under a key behind everybody's back. Whether there was anything.
+    /// Removes a key directly, to simulate data loss. Returns whether the key existed.
     pub fn lose(&self, key: &str) -> bool {
         self.store.lock().bodies.remove(key).is_some()
     }
@@ -356,7 +356,7 @@ impl Drop for Upload<'_> {
     }
 }
 
-/// The version that a get finds, if it finds one.
+/// The latest version, unless it is a delete marker.
 fn current(versions: &[Version]) -> Option<&Version> {
     versions.last().filter(|version| version.body.is_some())
 }
@@ -365,7 +365,7 @@ fn size_of_body(body: &Bytes) -> u64 {
     body.len() as u64
 }
 
-/// Of fixed width, so that texts sort as numbers do.
+/// Formats a number with fixed width, so that the strings sort numerically.
 fn number_text(number: u64) -> String {
     format!("{number:016x}")
 }

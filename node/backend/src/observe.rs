@@ -19,35 +19,33 @@ use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
-/// Names of the metrics, chosen by the process so that they stand in one place with all others.
+/// The metric names. The caller supplies them, so that all metric names are declared in one place.
 #[derive(Debug, Clone, Copy)]
 pub struct MetricNames {
     /// Counter of finished requests; labels `backend`, `operation`, `status`.
     pub requests: &'static str,
-    /// Counter of failed ones; labels `backend`, `operation`, `reason`, `class`.
+    /// Counter of failed requests; labels `backend`, `operation`, `reason`, `class`.
     pub failures: &'static str,
-    /// Histogram of seconds until the answer, of a get until its first byte can be read; labels
-    /// `backend`, `operation`.
+    /// Histogram of response times in seconds (time to first byte for a get); labels `backend`, `operation`.
     pub seconds: &'static str,
     /// Counter of bytes of successful puts; label `backend`.
     pub bytes_stored: &'static str,
-    /// Counter of bytes that gets gave; label `backend`.
+    /// Counter of bytes returned by gets; label `backend`.
     pub bytes_read: &'static str,
 }
 
 /// Measures the requests to `inner`.
 ///
-/// The status of a request is `success`, `error`, or `cancelled` when it was dropped before it had an
-/// outcome. The reason of a failure is the [label](ErrorKind::label) of its error. A get has its
-/// outcome when its body ends. Keys of a delete that fail one by one count as requests of their own, so
-/// that they show.
+/// The status of a request is `success`, `error`, or `cancelled` if it was dropped before it finished. The reason of a
+/// failure is the [label](ErrorKind::label) of its error. A get finishes when its body ends. Each failed key in a batch
+/// delete counts as a separate failed request, so that it appears in the metrics.
 #[derive(Debug)]
 pub struct Observe<B> {
     inner: B,
     meters: Arc<Meters>,
 }
 
-/// Handles of metrics, each made when it is first used, so that what never happens makes no series.
+/// Metric handles, registered lazily so that events that never occur create no series.
 #[derive(Debug)]
 struct Meters {
     names: MetricNames,
@@ -58,17 +56,17 @@ struct Meters {
     bytes_read: OnceLock<Counter>,
 }
 
-/// How many operations there are.
+/// The number of operations.
 const OPERATIONS: usize = Operation::ALL.len();
 
-/// A request that has no outcome yet.
+/// A request in flight.
 struct Running {
     meters: Arc<Meters>,
     operation: Operation,
     finished: bool,
 }
 
-/// A body on its way to the reader.
+/// A get's body stream, instrumented to count its bytes and outcome.
 struct Measured {
     stream: ByteStream,
     running: Running,
@@ -89,12 +87,12 @@ impl<B: Backend> Observe<B> {
         Self { inner, meters }
     }
 
-    /// The backend inside.
+    /// The inner backend.
     pub fn inner(&self) -> &B {
         &self.inner
     }
 
-    /// Runs a request to its answer; its outcome is still to be told.
+    /// Awaits the response and records its latency. The caller records the outcome.
     async fn timed<T>(&self, operation: Operation, reply: Reply<'_, T>) -> (Running, Result<T>) {
         let running = Running {
             meters: Arc::clone(&self.meters),

@@ -15,40 +15,38 @@ use crate::findings::Findings;
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Page, ProviderVersion, Target};
 
-/// The answer of a call, to be waited for.
+/// The future returned by a backend call.
 pub type Reply<'a, T> = BoxFuture<'a, Result<T>>;
 
-/// A place that holds immutable bodies under flat keys.
+/// A store of immutable bodies under flat keys.
 ///
 /// # Contract
-/// Held for every implementation, decorated or not, by the crate's conformance suite.
+/// The crate's conformance suite tests these rules for every implementation and decorator.
 ///
-/// 1. **A put is atomic.** A body is visible whole, under its key, or not at all: a reader, a head or
-///    a listing of objects never sees a part of it. It is visible from the put's success on at the
-///    latest, to every node that uses the backend.
-/// 2. **A put's success means durable** as far as the backend can promise it: on a directory the bytes,
-///    the name and every folder above it were synced.
-/// 3. **A put that fails or is dropped** leaves either nothing visible or, when the backend had the
-///    last byte already, the whole body; what else it leaves shows in [`Listing::Incomplete`]. A body
-///    that itself fails ([`ErrorKind::Body`]) leaves nothing visible. So a caller treats every failed
-///    attempt as possibly there, and its key as used.
-/// 4. **Nothing is overwritten**: with [`PutMode::Create`] a key that is taken is refused and what it
-///    holds stays (where [`Capabilities::create`] says so; keys of attempts are drawn once anyway).
-/// 5. **A get gives what a put stored**, byte for byte, whole or any range of it, of exactly the length
-///    it announces, or fails. It may fail after its first byte.
-/// 6. **A delete is idempotent**: a key that is absent counts as deleted. Its success means that the
-///    body does not come back, power loss included. It touches exactly the keys it names.
-/// 7. **A listing is complete** for what was there from before its first page to after its last one:
-///    each such entry comes once. What changes meanwhile may come or not. Entries of any shape are
-///    listed, none is touched.
-/// 8. **One call is at most one try** of each thing it does: no retries inside, no request that the
-///    caller did not ask for, but for one [`probe`](Self::probe) at first use.
-/// 9. **Dropping a future ends its work** at the next chance; nothing goes on without bound.
-/// 10. **Memory is flat**: what a call holds does not grow with the size of a body, unless that body
-///     was handed in whole.
+/// 1. **A put is atomic.** Gets, heads and object listings see the whole body or nothing. Once the put has succeeded,
+///    the body is visible to every node that uses the backend.
+/// 2. **A successful put is durable**, as far as the backend can guarantee. A directory backend has synced the data,
+///    the file name and every ancestor directory.
+/// 3. **A failed or cancelled put** leaves either nothing visible or, if the backend had received the last byte, the
+///    whole body. Any other leftovers appear in [`Listing::Incomplete`]. If the body itself fails
+///    ([`ErrorKind::Body`]), nothing becomes visible. Callers must assume that a failed attempt may be stored, and must
+///    not reuse its key.
+/// 4. **Nothing is overwritten.** [`PutMode::Create`] rejects an existing key and leaves its data unchanged, if
+///    [`Capabilities::create`] supports that. Attempt keys are never reused in any case.
+/// 5. **A get returns exactly what a put stored**, in whole or as a range, with exactly the declared length, or it
+///    fails. It may fail after the first byte.
+/// 6. **A delete is idempotent**: deleting a missing key succeeds. A successful delete is durable, even across power
+///    loss, and affects only the given keys.
+/// 7. **A listing is complete**: every entry that exists throughout the listing appears exactly once. Entries changed
+///    concurrently may or may not appear. Keys of any format are listed, and none is modified.
+/// 8. **A call makes at most one try** at each step. There are no internal retries and no extra requests, except for
+///    one [`probe`](Self::probe) at first use.
+/// 9. **Dropping a future cancels its work** at the next opportunity. No work continues indefinitely.
+/// 10. **Memory use is constant**: it does not grow with the size of a body, unless the caller passes the whole body in
+///     memory.
 ///
-/// Methods return boxed futures so that the trait has objects; the box is one small allocation beside
-/// a request's system calls.
+/// Methods return boxed futures to keep the trait dyn-compatible. One small allocation is negligible compared with a
+/// request's system calls.
 ///
 /// [`Listing::Incomplete`]: crate::Listing::Incomplete
 /// [`ErrorKind::Body`]: crate::ErrorKind::Body
@@ -56,140 +54,139 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// The configured name.
     fn name(&self) -> &Arc<BackendName>;
 
-    /// What it can do beyond the contract. May change when a probe has been made.
+    /// The capabilities beyond the contract. They may change after a probe.
     fn capabilities(&self) -> Capabilities;
 
     /// Stores `body` under `key`.
     ///
     /// # Errors
     /// [`AlreadyExists`](crate::ErrorKind::AlreadyExists), [`Full`](crate::ErrorKind::Full),
-    /// [`Body`](crate::ErrorKind::Body), [`Corrupt`](crate::ErrorKind::Corrupt) when what was stored
-    /// is not what [`PutOptions::checksum`] demands, and what every call can fail with:
-    /// [`Unavailable`](crate::ErrorKind::Unavailable), [`Throttled`](crate::ErrorKind::Throttled),
-    /// [`Denied`](crate::ErrorKind::Denied), [`NotOurs`](crate::ErrorKind::NotOurs),
-    /// [`Invalid`](crate::ErrorKind::Invalid).
+    /// [`Body`](crate::ErrorKind::Body), [`Corrupt`](crate::ErrorKind::Corrupt) if the stored data does not match
+    /// [`PutOptions::checksum`], and the errors common to all calls: [`Unavailable`](crate::ErrorKind::Unavailable),
+    /// [`Throttled`](crate::ErrorKind::Throttled), [`Denied`](crate::ErrorKind::Denied),
+    /// [`NotOurs`](crate::ErrorKind::NotOurs), [`Invalid`](crate::ErrorKind::Invalid).
     fn put<'a>(&'a self, key: &'a BackendKey, body: Body, options: PutOptions) -> Reply<'a, Stored>;
 
-    /// Reads what is stored under `key`, or a range of it.
+    /// Reads the body stored under `key`, or a range of it.
     ///
     /// # Errors
-    /// [`NotFound`](crate::ErrorKind::NotFound); [`Corrupt`](crate::ErrorKind::Corrupt) when fewer
-    /// bytes are stored than the range wants; what every call can fail with.
+    /// [`NotFound`](crate::ErrorKind::NotFound), [`Corrupt`](crate::ErrorKind::Corrupt) if the range extends past the
+    /// stored data, and the errors common to all calls.
     fn get<'a>(&'a self, key: &'a BackendKey, options: GetOptions) -> Reply<'a, Download>;
 
-    /// What is stored under `key`, without its bytes.
+    /// Returns the metadata of the body stored under `key`.
     ///
     /// # Errors
-    /// [`NotFound`](crate::ErrorKind::NotFound) and what every call can fail with.
+    /// [`NotFound`](crate::ErrorKind::NotFound) and the errors common to all calls.
     fn head<'a>(&'a self, key: &'a BackendKey) -> Reply<'a, Head>;
 
-    /// Deletes up to [`MAX_DELETE_BATCH`](crate::listing::MAX_DELETE_BATCH) targets; one result for
-    /// each, in their order. What is absent is deleted.
+    /// Deletes up to [`MAX_DELETE_BATCH`](crate::listing::MAX_DELETE_BATCH) targets and returns one result for each, in
+    /// order. Deleting a missing target succeeds.
     ///
     /// # Errors
-    /// The outer error when the batch as a whole failed: then any of them may have been deleted.
+    /// The outer error means that the whole batch failed. Any of the targets may still have been deleted.
     fn delete<'a>(&'a self, targets: &'a [Target]) -> Reply<'a, Vec<Result<()>>>;
 
-    /// One page of what lies under a prefix.
+    /// Lists one page of the entries under a prefix.
     ///
     /// # Errors
-    /// What every call can fail with.
+    /// The errors common to all calls.
     fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page>;
 
-    /// Finds out anew what a provider can do, by writing and deleting a few system objects; `None` from a
-    /// backend whose capabilities are fixed. Decorators pass it on.
+    /// Detects a provider's capabilities again, by writing and deleting a few system objects. Returns `None` for a
+    /// backend with fixed capabilities. Decorators forward this call.
     ///
     /// # Errors
-    /// What a put can fail with.
+    /// The same errors as a put.
     fn probe(&self) -> Reply<'_, Option<Findings>> {
         Box::pin(std::future::ready(Ok(None)))
     }
 
-    /// Says that nothing lies under `prefix` any more and nothing will: an epoch was swept. A backend
-    /// that keeps folders removes the empty ones and leaves those that are not.
+    /// Cleans up `prefix` after its epoch was swept and will receive no more writes. A backend with directories removes
+    /// the empty ones and keeps the others.
     ///
     /// # Errors
-    /// What every call can fail with.
+    /// The errors common to all calls.
     fn tidy<'a>(&'a self, prefix: &'a KeyPrefix) -> Reply<'a, ()> {
         let _ = prefix;
         Box::pin(std::future::ready(Ok(())))
     }
 }
 
-/// How a body is to be stored.
+/// Options for a put.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PutOptions {
-    /// Whether the key may be taken.
+    /// Whether the key may already exist.
     pub mode: PutMode,
-    /// The CRC64-NVME of the body where it is known before the first byte: the put fails as
-    /// [`Corrupt`](crate::ErrorKind::Corrupt), and nothing becomes visible, if something else arrives.
+    /// The body's CRC64-NVME, if known in advance. On a mismatch the put fails with
+    /// [`Corrupt`](crate::ErrorKind::Corrupt) and nothing becomes visible.
     pub checksum: Option<Crc64>,
 }
 
-/// Whether the key of a put may be taken.
+/// Whether a put may overwrite an existing key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum PutMode {
-    /// It may not: [`AlreadyExists`](crate::ErrorKind::AlreadyExists).
+    /// Fail with [`AlreadyExists`](crate::ErrorKind::AlreadyExists) if the key exists.
     #[default]
     Create,
-    /// The new body takes the place of the old one at once. Only for the few system objects; refused
-    /// as [`Invalid`](crate::ErrorKind::Invalid) for the key of an attempt.
+    /// Replace the old body atomically. Only for system objects; fails with [`Invalid`](crate::ErrorKind::Invalid) for
+    /// an attempt key.
     Replace,
 }
 
-/// What of a body is to be read.
+/// Options for a get.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct GetOptions {
-    /// Which part; all of it when absent.
+    /// The range to read; `None` reads the whole body.
     pub range: Option<ByteRange>,
 }
 
-/// What a put stored, as the backend saw it.
+/// The result of a put, as reported by the backend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stored {
     /// Its size in bytes.
     pub size: u64,
-    /// What proves its content.
+    /// The checksum of the stored data.
     pub evidence: Evidence,
-    /// The version it became, on a backend that has them: what a delete has to name.
+    /// The new version, on a versioned backend. A delete must specify it.
     pub version: Option<ProviderVersion>,
 }
 
-/// What is stored under a key.
+/// The metadata of a stored body.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Head {
     /// Its size in bytes.
     pub size: u64,
-    /// What proves its content, where the backend keeps such a thing.
+    /// The checksum of the stored data, if the backend keeps one.
     pub evidence: Evidence,
-    /// Its version, on a backend that has them.
+    /// The version, on a versioned backend.
     pub version: Option<ProviderVersion>,
 }
 
-/// What a backend says about the content of a stored body.
+/// The checksum that a backend reports for a stored body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Evidence {
-    /// Its CRC64-NVME, computed from the bytes as the backend took them.
+    /// The CRC64-NVME of the bytes that the backend received.
     Crc64(Crc64),
-    /// Its MD5, likewise.
+    /// The MD5 of the bytes that the backend received.
     Md5([u8; 16]),
-    /// Nothing.
+    /// No checksum.
     None,
 }
 
-/// What [`Evidence`] says about a body whose size and checksum are known.
+/// The result of comparing [`Evidence`] with a body's known size and checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Confirmation {
-    /// Size and checksum are those of the body.
+    /// The size and the checksum match.
     Confirmed,
-    /// The size fits; there is no checksum to compare: ask with a head, or read it back.
+    /// The size matches, but there is no checksum to compare. Verify with a head request or by reading the body back.
     SizeOnly,
-    /// It is another body, or a part of it.
+    /// The size or the checksum differs.
     Differs,
 }
 
 impl Stored {
-    /// Whether this is the body of `size` bytes with the CRC64-NVME `checksum`.
+    /// Compares the stored body with the expected `size` and CRC64-NVME `checksum`.
     pub fn confirms(&self, size: u64, checksum: Crc64) -> Confirmation {
         if self.size != size {
             return Confirmation::Differs;
@@ -203,7 +200,7 @@ impl Stored {
 }
 
 impl GetOptions {
-    /// A range instead of all.
+    /// Reads only `range`.
     pub fn range(range: ByteRange) -> Self {
         Self { range: Some(range) }
     }

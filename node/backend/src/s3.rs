@@ -47,12 +47,12 @@ use crate::key::BackendKey;
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
-/// The longest body of one PutObject at Amazon S3, which others follow.
+/// Maximum size of one PutObject in Amazon S3. Other providers use the same limit.
 const MAX_PUT: u64 = 5 << 30;
 
-/// A bucket at a provider, with connections of its own.
+/// A bucket at a provider, with its own connection pool.
 ///
-/// It bounds the time to connect; [`Timeout`](crate::timeout::Timeout) around it bounds time without progress.
+/// Applies a connect timeout. Wrap it in [`Timeout`](crate::timeout::Timeout) for an idle timeout.
 pub struct S3Backend {
     name: Arc<BackendName>,
     options: S3Options,
@@ -60,23 +60,25 @@ pub struct S3Backend {
     signer: direct::Signer,
     connector: connector::Connector,
     timeout: Duration,
-    /// The limit of each request of a probe, which no caller bounds.
+    /// The timeout for each probe request, because no caller applies one.
     deadline: Option<Duration>,
     versioning: Arc<Mutex<Option<Versioning>>>,
     findings: Arc<Mutex<Option<Findings>>>,
-    /// The probe that runs, if any: many first puts cost one.
+    /// The running probe, if any. Concurrent first puts share one probe.
     probing: AsyncMutex<JoinSet<Result<Findings>>>,
-    /// Set once the provider has said that it knows no DeleteObjects.
+    /// Set once the provider has rejected DeleteObjects as unsupported.
     deletes_singly: AtomicBool,
-    /// Set once an answer has named a version, be it that of the identity.
+    /// Set once any response has included a version id, even the response for the identity object.
     names_versions: AtomicBool,
 }
 
 impl S3Backend {
-    /// Makes ready to use a bucket; sends no request. A connection that takes nothing for `timeout` is closed.
+    /// Creates the client for a bucket without sending a request. A connection that accepts no data for `timeout` is
+    /// closed.
     ///
     /// # Errors
-    /// The endpoint speaks TLS, and this machine trusts no authority; or endpoint, region and bucket make no address.
+    /// The endpoint uses TLS and this machine has no trusted CA certificates, or the endpoint, region and bucket do not
+    /// form a valid URL.
     pub async fn open(
         name: BackendName,
         options: S3Options,
@@ -133,7 +135,7 @@ impl Backend for S3Backend {
         &self.name
     }
 
-    /// What has not been asked yet is answered with what is safe to assume.
+    /// Reports conservative defaults for capabilities that have not been probed yet.
     fn capabilities(&self) -> Capabilities {
         let findings = *self.findings.lock();
         let is_verified =

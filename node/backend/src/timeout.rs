@@ -20,22 +20,23 @@ use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
-/// Looks at a streamed put in this many parts of its limit: it ends at most one part too late.
+/// The number of progress checks per timeout period for a streamed put. The put times out at most one check interval
+/// late.
 const LOOKS: u32 = 4;
 
-/// A backend that gives a put up after waiting so long for its body is not at fault. Providers do after some 20 s,
-/// and a client may be silent for longer.
+/// If a backend aborts a put after waiting this long for the body, it is not at fault. Providers abort after about 20
+/// s, and a client may stall for longer.
 const LONG_STARVED: Duration = Duration::from_secs(5);
 
-/// Targets of a delete that have one limit together: a batch is many requests to a directory.
+/// A delete gets one timeout period per this many targets, because a directory backend handles a batch as many
+/// operations.
 const TARGETS_PER_LIMIT: usize = 100;
 
-/// Fails a request as [`Unavailable`](ErrorKind::Unavailable) once it has gone without progress for a
-/// limit of time: a body of any length may take as long as it needs, a disk or provider that hangs may
-/// not hold a request for ever.
+/// Fails a request with [`Unavailable`](ErrorKind::Unavailable) if it makes no progress within the limit. A large body
+/// can take as long as it needs, but a hung disk or provider cannot block a request forever.
 ///
-/// Time in which somebody else is slow does not count: the source of a put's body, the reader of a
-/// get's. A thread that hangs in a system call is left behind; it ends when the system lets it.
+/// Time spent waiting for a put's source or a get's reader does not count. A thread that is blocked in a system call is
+/// abandoned, and continues when the call returns.
 #[derive(Debug)]
 pub struct Timeout<B> {
     inner: B,
@@ -43,12 +44,12 @@ pub struct Timeout<B> {
 }
 
 impl<B: Backend> Timeout<B> {
-    /// Gives requests to `inner` at most `limit` without progress.
+    /// Applies the idle timeout `limit` to the requests to `inner`.
     pub fn new(inner: B, limit: Duration) -> Self {
         Self { inner, limit }
     }
 
-    /// The backend inside.
+    /// The inner backend.
     pub fn inner(&self) -> &B {
         &self.inner
     }
@@ -64,7 +65,7 @@ impl<B: Backend> Timeout<B> {
         }
     }
 
-    /// Lets a put run for as long as it comes further, or has no bytes to take.
+    /// Runs a put for as long as it makes progress or is waiting for its source.
     async fn streaming(&self, progress: Progress, mut put: Reply<'_, Stored>) -> Result<Stored> {
         let look = (self.limit / LOOKS).min(LONG_STARVED);
         let mut mark = progress.mark();
@@ -94,7 +95,8 @@ impl<B: Backend> Timeout<B> {
     }
 }
 
-/// Or a few clients that stall could put a healthy backend out of use for all others.
+/// Attributes the failure to the body's source. Otherwise a few stalled clients could open a healthy backend's circuit
+/// for everyone.
 fn blame_source(error: Error) -> Error {
     if error.is_unsent() || !matches!(error.kind(), ErrorKind::Unavailable) {
         return error;
@@ -111,14 +113,13 @@ fn stalled(limit: Duration, operation: Operation, backend: &Arc<BackendName>) ->
     Error::new(ErrorKind::Unavailable, operation, backend).with_source(format!("no progress for {limit:?}"))
 }
 
-/// The body of a get whose next piece comes in time or fails. The time runs while a piece is waited
-/// for, not while nobody asks for one.
+/// A get's body stream with an idle timeout. The timer runs only while the reader is waiting for a piece.
 struct Timely {
     stream: ByteStream,
     limit: Duration,
     backend: Arc<BackendName>,
     key: BackendKey,
-    /// Runs while a piece is waited for. Made at the first wait and kept.
+    /// Created at the first wait, and reset for each later one.
     timer: Option<Pin<Box<Sleep>>>,
     waiting: bool,
 }

@@ -7,26 +7,28 @@ use parking_lot::Mutex;
 use raft_types::BackendName;
 use tokio::time::Instant;
 
-/// A probe comes up to this part of `open_timeout` late, so that nodes which saw one outage do not probe in step.
+/// Probes are delayed by a random jitter of up to `open_timeout` divided by this, so that nodes do not probe in
+/// lockstep after an outage.
 const JITTER_PART: u32 = 4;
 
-/// A failure casts doubt for this part of `open_timeout`: long enough for a client's retry to go elsewhere.
+/// A failure makes the backend doubtful for `open_timeout` divided by this: long enough for a client's retry to use
+/// another backend.
 const DOUBT_PART: u32 = 3;
 
-/// A new sample makes up this part of the latency, as in TCP's smoothed round-trip time.
+/// The inverse weight of a new sample in the moving average of the latency, as in TCP's smoothed round-trip time.
 const SAMPLE_PART: u32 = 8;
 
-/// After this long without a read the latency is unknown again, so that a backend that was slow gets another chance.
+/// The latency estimate expires after this long without a read, so that a backend that was slow is tried again.
 const LATENCY_KEPT: Duration = Duration::from_secs(60);
 
-/// When a failing backend is left alone.
+/// Circuit breaker settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BreakerSettings {
-    /// Whether anything is observed.
+    /// Whether the circuit breaker is enabled.
     pub enabled: bool,
-    /// Failures in a row that open the circuit.
+    /// The number of consecutive failures that opens the circuit.
     pub failure_threshold: u32,
-    /// From its opening, or a failed probe, to the next probe.
+    /// The delay before the next probe, after the circuit opens or a probe fails.
     pub open_timeout: Duration,
 }
 
@@ -40,42 +42,42 @@ impl Default for BreakerSettings {
     }
 }
 
-/// The position of a circuit breaker.
+/// The state of a circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CircuitState {
     /// The backend is used.
     Closed,
-    /// It is left alone.
+    /// The backend is avoided.
     Open,
-    /// It is left alone, and one probe is under way.
+    /// The backend is avoided while one probe runs.
     HalfOpen,
 }
 
-/// What to expect of the next request; best first.
+/// The expected outcome of the next request, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outlook {
     /// Success.
     Good,
-    /// The last one has failed, or another node says that its own do.
+    /// The last request failed, or another node reports failures.
     Doubtful,
     /// Failure.
     Bad,
 }
 
-/// What a [`Circuit`] says at one moment.
+/// A snapshot of a [`Circuit`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reading {
-    /// What to expect of a read.
+    /// The expected outcome of a read.
     pub reads: Outlook,
-    /// What to expect of a write; never more than of a read.
+    /// The expected outcome of a write. Never better than `reads`.
     pub writes: Outlook,
-    /// For how long the circuit has not been closed.
+    /// How long the circuit has been open or half-open.
     pub open_for: Option<Duration>,
-    /// How long reads have waited for their first byte of late.
+    /// The recent average time to first byte of reads.
     pub latency: Option<Duration>,
 }
 
-/// The circuit breaker of one backend on one node. Failures in a row open it; any success closes it.
+/// The circuit breaker of one backend on one node. Consecutive failures open it; any success closes it.
 #[derive(Debug)]
 pub struct Circuit {
     name: Arc<BackendName>,
@@ -88,7 +90,7 @@ struct Observed {
     settings: BreakerSettings,
     outage: Option<Outage>,
     failures: Streak,
-    /// Kept apart, since a backend that is full or read-only answers every read and probe.
+    /// Tracked separately, because a full or read-only backend still serves reads and probes.
     failed_writes: Streak,
     hint: Hint,
     latency: Option<(Duration, Instant)>,
@@ -97,18 +99,18 @@ struct Observed {
 #[derive(Clone, Copy, Debug)]
 struct Outage {
     since: Instant,
-    /// `None` while a probe is under way.
+    /// `None` while a probe is running.
     next_probe: Option<Instant>,
 }
 
-/// Failures without a success in between.
+/// Consecutive failures.
 #[derive(Debug, Default)]
 struct Streak {
     count: u32,
     last: Option<Instant>,
 }
 
-/// What has become of the word of other nodes that the backend fails.
+/// The state of another node's report that the backend is failing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Hint {
     #[default]
@@ -119,7 +121,8 @@ enum Hint {
 }
 
 impl Circuit {
-    /// A closed circuit. `on_transition` is told the old and the new state, in order, and must not use the circuit.
+    /// Creates a closed circuit. `on_transition` is called with the old and the new state, and must not access the
+    /// circuit.
     pub fn new(name: Arc<BackendName>, on_transition: fn(&BackendName, CircuitState, CircuitState)) -> Self {
         Self {
             name,
@@ -128,7 +131,7 @@ impl Circuit {
         }
     }
 
-    /// Goes by these settings from now on. Switched off, it forgets what it has seen.
+    /// Applies new settings. Disabling the circuit breaker resets its state.
     pub fn configure(&self, settings: BreakerSettings) {
         self.change(|observed| {
             if !settings.enabled {
@@ -138,7 +141,7 @@ impl Circuit {
         });
     }
 
-    /// What it says now.
+    /// Returns the current state.
     pub fn reading(&self) -> Reading {
         self.observed.lock().reading()
     }
@@ -148,13 +151,13 @@ impl Circuit {
         self.observe(|observed| observed.failed_writes = Streak::default());
     }
 
-    /// Notes that a replica was refused, stored wrongly or taken too slowly.
+    /// Notes that a replica write was rejected, corrupted or too slow.
     pub fn write_failed(&self) {
         self.observe(|observed| observed.failed_writes.extend());
     }
 
-    /// Notes that the circuit of another node is open. That calls for one probe, which decides: the fault may lie with
-    /// that node.
+    /// Notes that another node's circuit is open. The fault may be local to that node, so this only triggers one probe,
+    /// whose result decides.
     pub fn hint(&self) {
         self.observe(|observed| {
             if observed.hint == Hint::Absent {
@@ -168,11 +171,11 @@ impl Circuit {
         self.observe(|observed| observed.hint = Hint::Absent);
     }
 
-    /// Runs `request` if a probe is due, and opens or closes by its result. To be awaited to its end: no other probe
-    /// is due meanwhile.
+    /// Runs `request` if a probe is due, then closes the circuit on success or opens it on failure. Not cancel safe: no
+    /// other probe starts until this one finishes.
     ///
     /// # Errors
-    /// That of `request`.
+    /// The error of `request`.
     pub async fn probe_if_due<T, E>(&self, request: impl Future<Output = Result<T, E>>) -> Result<(), E> {
         if !self.change(Observed::begin_probe) {
             return Ok(());

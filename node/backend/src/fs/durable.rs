@@ -5,16 +5,16 @@ use std::mem;
 
 use parking_lot::Mutex;
 
-/// Names per generation: an epoch of one group has 256 folders, so several epochs of several groups
-/// fit; a longer memory would only save an fsync now and then. About 100 bytes each.
+/// Paths per generation, at about 100 bytes each. An epoch has 256 directories per group, so several epochs and groups
+/// fit. A larger cache would save only an occasional fsync.
 const GENERATION: usize = 4_096;
 
-/// Paths of folders, below the root, whose entries in the folders above them were synced by this
-/// process. A path that was forgotten is synced again: forgetting is always safe.
+/// The directories, relative to the root, whose entries this process has synced in their parents. Eviction is always
+/// safe: an evicted path is synced again.
 #[derive(Debug, Default)]
 pub(super) struct DurableFolders(Mutex<Generations>);
 
-/// The members of `old` that were asked for since they got old are in `young` too.
+/// A two-generation cache. A lookup promotes an entry from `old` to `young`.
 #[derive(Debug, Default)]
 struct Generations {
     young: HashSet<Box<str>>,
@@ -22,7 +22,7 @@ struct Generations {
 }
 
 impl DurableFolders {
-    /// Whether the name of this folder was synced. The root's always was.
+    /// Whether this directory's entry has been synced. Always true for the root.
     pub(super) fn contains(&self, path: &str) -> bool {
         if path.is_empty() {
             return true;
@@ -38,12 +38,12 @@ impl DurableFolders {
         true
     }
 
-    /// Remembers that the name of this folder was synced.
+    /// Records that this directory's entry has been synced.
     pub(super) fn insert(&self, path: &str) {
         self.0.lock().insert(path.into());
     }
 
-    /// Forgets a folder and all below it.
+    /// Evicts a directory and its descendants.
     pub(super) fn forget(&self, path: &str) {
         let mut generations = self.0.lock();
         if path.is_empty() {

@@ -10,14 +10,14 @@ use super::place::NoPlace;
 use crate::error::{Error, ErrorKind, Operation};
 use crate::key::BackendKey;
 
-/// A failed step, before it is known to which call it belongs.
+/// A failed I/O step, without the context of the backend call yet.
 #[derive(Debug)]
 pub(super) struct Failure {
     kind: ErrorKind,
     cause: Option<Cause>,
 }
 
-/// Which step failed, and with what.
+/// The step that failed and its errno.
 #[derive(Debug)]
 struct Cause {
     step: &'static str,
@@ -25,12 +25,12 @@ struct Cause {
 }
 
 impl Failure {
-    /// A failure that is not one of the operating system.
+    /// A failure without an operating system error.
     pub(super) fn of(kind: ErrorKind) -> Self {
         Self { kind, cause: None }
     }
 
-    /// Every thread of the directory waits for its disk.
+    /// All threads of the backend are blocked on disk I/O.
     pub(super) fn busy() -> Self {
         Self {
             kind: ErrorKind::Throttled { retry_after: None },
@@ -41,8 +41,8 @@ impl Failure {
         }
     }
 
-    /// A failure while names were looked up or files opened for reading. What is not a file of ours
-    /// is not there; a symbolic link in the way is never followed.
+    /// A failure to look up a path or open a file for reading. Anything but a file counts as not found. Symbolic links
+    /// are never followed.
     pub(super) fn looking(step: &'static str) -> impl Fn(Errno) -> Self {
         move |errno| {
             let kind = match errno {
@@ -57,7 +57,7 @@ impl Failure {
         }
     }
 
-    /// A failure while the bytes of a file were read: it is this file that is in doubt.
+    /// A failure to read a file's data, which makes that file suspect.
     pub(super) fn reading(step: &'static str) -> impl Fn(Errno) -> Self {
         move |errno| {
             let kind = match errno {
@@ -73,7 +73,7 @@ impl Failure {
         }
     }
 
-    /// A failure while something was made, written, renamed, synced or removed.
+    /// A failure to create, write, rename, sync or remove something.
     pub(super) fn changing(step: &'static str) -> impl Fn(Errno) -> Self {
         move |errno| {
             let kind = match errno {
@@ -92,12 +92,12 @@ impl Failure {
         }
     }
 
-    /// The errno, where the operating system gave one.
+    /// The errno, if the failure came from the operating system.
     pub(super) fn errno(&self) -> Option<Errno> {
         self.cause.as_ref().map(|cause| cause.errno)
     }
 
-    /// The error of the call that this step belonged to.
+    /// Converts the failure into the error of a backend call.
     pub(super) fn into_error(
         self,
         operation: Operation,

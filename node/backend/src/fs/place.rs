@@ -14,49 +14,48 @@
 
 use crate::key::BackendKey;
 
-/// Digits of a blob id: 16 bytes.
+/// Hex digits in a blob id of 16 bytes.
 const BLOB_DIGITS: usize = 32;
 
-/// Digits of a blob id that name its folder: two bytes of group and one random byte.
+/// Hex digits of a blob id that form its shard directory's name: two group bytes and one random byte.
 pub(super) const FAN_DIGITS: usize = 6;
 
 /// Digits of the random part of a temporary file's name.
 const TAG_DIGITS: usize = 32;
 
-/// The longest name of a file that still leaves room for its temporary one within the 255 bytes that
-/// file systems allow.
+/// Maximum file name length, chosen so that the temporary name fits the file system limit of 255 bytes.
 const MAX_NAME_BYTES: usize = 255 - TEMP_OVERHEAD;
 
 /// A leading dot, a dot before the tag, the tag, `.tmp`.
 const TEMP_OVERHEAD: usize = 1 + 1 + TAG_DIGITS + 4;
 
-/// The file of a key: a folder below the root, and a name in it.
+/// The file path of a key: a directory relative to the root, and a file name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Place {
     path: String,
     name_at: usize,
 }
 
-/// Why a key has no place in a directory.
+/// Why a key cannot be mapped to a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NoPlace {
-    /// A segment is longer than a file name can be.
+    /// A segment exceeds the maximum file name length.
     TooLong,
-    /// The name is one of a temporary file.
+    /// The name matches the temporary file name pattern.
     Temporary,
 }
 
 /// The parts of a temporary file's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct TempName<'a> {
-    /// The name that the file will get.
+    /// The file's final name.
     pub(super) name: &'a str,
-    /// What tells it from others on their way to the same name.
+    /// Distinguishes concurrent temporary files for the same final name.
     pub(super) tag: &'a str,
 }
 
 impl Place {
-    /// Where `key` lies.
+    /// Maps `key` to its path.
     pub(super) fn of(key: &BackendKey) -> Result<Self, NoPlace> {
         if key
             .as_str()
@@ -84,12 +83,12 @@ impl Place {
         Ok(Self { path, name_at })
     }
 
-    /// The path of the file below the root.
+    /// The file's path relative to the root.
     pub(super) fn path(&self) -> &str {
         &self.path
     }
 
-    /// The path of its folder below the root, without a last slash; empty for the root.
+    /// The directory's path relative to the root, without a trailing slash. Empty for the root.
     pub(super) fn folder(&self) -> &str {
         &self.path[..self.name_at.saturating_sub(1)]
     }
@@ -101,7 +100,7 @@ impl Place {
 }
 
 impl<'a> TempName<'a> {
-    /// Reads the name of a file as that of a temporary one.
+    /// Parses a temporary file name.
     pub(super) fn parse(text: &'a str) -> Option<Self> {
         let inner = text.strip_prefix('.')?.strip_suffix(".tmp")?;
         let (name, tag) = inner.rsplit_once('.')?;
@@ -114,14 +113,14 @@ impl<'a> TempName<'a> {
     }
 }
 
-/// The folder that an attempt of this name fans out into; `None` for any other name.
+/// The shard directory for an attempt with this name; `None` if the name is not an attempt's.
 pub(super) fn fan_of(name: &str) -> Option<&str> {
     let (blob, attempt) = name.split_at_checked(BLOB_DIGITS)?;
     let attempt = attempt.strip_prefix('-')?;
     (is_hex(blob) && !attempt.is_empty() && is_hex(attempt)).then(|| &name[..FAN_DIGITS])
 }
 
-/// Whether a folder of this name may hold attempts of the folder above it.
+/// Whether this is a valid name for a shard directory.
 pub(super) fn is_fan(name: &str) -> bool {
     name.len() == FAN_DIGITS && is_hex(name)
 }

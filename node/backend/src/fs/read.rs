@@ -22,56 +22,56 @@ use crate::download::ByteRange;
 use crate::error::ErrorKind;
 use crate::port::{Evidence, Head};
 
-/// What is read on the calling thread when it lies in memory: copying it takes a few microseconds,
-/// less than handing it to another thread.
+/// Cached reads up to this size run on the calling thread. The copy takes a few microseconds, less than a handoff to
+/// another thread.
 const INLINE_READ: u64 = 64 << 10;
 
-/// What is read in one step, open to close. One such buffer per request is in memory either way.
+/// Reads up to this size run as one step, from open to close. Every request needs a buffer of this size anyway.
 const SMALL_READ: u64 = 256 << 10;
 
-/// The pieces of a longer read.
+/// The piece size for longer reads.
 const READ_PIECE: u64 = 256 << 10;
 
-/// Pieces being read or ready while the reader has one in hand: so disk and network overlap, and a
-/// body holds at most three pieces.
+/// The number of pieces read ahead while the reader holds one. Overlaps disk and network I/O with at most three pieces
+/// in memory per body.
 const READ_AHEAD: usize = 2;
 
-/// All of them.
+/// The total buffer memory of one streamed read.
 pub(crate) const READ_BUFFERS: u64 = (READ_AHEAD as u64 + 1) * READ_PIECE;
 
-/// What a read found.
+/// The result of a read.
 pub(super) struct Found {
-    /// The whole stored body.
+    /// Metadata of the whole stored body.
     pub(super) head: Head,
-    /// What was asked for.
+    /// The requested bytes.
     pub(super) content: Content,
 }
 
-/// The bytes asked for.
+/// The requested bytes.
 pub(super) enum Content {
-    /// All of them.
+    /// Already in memory.
     Whole(Bytes),
-    /// To be read.
+    /// Streamed from the file.
     Pieces(FilePieces),
 }
 
-/// A part of a file as a stream of pieces, read ahead.
+/// A file range as a stream of pieces, with read-ahead.
 pub(super) struct FilePieces {
-    /// Closing a file may wait too, where another process or machine answers for it.
+    /// Closing a file can also block, on network and user-space file systems.
     file: Arc<Held<OwnedFd>>,
     threads: Arc<Threads>,
     rest: Range<u64>,
     ahead: VecDeque<Step<Bytes>>,
 }
 
-/// A file that is open and of which it is known what part is wanted.
+/// An open file and the range to read.
 struct Opened {
     file: OwnedFd,
     size: u64,
     part: Range<u64>,
 }
 
-/// Reads a body or a part of it.
+/// Reads a body or a range of it.
 pub(super) async fn read(tree: &Arc<Tree>, place: Place, range: Option<ByteRange>) -> Result<Found, Failure> {
     let opened = match try_inline(tree, &place, range)? {
         Inline::Done(found) => return Ok(found),
@@ -93,7 +93,7 @@ pub(super) async fn read(tree: &Arc<Tree>, place: Place, range: Option<ByteRange
     step.await
 }
 
-/// What is stored, without its bytes.
+/// Reads the metadata of a stored body.
 pub(super) async fn head(tree: &Arc<Tree>, place: Place) -> Result<Head, Failure> {
     let of_step = Arc::clone(tree);
     let step = tree.threads().step(move || {
@@ -106,15 +106,15 @@ pub(super) async fn head(tree: &Arc<Tree>, place: Place) -> Result<Head, Failure
 }
 
 enum Inline {
-    /// It was all in memory.
+    /// The read was served from the cache.
     Done(Found),
-    /// The name was, the bytes were not, or are too many.
+    /// The file is open, but its data is not cached or is too large.
     Opened(Opened),
-    /// Not even the name was.
+    /// The file could not be opened without blocking.
     Nothing,
 }
 
-/// Reads on the calling thread what needs no waiting.
+/// Does as much of a read on the calling thread as is possible without blocking.
 fn try_inline(tree: &Tree, place: &Place, range: Option<ByteRange>) -> Result<Inline, Failure> {
     let mode = tree.inline_reads();
     if mode == InlineReads::Never {
@@ -187,7 +187,7 @@ impl Opened {
 }
 
 impl FilePieces {
-    /// How many bytes are still to come; all of them before the first poll.
+    /// The number of bytes not yet requested from the file. Before the first poll, this is the full length.
     pub(super) fn length(&self) -> u64 {
         self.rest.end - self.rest.start
     }
@@ -240,7 +240,7 @@ fn size_of_file(file: &OwnedFd) -> Result<u64, Failure> {
     }
 }
 
-/// Reads a part of a file; waits for the disk.
+/// Reads a file range, blocking on the disk.
 fn read_part(file: &OwnedFd, part: Range<u64>) -> Result<Bytes, Failure> {
     let length = length_of(&part)?;
     let mut buffer = Vec::with_capacity(length);
@@ -261,7 +261,7 @@ fn read_part(file: &OwnedFd, part: Range<u64>) -> Result<Bytes, Failure> {
     Ok(Bytes::from(buffer))
 }
 
-/// Reads a part of a file if all of it is in the page cache.
+/// Reads a file range if all of it is in the page cache.
 fn read_cached_part(file: &OwnedFd, part: Range<u64>) -> Option<Bytes> {
     let mut buffer = vec![0; length_of(&part).ok()?];
     if buffer.is_empty() {

@@ -17,10 +17,10 @@ use super::tree::{Tree, sync_folder};
 use crate::error::ErrorKind;
 use crate::listing::{Target, TargetKind};
 
-/// What came of each target, in their order.
+/// The result for each target, in order.
 pub(super) type Outcomes = Vec<Result<(), Failure>>;
 
-/// The targets of one folder: their places in the batch, and the names of their files.
+/// The targets in one directory, as pairs of batch index and file name.
 type InFolder = Vec<(usize, String)>;
 
 /// Deletes a batch.
@@ -42,7 +42,7 @@ pub(super) fn delete(tree: &Tree, targets: &[Target]) -> Outcomes {
     outcomes
 }
 
-/// The folder and the name of what a target names.
+/// The directory and file name of a target.
 fn file_of(target: &Target) -> Result<(String, String), Failure> {
     let place = Place::of(&target.key)?;
     let name = match &target.kind {
@@ -87,7 +87,7 @@ fn delete_in_folder(tree: &Tree, path: &str, files: &InFolder, outcomes: &mut Ou
     }
 }
 
-/// Sets an outcome; the first failure of a target stays.
+/// Sets a target's result unless it has already failed.
 fn set(outcomes: &mut Outcomes, number: usize, outcome: Result<(), Failure>) {
     if let Some(slot) = outcomes.get_mut(number).filter(|slot| slot.is_ok()) {
         *slot = outcome;
@@ -102,8 +102,8 @@ fn delete_file(folder: &OwnedFd, name: &str) -> Result<(), Failure> {
     }
 }
 
-/// Removes a folder and those below it as far as they are empty. Nothing is synced: an empty folder
-/// that comes back holds nothing.
+/// Removes a directory and its subdirectories if they are empty. Does not sync, because an empty directory that
+/// reappears after power loss is harmless.
 pub(super) fn tidy(tree: &Tree, path: &str) -> Result<(), Failure> {
     if path.is_empty() {
         return Err(Failure::of(ErrorKind::invalid(

@@ -23,31 +23,30 @@ use crate::budget::{BodyMemory, Taken};
 use crate::error::ErrorKind;
 use crate::port::{Evidence, PutMode, PutOptions, Stored};
 
-/// Bytes that are gathered before they go to a thread, in the memory that the body took before it began.
-/// What comes slowly or in a crowd is written in such batches.
+/// Bytes collected before a write is passed to a thread, within the memory that the body reserved in advance. Used for
+/// slow bodies and under memory pressure.
 const SMALL_BATCH: u64 = 128 << 10;
 
-/// What a put holds at most, beside the last piece of each: one batch being written, one gathered.
+/// Maximum memory per put: one batch being written and one being collected. Each batch can exceed its size by one
+/// piece.
 pub(crate) const WRITE_BUFFERS: u64 = 2 * SMALL_BATCH;
 
-/// Bytes that go to a thread at once where there is memory to spare: long enough that the hop does not
-/// count beside the copy.
+/// The batch size when spare memory is available. Large enough that the thread handoff is negligible compared with the
+/// copy.
 const WRITE_BATCH: u64 = 1 << 20;
 
-/// How long memory that is to spare waits for a body to fill it. One that comes more slowly does not gain
-/// from it.
+/// How long to hold spare memory while waiting for a body to fill it. Slower bodies gain nothing from it.
 const STARVED: Duration = Duration::from_millis(100);
 
-/// From this length on room is reserved first, so that a full disk shows before the body is taken. Not
-/// where files are memory: there reserving costs a fifth of the speed.
+/// Bodies of at least this size preallocate disk space, so that a full disk is detected before the body is read.
+/// Skipped on tmpfs, where it costs a fifth of the throughput.
 const RESERVE_FROM: u64 = 4 << 20;
 
-/// Bytes after which what was written is synced while more of it comes, where files are not memory: so the
-/// sync at the end has no more to do than this, however long the body and slow the disk, and the disk has
-/// been busy all along.
+/// A growing file is synced after this many bytes, except on tmpfs. This keeps the disk busy and bounds the final sync,
+/// however large the body or slow the disk.
 const SYNC_EVERY: u64 = 32 << 20;
 
-/// Slices of one vectored write: Linux's UIO_MAXIOV.
+/// Maximum number of slices per vectored write: Linux's UIO_MAXIOV.
 const MAX_SLICES: usize = 1_024;
 
 /// Stores a body of any length.
@@ -96,10 +95,10 @@ pub(super) async fn store(
     publishing.await
 }
 
-/// Syncs a file while it grows: one sync at a time, beside the writes that follow.
+/// Syncs a growing file, one sync at a time, concurrently with further writes.
 struct Sync {
     threads: Arc<Threads>,
-    /// Bytes since the last one began; counted where syncing has a meaning.
+    /// Bytes written since the last sync started; `None` on tmpfs, which needs no syncs.
     since: Option<u64>,
     under_way: Option<Step<()>>,
 }
@@ -113,7 +112,7 @@ impl Sync {
         }
     }
 
-    /// So many bytes more were written.
+    /// Records that `bytes` more were written, and starts a sync if one is due.
     async fn wrote(&mut self, bytes: u64, file: &Held<Pending>, body: &mut Body) -> Result<(), Failure> {
         let Some(since) = &mut self.since else {
             return Ok(());
@@ -139,7 +138,7 @@ impl Sync {
         Ok(())
     }
 
-    /// Waits for the sync under way.
+    /// Waits for the running sync, if any.
     async fn end(&mut self, body: &mut Body) -> Result<(), Failure> {
         if let Some(step) = self.under_way.take() {
             step.await?;
@@ -153,17 +152,17 @@ fn sync_file(file: &OwnedFd) -> Result<(), Failure> {
     rustix::fs::fdatasync(file).map_err(Failure::changing("sync the file"))
 }
 
-/// The file that is held between two steps.
+/// Takes the file that was held between two steps.
 fn open(file: Held<Pending>) -> Result<Pending, Failure> {
     file.take().ok_or(Failure::of(ErrorKind::Unavailable))
 }
 
-/// Bytes of a body that are written together; none when nothing remains.
+/// Pieces of a body that are written together. Empty at the end of the body.
 #[derive(Default)]
 struct Batch {
     pieces: Vec<Bytes>,
     bytes: u64,
-    /// The memory for more than a small batch.
+    /// The extra memory grant for a large batch.
     _spare: Option<Taken>,
 }
 
@@ -196,7 +195,7 @@ impl Batch {
         Ok(batch)
     }
 
-    /// Writes it, and gives its memory back.
+    /// Writes the batch and releases its memory.
     fn write_to(self, file: &mut Pending) -> Result<(), Failure> {
         file.append(&self.pieces)
     }
@@ -215,7 +214,7 @@ fn store_pieces(tree: &Tree, place: Place, pieces: &[Bytes], options: PutOptions
     file.publish(options)
 }
 
-/// A body on its way: a temporary file that is removed unless it is published.
+/// The temporary file of a put in progress. Removed on drop unless it was published.
 struct Pending {
     place: Place,
     folder: OwnedFd,
@@ -227,7 +226,7 @@ struct Pending {
 }
 
 impl Pending {
-    /// Makes the temporary file, in its folder, with room for `reserve` bytes where that is long.
+    /// Creates the temporary file in the target directory, and preallocates `reserve` bytes for a large body.
     fn begin(tree: &Tree, place: Place, reserve: u64) -> Result<Self, Failure> {
         let tag = tree.next_tag();
         let temp = TempName {
@@ -261,7 +260,8 @@ impl Pending {
         Ok(pending)
     }
 
-    /// Between two steps. One that is given up is removed, which waits for the disk like all else.
+    /// Wraps the file between two steps. If the put is cancelled, the file is removed on the thread pool, because that
+    /// can block.
     fn hold(self) -> Held<Self> {
         let threads = Arc::clone(&self.threads);
         Held::new(self, &threads)
@@ -300,8 +300,8 @@ impl Pending {
         Ok(())
     }
 
-    /// Syncs the bytes, gives the file its name and syncs that. An error of a sync is final: what the
-    /// kernel failed to write it may have forgotten, so nothing is synced twice.
+    /// Syncs the data, renames the file and syncs the directory. A failed sync is never retried, because the kernel may
+    /// have discarded the unwritten pages.
     fn publish(mut self, options: PutOptions) -> Result<Stored, Failure> {
         let checksum = Crc64(self.digest.finalize());
         if options.checksum.is_some_and(|expected| expected != checksum) {
@@ -353,7 +353,7 @@ impl Pending {
         Ok(())
     }
 
-    /// Takes the name away. The room is freed when the file is closed.
+    /// Unlinks the temporary file. Its space is freed when the file is closed.
     fn remove(&self) {
         match rustix::fs::unlinkat(&self.folder, self.temp.as_str(), AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => {}

@@ -21,32 +21,32 @@ use raft_types::BackendName;
 use super::failure::Failure;
 use crate::error::ErrorKind;
 
-/// Threads of one directory at most. Disks gain nothing from more requests at once, and further ones
-/// would only wait in the queue of the disk instead of ours.
+/// Maximum number of threads per backend. Disks gain nothing from more concurrency: further requests would only wait in
+/// the disk's queue instead of this one.
 pub(super) const THREADS: usize = 64;
 
-/// When no thread has come free for this long, whoever comes now is refused instead of queued: what hangs
-/// is to be known at once, and not after everybody's timeout. Far longer than a healthy disk takes, also
-/// for an fsync behind a full cache.
+/// If no thread has become free for this long, new work is rejected instead of queued, so that callers detect a hung
+/// disk immediately instead of after their timeouts. Much longer than a healthy disk takes, even for an fsync behind a
+/// full cache.
 const STALLED: Duration = Duration::from_secs(5);
 
-/// How long a thread without work stays.
+/// How long an idle thread is kept.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 thread_local! {
     static MAY_WAIT: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs what may wait for a disk. They start when there is work and end when there is none.
+/// A pool for blocking disk I/O. Threads start on demand and exit when idle.
 #[derive(Debug)]
 pub(super) struct Threads {
     shared: Arc<Shared>,
 }
 
-/// A piece of work on its way. Dropped before it begins, it never does; what has begun ends.
+/// A handle to submitted work. Dropping it cancels work that has not started; running work completes.
 pub(super) struct Step<T>(Option<Arc<dyn Awaited<T>>>);
 
-/// Something that may have to wait for the disk when it is dropped, and does so on a thread that may.
+/// A value whose drop may block on the disk, and which is therefore dropped on a pool thread.
 pub(super) struct Held<T: Send + 'static> {
     value: Option<T>,
     threads: Option<Arc<Threads>>,
@@ -66,12 +66,12 @@ struct Limits {
     keep_alive: Duration,
 }
 
-/// The queue is bounded by `Limits::stalled` and by how many requests the node takes.
+/// The queue is bounded by `Limits::stalled` and by the number of requests that the node accepts.
 struct Pool {
     queue: VecDeque<Arc<dyn Run>>,
     threads: usize,
     idle: usize,
-    /// When a thread last took something up.
+    /// When a thread last started a job.
     stirred: Instant,
     closed: bool,
 }
@@ -86,19 +86,19 @@ trait Awaited<T>: Send + Sync {
     fn give_up(&self);
 }
 
-/// The one allocation of a step: its work, then whoever waits for it, then what came of it.
+/// The single allocation of a step. Holds its work, its waker and then its result.
 struct Job<W, T>(Mutex<State<W, T>>);
 
 enum State<W, T> {
     Waiting(W, Option<Waker>),
     Running(Option<Waker>),
     Done(Result<T, Failure>),
-    /// Nobody wants it any more, or it was handed out.
+    /// The step was cancelled, or its result was taken.
     Over,
 }
 
 impl Threads {
-    /// Threads for the directory of this backend.
+    /// Creates the pool for the named backend.
     pub(super) fn new(name: &BackendName) -> Arc<Self> {
         Self::with(
             name,
@@ -128,7 +128,7 @@ impl Threads {
         })
     }
 
-    /// Starts a step. It is refused when every thread hangs.
+    /// Submits a step. It fails if all threads are hung.
     pub(super) fn step<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
@@ -138,7 +138,7 @@ impl Threads {
         Step(queued.then_some(job as Arc<dyn Awaited<T>>))
     }
 
-    /// Drops something on a thread that may wait, however long it takes until there is one.
+    /// Drops `value` on a pool thread. Queued even if the pool is stalled.
     fn drop_off(&self, value: impl Send + 'static) {
         if MAY_WAIT.get() {
             return drop(value);
@@ -159,7 +159,7 @@ impl Drop for Threads {
     }
 }
 
-/// When something is not taken into the queue.
+/// When a job is rejected instead of queued.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Unless {
     Stalled,
@@ -167,7 +167,7 @@ enum Unless {
 }
 
 impl Shared {
-    /// Queues a job, and starts a thread for it where none is free; whether it was queued.
+    /// Queues a job and starts a thread if none is idle. Returns whether the job was queued.
     fn submit(shared: &Arc<Self>, job: Arc<dyn Run>, unless: Unless) -> bool {
         let mut pool = shared.pool.lock();
         if unless == Unless::Stalled && pool.is_stalled(shared.limits) {
@@ -216,7 +216,7 @@ impl Shared {
         }
     }
 
-    /// The next job; none when this thread is to end.
+    /// The next job, or `None` if this thread should exit.
     fn next(&self) -> Option<Arc<dyn Run>> {
         let mut pool = self.pool.lock();
         loop {
@@ -337,7 +337,7 @@ impl<T> Drop for Step<T> {
 }
 
 impl<T: Send + 'static> Held<T> {
-    /// Holds what must be dropped on one of `threads`.
+    /// Wraps a value that must be dropped on one of `threads`.
     pub(super) fn new(value: T, threads: &Arc<Threads>) -> Self {
         Self {
             value: Some(value),
@@ -345,7 +345,7 @@ impl<T: Send + 'static> Held<T> {
         }
     }
 
-    /// Holds what waits for nothing when it is dropped.
+    /// Wraps a value whose drop never blocks.
     pub(super) fn lightly(value: T) -> Self {
         Self {
             value: Some(value),
@@ -353,12 +353,12 @@ impl<T: Send + 'static> Held<T> {
         }
     }
 
-    /// What is held; none once it was taken.
+    /// The value, or `None` once it has been taken.
     pub(super) fn get(&self) -> Option<&T> {
         self.value.as_ref()
     }
 
-    /// Takes it out, on a thread that may wait.
+    /// Takes the value. Call this only on a thread that may block.
     pub(super) fn take(mut self) -> Option<T> {
         self.value.take()
     }

@@ -15,22 +15,22 @@ use super::failure::Failure;
 use super::threads::Threads;
 use crate::error::ErrorKind;
 
-/// Folders are for the owner alone.
+/// Directories are accessible to their owner only.
 const FOLDER_MODE: Mode = Mode::RWXU;
 
-/// Files are for the owner alone.
+/// Files are accessible to their owner only.
 const FILE_MODE: Mode = Mode::RUSR.union(Mode::WUSR);
 
-/// How often a put makes its folders again when somebody removes them under its feet. Only the end of
-/// a swept epoch removes folders, once; more than that is not an accident.
+/// How often a put tries to create its directories if they are removed concurrently. Holdfast removes directories only
+/// once, after sweeping an epoch, so repeated removals have another cause.
 const FOLDER_TRIES: usize = 4;
 
-/// Whether the root may be made.
+/// Whether to create a missing root directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RootPolicy {
-    /// It must be there: a mount that is missing is an error, not an empty backend.
+    /// The directory must exist, so that a missing mount is an error instead of an empty backend.
     MustExist,
-    /// It and the folders above it are made, for the owner alone.
+    /// Create the directory and its ancestors, accessible to their owner only.
     Create,
 }
 
@@ -51,23 +51,23 @@ pub(super) struct Tree {
 pub(super) enum Lookup {
     /// By the kernel in one call (Linux 5.6).
     Openat2,
-    /// Segment by segment, where the kernel or a sandbox does not let us.
+    /// Segment by segment, if the kernel or a sandbox does not allow `openat2`.
     Walk,
 }
 
-/// Whether a small read may be tried on the calling thread because it cannot wait for a disk.
+/// Whether a small read can be tried on the calling thread without blocking.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum InlineReads {
-    /// Opening or reading may wait for anything: a network, another process.
+    /// Opening or reading may block, for example on the network or another process.
     Never,
-    /// The kernel refuses instead of waiting, when asked to.
+    /// The kernel supports non-blocking opens and reads.
     NoWait,
-    /// The files are memory.
+    /// The files are in memory (tmpfs).
     Memory,
 }
 
 impl Tree {
-    /// Opens the root; `threads` are those that wait for this directory.
+    /// Opens the root. `threads` is the pool for its blocking I/O.
     pub(super) fn open(path: &Path, policy: RootPolicy, threads: Arc<Threads>) -> Result<Self, Failure> {
         if policy == RootPolicy::Create {
             make_root(path)?;
@@ -93,7 +93,7 @@ impl Tree {
         })
     }
 
-    /// Those that may wait for this directory.
+    /// The pool for this directory's blocking I/O.
     pub(super) fn threads(&self) -> &Arc<Threads> {
         &self.threads
     }
@@ -111,7 +111,7 @@ impl Tree {
         self.inline
     }
 
-    /// A tag that no other temporary file has.
+    /// Generates a unique tag for a temporary file.
     pub(super) fn next_tag(&self) -> String {
         format!(
             "{:016x}{:016x}",
@@ -120,24 +120,24 @@ impl Tree {
         )
     }
 
-    /// Opens a file for reading, whatever it turns out to be; a pipe does not block.
+    /// Opens a file of any type for reading. Does not block on a FIFO.
     pub(super) fn open_file(&self, path: &str) -> Result<OwnedFd, Errno> {
         self.open_at(path, read_flags(), ResolveFlags::empty())
     }
 
-    /// The same, but only if every name on the way is in the kernel's memory: else
-    /// [`Errno::AGAIN`]. Not to be called where [`InlineReads::Never`].
+    /// Like `open_file`, but fails with [`Errno::AGAIN`] unless the whole path is in the kernel's cache. Must not be
+    /// called with [`InlineReads::Never`].
     pub(super) fn open_cached_file(&self, path: &str) -> Result<OwnedFd, Errno> {
         self.open_at(path, read_flags(), ResolveFlags::CACHED)
     }
 
-    /// Opens a folder that is there.
+    /// Opens an existing directory.
     pub(super) fn open_folder(&self, path: &str) -> Result<OwnedFd, Errno> {
         self.open_at(path, folder_flags(), ResolveFlags::empty())
     }
 
-    /// Opens a folder to put a file into; makes it, and what is above it, where it is missing. When
-    /// this returns, its name and all above it are durable.
+    /// Opens the directory for a new file, creating it and its ancestors if necessary. On return, the directory's entry
+    /// and those of its ancestors are durable.
     pub(super) fn open_durable_folder(&self, path: &str) -> Result<OwnedFd, Failure> {
         for _ in 0..FOLDER_TRIES {
             match self.open_folder(path) {
@@ -162,14 +162,13 @@ impl Tree {
         Err(Failure::changing("create a directory")(Errno::NOENT))
     }
 
-    /// Creates a file that was not there, for writing.
+    /// Creates a new file for writing. Fails if it exists.
     pub(super) fn create_file(&self, folder: &OwnedFd, name: &str) -> Result<OwnedFd, Errno> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         rustix::fs::openat(folder, name, flags, FILE_MODE)
     }
 
-    /// Syncs the folder, or where it is gone the nearest one above it that is there, so that what is
-    /// missing now stays missing.
+    /// Syncs the directory or, if it is missing, its nearest existing ancestor, so that deletions are durable.
     pub(super) fn sync_nearest(&self, path: &str) -> Result<(), Failure> {
         let mut path = path;
         loop {
@@ -181,7 +180,7 @@ impl Tree {
         }
     }
 
-    /// Forgets that folders at and below a path are durable: they are about to be removed.
+    /// Evicts a directory and its descendants from the durability cache before they are removed.
     pub(super) fn forget(&self, path: &str) {
         self.durable.forget(path);
     }
@@ -201,8 +200,8 @@ impl Tree {
         }
     }
 
-    /// Syncs the entries of this folder and of those above it, each in the folder that holds it. A
-    /// folder that somebody else made may not have been synced by them yet.
+    /// Syncs the entries of this directory and its ancestors in their parents. A directory created by another thread or
+    /// process may not have been synced yet.
     fn make_durable(&self, path: &str) -> Result<(), Failure> {
         if self.durable.contains(path) {
             return Ok(());
@@ -241,12 +240,12 @@ impl Tree {
     }
 }
 
-/// Syncs what was made, renamed or removed in a folder.
+/// Syncs a directory's entries.
 pub(super) fn sync_folder(folder: &OwnedFd) -> Result<(), Failure> {
     rustix::fs::fsync(folder).map_err(Failure::changing("sync the directory"))
 }
 
-/// The path of the folder above; empty for the root's own.
+/// The parent directory's path; empty for entries in the root.
 fn parent_of(path: &str) -> &str {
     path.rfind('/').map_or("", |slash| &path[..slash])
 }
@@ -271,8 +270,8 @@ fn probe_lookup(root: &OwnedFd) -> Lookup {
     }
 }
 
-/// Which file systems are known to open a cached name and to read cached bytes without waiting. The
-/// numbers are those of Linux's `magic.h`.
+/// Determines whether the file system is known to serve cached opens and reads without blocking. The constants are from
+/// Linux's `magic.h`.
 fn classify(root: &OwnedFd) -> Result<InlineReads, Failure> {
     const TMPFS: u64 = 0x0102_1994;
     const EXT4: u64 = 0xEF53;
@@ -288,7 +287,7 @@ fn classify(root: &OwnedFd) -> Result<InlineReads, Failure> {
     })
 }
 
-/// Makes the root and what is missing above it, and syncs each name it made.
+/// Creates the root and any missing ancestors, and syncs each new entry.
 fn make_root(path: &Path) -> Result<(), Failure> {
     let missing: Vec<PathBuf> = path
         .ancestors()

@@ -13,9 +13,8 @@ use crate::listing::{Entry, EntryKind, IncompleteId, ListRequest, Listing, Page,
 
 /// Lists one page.
 ///
-/// Only folders that can hold entries after the position are read, and of an epoch one folder of its
-/// fan at a time: a page costs about as many system calls as it has entries, and memory for the names
-/// of the folders on its way.
+/// Reads only the directories that can contain entries after the position, and only one shard directory of an epoch at
+/// a time. A page costs about one system call per entry, plus memory for the names in the directories visited.
 pub(super) fn list(tree: &Tree, request: &ListRequest) -> Result<Page, Failure> {
     let prefix = request.prefix.as_str();
     let limit = request.bounded_limit();
@@ -41,11 +40,11 @@ struct Walk<'a> {
     enough: usize,
 }
 
-/// Something in a folder, under the text that places it among the keys.
+/// A directory entry, ordered by key.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Child {
-    /// The rest of its key after that of the folder; with a slash at its end for a folder, since all
-    /// keys below begin with that.
+    /// The key relative to the directory. For a subdirectory it ends with a slash, like the prefix of all keys below
+    /// it.
     rest: String,
     kind: ChildKind,
 }
@@ -56,9 +55,9 @@ enum ChildKind {
     File,
     /// A temporary file, by its tag.
     Temp(String),
-    /// A folder.
+    /// A subdirectory.
     Folder,
-    /// A folder that may hold attempts of the folder it lies in; its rest has no slash.
+    /// A shard directory, which may hold attempts whose keys belong to its parent. Its `rest` has no trailing slash.
     Fan,
 }
 
@@ -67,7 +66,7 @@ impl Walk<'_> {
         self.entries.len() >= self.enough
     }
 
-    /// Lists a folder, given by the key prefix it stands for.
+    /// Lists the directory that corresponds to a key prefix.
     fn folder(&mut self, prefix: &str) -> Result<(), Failure> {
         let Some(folder) = self.open(prefix)? else {
             return Ok(());
@@ -131,7 +130,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// The children of a folder that are of this listing and not before its position, in key order.
+    /// The children of a directory that match the listing and are not before its position, in key order.
     fn children(&self, prefix: &str, folder: &OwnedFd) -> Result<Vec<Child>, Failure> {
         let mut children = Vec::new();
         self.each_name(folder, |name, kind| {
@@ -154,7 +153,7 @@ impl Walk<'_> {
         Ok(children)
     }
 
-    /// The attempts that lie in a fan folder, as children of the folder above it.
+    /// The attempts in a shard directory, as children of its parent.
     fn fan(&self, prefix: &str, fan: &str) -> Result<Vec<(Option<InFan>, Child)>, Failure> {
         let Some(folder) = self.open(&format!("{prefix}{fan}/"))? else {
             return Ok(Vec::new());
@@ -186,7 +185,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Drops a child that lies wholly before the position.
+    /// Returns the child unless it is entirely before the position.
     fn wanted(&self, prefix: &str, rest: String, kind: ChildKind) -> Option<Child> {
         let Some(after) = &self.request.after else {
             return Some(Child { rest, kind });
@@ -234,11 +233,11 @@ impl Walk<'_> {
     }
 }
 
-/// Marks a child whose file lies in the fan folder.
+/// Marks a child whose file is in the shard directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct InFan;
 
-/// Whether an entry stands strictly after a position.
+/// Whether an entry is strictly after a position.
 fn is_after(key: &str, id: Option<&str>, after: &Position) -> bool {
     match key.cmp(after.key.as_str()) {
         std::cmp::Ordering::Greater => true,

@@ -6,23 +6,23 @@ use std::sync::Arc;
 use aws_credential_types::provider::future;
 use aws_sdk_s3::config::{Credentials, ProvideCredentials};
 
-/// An access key with its secret, which is never shown and is wiped with the last clone.
+/// An access key and its secret. The secret is never printed, and is zeroized when the last clone is dropped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccessKey(Credentials);
 
 impl AccessKey {
-    /// Takes a key of a provider.
+    /// Creates an access key from its id and secret.
     pub fn new(id: &str, secret: &str) -> Self {
         Self(Credentials::new(id, secret, None, None, "configuration"))
     }
 }
 
-/// Asked for each request, so that a key can be changed while its backend is in use.
+/// Supplies the access key for each request, so that the key can be rotated while the backend is in use.
 #[derive(Clone)]
 pub struct KeySource(Arc<dyn Fn() -> AccessKey + Send + Sync>);
 
 impl KeySource {
-    /// Signs with what `current` gives, which must not block.
+    /// Signs with the key returned by `current`, which must not block.
     pub fn new(current: impl Fn() -> AccessKey + Send + Sync + 'static) -> Self {
         Self(Arc::new(current))
     }

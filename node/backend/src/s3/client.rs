@@ -62,7 +62,7 @@ pub(super) fn build(
     Client::from_conf(config.build())
 }
 
-/// The SDK adds some of its headers before it signs and some after.
+/// Removes the SDK's own headers. Runs twice, because the SDK adds some before signing and some after.
 #[derive(Debug)]
 struct StripSdkHeaders;
 

@@ -8,12 +8,14 @@ use raft_types::MillisUtc;
 
 use crate::capabilities::ClockReading;
 
-/// The date may be that of any moment of an exchange. With a longer one the error would near what clocks may differ by.
+/// Slower round trips are ignored. The date can be from any moment of the round trip, so its error would approach the
+/// allowed clock skew.
 const LONGEST_EXCHANGE: Duration = Duration::from_secs(1);
-/// A date has whole seconds: so much is cut off on average.
+/// The average error from truncating the date to whole seconds.
 const CUT_OFF: Duration = Duration::from_millis(500);
 
-/// What an answer says of the clock. Refusals count: a node whose clock is far off gets nothing else.
+/// Extracts a clock reading from a response. Error responses count too, because a node with a badly skewed clock
+/// receives no others.
 pub(super) fn reading(headers: &HeaderMap, asked: Instant, exchange: Duration) -> Option<ClockReading> {
     // A cache repeats the date of an earlier answer.
     if exchange > LONGEST_EXCHANGE || headers.contains_key(AGE) {

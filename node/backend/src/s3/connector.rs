@@ -25,30 +25,32 @@ use super::clock;
 use super::options::Endpoint;
 use crate::capabilities::ClockReading;
 
-/// Time for two lost SYNs; after that another backend is the better bet.
+/// Allows for two lost SYNs. After that, another backend is more likely to succeed.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Below the 20 s after which Amazon S3 closes an idle connection: a request that meets the close is lost.
+/// Shorter than the 20 s after which Amazon S3 closes idle connections, because a request that races with the close is
+/// lost.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Idle connections that are kept; each holds a descriptor and its buffers.
+/// Maximum number of idle connections. Each holds a file descriptor and its buffers.
 const MAX_IDLE: usize = 128;
-/// What a connection buffers in each direction: four chunks of the usual size per system call.
+/// Buffer size per connection and direction: four chunks of the default size per system call.
 const MAX_BUFFER: usize = 256 << 10;
-/// The longest answer to the SDK, which holds it whole. A page of the longest keys has a third of it.
+/// Maximum size of a response passed to the SDK, which buffers it whole. A page of maximum-length keys needs a third of
+/// this.
 const MAX_DOCUMENT: usize = 16 << 20;
 
-/// Sends what is built and signed. Its clones share the connections.
+/// Sends signed requests. Clones share the connection pool.
 #[derive(Debug, Clone)]
 pub(super) struct Connector {
     pool: Client<HttpsConnector<TcpConnector>, SdkBody>,
     scheme: Scheme,
-    /// What the last answer has said that told the time.
+    /// The latest reading of the provider's clock.
     pub(super) clock: Arc<Mutex<Option<ClockReading>>>,
 }
 
-/// What the SDK does not tell of an exchange; filled in where a request carries it as an extension.
+/// Events of a request that the SDK does not expose. Attach it as a request extension to receive them.
 #[derive(Debug, Default)]
 pub(super) struct Tap {
-    /// The provider has answered `100 Continue`.
+    /// Notified when the provider sends `100 Continue`.
     pub(super) continued: Notify,
 }
 
@@ -89,7 +91,7 @@ impl Connector {
         })
     }
 
-    /// Sends a request, and waits for the head of its answer.
+    /// Sends a request and waits for the response headers.
     pub(super) fn send(
         &self,
         mut request: Request<SdkBody>,
@@ -145,7 +147,7 @@ impl HttpConnector for Connector {
     }
 }
 
-/// The authorities that this machine trusts, or those that `SSL_CERT_FILE` and `SSL_CERT_DIR` name. Read once.
+/// The system's trusted CA certificates, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. Loaded once.
 pub(super) async fn system_roots() -> Result<Arc<RootCertStore>, BoxError> {
     static ROOTS: OnceCell<Arc<RootCertStore>> = OnceCell::const_new();
     ROOTS.get_or_try_init(read_roots).await.cloned()

@@ -26,11 +26,11 @@ use super::options::{Payload, S3Options};
 use crate::error::{Operation, Result};
 use crate::key::BackendKey;
 
-/// The longest answer that is read for the words of a refusal. Those of S3 have a few hundred bytes.
+/// Maximum size of an error response body to read. S3 errors have a few hundred bytes.
 const MAX_REFUSAL: usize = 64 << 10;
-/// Some firewalls refuse a request that names none.
+/// Some firewalls reject requests without a `User-Agent`.
 const AGENT: HeaderValue = HeaderValue::from_static(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
-/// What SigV4 escapes in a path.
+/// The characters that SigV4 escapes in a path.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
     .remove(b'-')
@@ -38,19 +38,19 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'_')
     .remove(b'~');
 
-/// A request about one key.
+/// A request for one key.
 pub(super) struct Call<'a> {
     pub(super) method: Method,
     pub(super) key: &'a BackendKey,
-    /// Those without a value are not sent.
+    /// Headers without a value are omitted.
     pub(super) headers: &'a [(&'static str, Option<&'a str>)],
     pub(super) body: Bytes,
 }
 
-/// Addresses and signs the calls of one bucket.
+/// Builds and signs the requests for one bucket.
 #[derive(Debug, Clone)]
 pub(super) struct Signer {
-    /// The URL of the bucket, without a last slash.
+    /// The bucket's URL, without a trailing slash.
     bucket: String,
     service: String,
     region: String,
@@ -59,7 +59,7 @@ pub(super) struct Signer {
 }
 
 impl Signer {
-    /// Asks the SDK's rules, once, what it would ask them for each request.
+    /// Resolves the endpoint once with the SDK's rules, which the SDK would evaluate for every request.
     pub(super) async fn new(options: &S3Options, keys: KeySource) -> Result<Self, BoxError> {
         let params = Params::builder()
             .endpoint(options.endpoint.url(options.endpoint.scheme()))
@@ -119,7 +119,7 @@ impl Signer {
 }
 
 impl S3Backend {
-    /// Sends a call; the answer is one of success, with its body unread.
+    /// Sends a request and returns a successful response with its body unread.
     pub(super) async fn call(&self, operation: Operation, call: Call<'_>) -> Result<Response<Incoming>> {
         let request = self.signer.request(call);
         let request = request.map_err(|cause| self.unanswered(operation, cause))?;
@@ -133,7 +133,7 @@ impl S3Backend {
         Err(self.refused(operation, refusal))
     }
 
-    /// Sends a call whose answer is all in its headers.
+    /// Sends a request and returns only the response headers.
     pub(super) async fn call_for_headers(&self, operation: Operation, call: Call<'_>) -> Result<HeaderMap> {
         let answered = async {
             let (head, body) = self.call(operation, call).await?.into_parts();
@@ -159,7 +159,7 @@ impl S3Backend {
     }
 }
 
-/// Where S3 differs from other services.
+/// The signing settings in which S3 differs from other AWS services.
 fn settings() -> SigningSettings {
     let mut settings = SigningSettings::default();
     settings.percent_encoding_mode = PercentEncodingMode::Single;
@@ -168,12 +168,12 @@ fn settings() -> SigningSettings {
     settings
 }
 
-/// A key as it stands in a URL.
+/// Percent-encodes a key for a URL.
 pub(super) fn escaped(key: &BackendKey) -> PercentEncode<'_> {
     utf8_percent_encode(key.as_str(), ESCAPED)
 }
 
-/// A header of an answer, if it is there and is text.
+/// A response header, if it is present and valid text.
 pub(super) fn header(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
     headers.get(name)?.to_str().ok()
 }

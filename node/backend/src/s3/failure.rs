@@ -14,12 +14,12 @@ use super::S3Backend;
 use super::direct::header;
 use crate::error::{Error, ErrorKind, Operation};
 
-/// Characters of a provider's words that go into an error, and so into logs.
+/// Maximum number of characters of a provider's error code or message to include in errors and logs.
 const MAX_WORDS: usize = 200;
-/// The longest wait that a provider is granted: a wrong header must not put a backend aside for days.
+/// Caps `Retry-After`, so that a wrong header cannot disable a backend for days.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 
-/// An answer that says no. The rest of its body is left out: it may repeat the signed request.
+/// A provider's error response. The rest of its body is omitted, because it may echo the signed request.
 #[derive(Debug)]
 pub(super) struct Refusal {
     pub(super) status: u16,
@@ -46,7 +46,7 @@ impl Refusal {
         }
     }
 
-    /// What an answer says. It has no code unless its body is an error of S3.
+    /// Parses an error response. The code is empty unless the body is an S3 error document.
     pub(super) fn read(head: &Parts, body: &[u8]) -> Self {
         let [code, message] = ["Code", "Message"].map(|name| error_element(body, name));
         Self {
@@ -55,12 +55,12 @@ impl Refusal {
         }
     }
 
-    /// The answer behind an error, where there was one.
+    /// The provider response that caused `error`, if any.
     pub(super) fn of(error: &Error) -> Option<&Self> {
         error.source()?.downcast_ref()
     }
 
-    /// Whether the provider does not know the operation.
+    /// Whether the provider does not support the operation.
     pub(super) fn is_unsupported(&self) -> bool {
         matches!(self.status, 405 | 501) || self.code == "NotImplemented"
     }
@@ -105,7 +105,8 @@ impl fmt::Display for Refusal {
 impl StdError for Refusal {}
 
 impl S3Backend {
-    /// Waits for the answer to a request. The SDK's futures are kilobytes long; the box keeps them out of the callers'.
+    /// Awaits an SDK request and maps its error. The SDK's futures are kilobytes in size, so they are boxed to keep the
+    /// callers' futures small.
     pub(super) fn answer<T, E>(
         &self,
         operation: Operation,
@@ -134,7 +135,7 @@ impl S3Backend {
         self.refused(operation, refusal)
     }
 
-    /// No answer came, or no whole one.
+    /// The error for a missing or incomplete response.
     pub(super) fn unanswered(&self, operation: Operation, cause: BoxError) -> Error {
         let is_unsent = std::iter::successors(Some(&*cause as &dyn StdError), |&cause| cause.source())
             .any(|cause| cause.downcast_ref().is_some_and(ClientError::is_connect));
@@ -147,7 +148,8 @@ impl S3Backend {
             .with_source(refusal)
     }
 
-    /// An answer that says yes and cannot be used: the provider's fault, and no evidence against what it stores.
+    /// The error for a malformed success response. It counts against the provider but does not make the stored data
+    /// suspect.
     pub(super) fn garbled(&self, operation: Operation, what: &'static str) -> Error {
         self.error(ErrorKind::Unavailable, operation).with_source(what)
     }

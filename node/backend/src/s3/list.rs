@@ -20,7 +20,7 @@ impl S3Backend {
         }
     }
 
-    /// The id of a position is the provider's token, which holds in any order of keys and after an empty page.
+    /// The position's id is the provider's continuation token, which works with any key order and after an empty page.
     pub(super) async fn page_of_objects(&self, request: &ListRequest) -> Result<Page> {
         let (after, token) = markers(request);
         let asked = self
@@ -103,7 +103,8 @@ impl S3Backend {
         })
     }
 
-    /// Refuses a page that would have its caller list for ever, or act on what it has not asked for.
+    /// Rejects a page that does not advance, which would make the caller loop forever, or that has keys outside the
+    /// requested prefix.
     fn checked(&self, request: &ListRequest, entries: Vec<Entry>, next: Option<Position>) -> Result<Page> {
         if let Some(next) = &next
             && (request.after.as_ref() == Some(next) || (next.key.is_empty() && next.id.is_none()))
@@ -123,7 +124,7 @@ impl S3Backend {
     }
 }
 
-/// Key and id of the position, where they say something.
+/// The position's key and id, each `None` if empty.
 fn markers(request: &ListRequest) -> (Option<String>, Option<String>) {
     let Some(Position { key, id }) = request.after.clone() else {
         return (None, None);

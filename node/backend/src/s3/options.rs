@@ -8,72 +8,72 @@ use http::uri::{Authority, Scheme};
 
 use crate::key::KeyPrefix;
 
-/// Everything about a bucket but the key to it.
+/// The options of an S3 backend, except for its credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct S3Options {
-    /// Where the provider listens.
+    /// The provider's endpoint.
     pub endpoint: Endpoint,
-    /// The region that signatures name.
+    /// The region used for signing.
     pub region: String,
     /// The bucket; it must exist.
     pub bucket: String,
-    /// What callers put before every key, and the probe before its own.
+    /// The prefix that callers add to every key. The probe uses it for its own keys too.
     pub prefix: KeyPrefix,
-    /// Where a request names the bucket.
+    /// The bucket addressing style.
     pub addressing: Addressing,
     /// Whether signatures cover bodies.
     pub payload: Payload,
     /// Whether checksums may be sent.
     pub checksums: Checksums,
-    /// Whether the SDK may speak of itself.
+    /// Whether to send the SDK's own headers.
     pub sdk_headers: SdkHeaders,
 }
 
 impl S3Options {
-    /// No wildcard certificate covers the host of a bucket with a dot. The SDK knows that, but only under `https`, and
-    /// the scheme that it is told is not always that of the endpoint.
+    /// A bucket name with a dot needs path style, because no wildcard certificate covers its host name. The SDK handles
+    /// this only for `https`, and the scheme passed to it is not always the endpoint's.
     pub(super) fn is_path_style(&self) -> bool {
         self.addressing == Addressing::Path || self.bucket.contains('.')
     }
 }
 
-/// Where a request names the bucket.
+/// The bucket addressing style.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Addressing {
-    /// In the name of the host, where bucket and endpoint allow that.
+    /// Virtual-hosted style, if the bucket name and the endpoint allow it.
     VirtualHost,
-    /// In the path.
+    /// Path style.
     Path,
 }
 
 /// Whether signatures cover bodies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Payload {
-    /// They do; a streamed one chunk by chunk, which needs a provider that takes trailers.
+    /// Bodies are signed. Streamed bodies are signed chunk by chunk, which requires trailer support.
     Signed,
-    /// They do not, which saves a pass of SHA-256.
+    /// Bodies are not signed, which saves a SHA-256 pass.
     Unsigned,
 }
 
 /// Whether checksums may be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Checksums {
-    /// Where the probe finds that they are checked.
+    /// Send checksums if the probe finds that the provider verifies them.
     Probed,
-    /// Never, not by the probe either.
+    /// Never send checksums, even in the probe.
     Disabled,
 }
 
-/// What becomes of the headers and the parameter by which the SDK speaks of itself.
+/// Whether to send the headers and the query parameter that the SDK adds for its own use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SdkHeaders {
     /// They are sent.
     Kept,
-    /// They are removed, for providers that stumble over them.
+    /// They are removed, for providers that reject them.
     Stripped,
 }
 
-/// The URL of a provider. Its scheme is always spelled out: nothing falls back to plain HTTP.
+/// A provider's URL. The scheme must be explicit; there is no fallback to plain HTTP.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     scheme: Scheme,
@@ -81,7 +81,7 @@ pub struct Endpoint {
     path: String,
 }
 
-/// A text that is no [`Endpoint`]. It is not repeated, since it may hold a password.
+/// An invalid [`Endpoint`]. The error omits the input, which may contain a password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "must be a URL such as https://s3.example.com, without user info or query; use http:// for plain HTTP"
@@ -89,17 +89,17 @@ pub struct Endpoint {
 pub struct InvalidEndpoint;
 
 impl Endpoint {
-    /// Whether it is spoken to without TLS.
+    /// Whether the endpoint uses plain HTTP.
     pub fn is_plain(&self) -> bool {
         self.scheme == Scheme::HTTP
     }
 
-    /// The name or address of its server.
+    /// The host name or IP address.
     pub fn host(&self) -> &str {
         self.authority.host()
     }
 
-    /// Whether it is on this machine.
+    /// Whether the host is `localhost` or a loopback address.
     pub fn is_loopback(&self) -> bool {
         let host = self.authority.host().trim_matches(['[', ']']);
         host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
@@ -109,7 +109,7 @@ impl Endpoint {
         &self.scheme
     }
 
-    /// The same place under another scheme.
+    /// The endpoint's URL with `scheme` in place of its own.
     pub(super) fn url(&self, scheme: &Scheme) -> String {
         // The SDK appends the bucket to a path as it is.
         format!("{scheme}://{}{}/", self.authority, self.path)

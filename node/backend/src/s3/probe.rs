@@ -29,19 +29,21 @@ use crate::listing::{ListRequest, Listing, Target};
 use crate::port::{Evidence, PutMode, PutOptions, Reply};
 
 const TEXT: &[u8] = b"Holdfast tries out what this provider can do. This object may be deleted.\n";
-/// Room for the longest blob with its frame.
+/// An upper bound on the stored size of a blob, including its frame.
 const LONGEST_BLOB: u64 = (1 << 30) + (8 << 20);
-/// Lengths that are announced until one is welcome. The short ones are usual limits of proxies.
+/// The put sizes to declare, in order, until one is accepted. The smaller ones are common proxy limits.
 const LENGTHS: [u64; 4] = [MAX_PUT, LONGEST_BLOB, 100_000_000, 1 << 20];
-/// How long `100 Continue` is waited for, as HTTP clients do.
+/// How long to wait for `100 Continue`, as HTTP clients do.
 const CONTINUE_WAIT: Duration = Duration::from_secs(1);
-/// Seconds after which the objects of another probe count as left behind; four times what signatures let clocks differ.
+/// The age in seconds after which another probe's objects count as abandoned: four times the clock skew that signatures
+/// allow.
 const ABANDONED_AFTER: i64 = 3_600;
-/// Tries of checksums at a provider that has no other proof: one passing error must not end all verification.
+/// How often to probe checksums if the provider offers no other verification, so that one transient error does not
+/// disable all verification.
 const CHECKSUM_TRIES: usize = 3;
 
 impl S3Backend {
-    /// What is known, or else what a probe finds.
+    /// The cached capabilities. Runs a probe if there are none.
     pub(super) async fn findings(&self) -> Result<Findings> {
         let known = || *self.findings.lock();
         if let Some(findings) = known() {
@@ -54,8 +56,8 @@ impl S3Backend {
         }
     }
 
-    /// Waits for the probe that runs, or begins one. It is a task of the backend and outlives who waits: a slow provider
-    /// may need longer for all its requests than a put is given.
+    /// Waits for the running probe, or starts one. The probe runs in a task owned by the backend and outlives the
+    /// caller, because on a slow provider it may take longer than a put's timeout.
     pub(super) async fn join_probe(&self, running: &mut JoinSet<Result<Findings>>) -> Result<Findings> {
         // One that has ended unseen tells of the past.
         running.try_join_next();
@@ -69,7 +71,7 @@ impl S3Backend {
         })
     }
 
-    /// The same bucket over the same connections, with a limit on each request.
+    /// A copy of this backend that shares its connections and applies a timeout to each request.
     fn with_deadlines(&self) -> Self {
         let limit = TimeoutConfig::builder().operation_timeout(self.timeout).build();
         Self {
@@ -88,7 +90,7 @@ impl S3Backend {
         }
     }
 
-    /// Probes, and goes by the result from now on. A probe that fails changes nothing.
+    /// Runs a probe and caches the result. A failed probe changes nothing.
     fn try_out(&self) -> Reply<'_, Findings> {
         Box::pin(async {
             self.ask_versioning().await?;
@@ -204,7 +206,8 @@ impl<'a> Probe<'a> {
         Ok(best)
     }
 
-    /// A failure counts as a no: providers answer what they do not know here with a 500 or by hanging up.
+    /// Any failure counts as unsupported, because providers respond to unknown checksums with a 500 or by closing the
+    /// connection.
     async fn checksums(&self, round: usize) -> Result<ChecksumSupport> {
         // Some providers take one write of a key in a second.
         let key = |step| self.key(&format!("{round}-{step}"));
@@ -266,7 +269,8 @@ impl<'a> Probe<'a> {
         Ok(answer.is_ok_and(|answer| answer.copy_object_result.is_some()))
     }
 
-    /// Announces bodies and sends none: gigabytes at each start would cost more than the answer is worth.
+    /// Declares body lengths without sending the bodies, because uploading gigabytes at every start would cost too
+    /// much.
     async fn largest_put(&self) -> Result<Option<u64>> {
         let backend = self.backend;
         let key = self.key("long")?;
@@ -310,7 +314,7 @@ impl<'a> Probe<'a> {
         }
     }
 
-    /// Deletes every version of its own objects, and of those of probes that were cut short.
+    /// Deletes all versions of this probe's objects, and those of abandoned probes.
     async fn clear(&self) -> Result<()> {
         let page = self
             .backend
@@ -323,7 +327,7 @@ impl<'a> Probe<'a> {
         self.backend.remove(&targets).await?.into_iter().collect()
     }
 
-    /// `None` for what no probe has written.
+    /// Returns `None` for a key that no probe wrote.
     fn may_delete(&self, key: &BackendKey) -> Option<bool> {
         let (begun, rest) = key.name().split_once('-')?;
         let nonce = u64::from_str_radix(rest.split_once('-')?.0, 16).ok()?;
@@ -331,7 +335,7 @@ impl<'a> Probe<'a> {
     }
 }
 
-/// The no of a provider, told apart from a failure that says nothing.
+/// Separates a definite rejection, `Ok(Some(_))`, from an inconclusive transient failure, `Err(_)`.
 fn refusal<T>(answer: Result<T>) -> Result<Option<Error>> {
     match answer {
         Err(error) if error.class() == Class::Retry => Err(error),
@@ -339,7 +343,7 @@ fn refusal<T>(answer: Result<T>) -> Result<Option<Error>> {
     }
 }
 
-/// Who asks for patience has not looked at the request: that ends the probe.
+/// Aborts the probe on throttling, because the provider has not evaluated the request.
 fn unthrottled<T>(answer: Result<T>) -> Result<Result<T>> {
     match answer {
         Err(error) if matches!(error.kind(), ErrorKind::Throttled { .. }) => Err(error),

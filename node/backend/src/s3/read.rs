@@ -17,7 +17,7 @@ use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::key::BackendKey;
 use crate::port::{Evidence, Head};
 
-/// A body up to this length is handed out whole: its reader needs a whole chunk before it can do anything.
+/// Bodies up to this size are returned in one piece, because the reader needs a complete chunk before it can proceed.
 const WHOLE: u64 = 64 << 10;
 
 impl S3Backend {
@@ -98,7 +98,7 @@ fn content_length(headers: &HeaderMap) -> Option<i64> {
     header(headers, CONTENT_LENGTH)?.parse().ok()
 }
 
-/// The part and the size of the whole, from `bytes 0-9/100`.
+/// Parses the range and the total size from a value such as `bytes 0-9/100`.
 fn content_range(text: &str) -> Option<(Range<u64>, u64)> {
     let (part, size) = text.strip_prefix("bytes ")?.split_once('/')?;
     let (first, last) = part.split_once('-')?;

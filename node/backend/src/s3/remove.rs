@@ -18,10 +18,11 @@ use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::findings::Versioning;
 use crate::listing::{ProviderVersion, Target, TargetKind};
 
-/// Single deletes under way at once: hides the distance to a provider, and leaves connections to clients.
+/// Maximum number of concurrent single deletes. Hides the provider's latency while leaving connections for client
+/// requests.
 const SINGLES_AT_ONCE: usize = 16;
 
-/// The delete markers that answers have named.
+/// The delete markers reported in responses.
 type Markers = Mutex<Vec<Target>>;
 
 impl S3Backend {
@@ -65,7 +66,8 @@ impl S3Backend {
         Ok(targets.iter().map(outcome).collect())
     }
 
-    /// Asks for the versions that targets lack, where callers cannot list them: a delete without one frees nothing.
+    /// Looks up the version of each target that has none, for buckets whose versions cannot be listed. A delete without
+    /// a version would free nothing.
     async fn name_versions(&self, targets: &mut [Target]) -> Result<()> {
         for some in targets.chunks_mut(SINGLES_AT_ONCE) {
             let heads: Vec<_> = some.iter_mut().map(|target| self.name_version(target)).collect();
@@ -88,7 +90,8 @@ impl S3Backend {
         Ok(())
     }
 
-    /// Deletes markers that were made by mistake: behind one, no HEAD tells the version that holds the bytes.
+    /// Removes delete markers that were created by mistake. Behind a marker, HEAD cannot reveal the version that holds
+    /// the data.
     async fn take_back(&self, markers: Markers) {
         let markers = markers.into_inner();
         let targets: Vec<_> = markers.iter().collect();
@@ -204,7 +207,7 @@ fn unless_absent(error: Error) -> Result<()> {
     if error.is_not_found() { Ok(()) } else { Err(error) }
 }
 
-/// The marker that a delete without a version has made.
+/// The delete marker created by a delete without a version.
 fn marker(target: &Target, id: Option<&str>) -> Option<Target> {
     let id = id.filter(|_| target.kind == TargetKind::Current)?;
     Some(Target::stored(target.key.clone(), Some(ProviderVersion::new(id))))
@@ -229,7 +232,7 @@ fn batch(targets: &[&Target]) -> Result<Delete, BuildError> {
         .build()
 }
 
-/// A batch needs a checksum. The SDK's is a CRC32, which older providers do not know; all know `Content-MD5`.
+/// A batch delete requires a checksum. Older providers do not support the SDK's CRC32, but all support `Content-MD5`.
 fn use_content_md5(request: &mut HttpRequest) {
     let md5 = Md5::digest(request.body().bytes().unwrap_or_default());
     let headers = request.headers_mut();

@@ -22,16 +22,16 @@ use crate::port::{Evidence, PutMode, PutOptions, Stored};
 
 const CHECKSUM: &str = "x-amz-checksum-crc64nvme";
 
-/// How a provider is made to show what it has stored.
+/// How a put is verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Proof {
-    /// By a checksum before the body.
+    /// With a checksum header.
     Header,
-    /// By a checksum after it.
+    /// With a checksum trailer.
     Trailer,
-    /// By its ETag, at the price of a pass of MD5.
+    /// With the ETag, which costs an MD5 pass.
     ETag,
-    /// It cannot be.
+    /// No verification is available.
     None,
 }
 
@@ -41,7 +41,7 @@ pub(super) enum Content {
     Streamed(Body),
 }
 
-/// What the answer to a put says of what was stored.
+/// The checksums and version in a put response.
 struct Receipt {
     etag: Option<String>,
     checksum: Option<String>,
@@ -82,7 +82,7 @@ impl S3Backend {
             .await
     }
 
-    /// The cheapest proof there is.
+    /// Selects the cheapest available verification.
     fn proof(&self, findings: &Findings, content: &Content, announced: Option<Crc64>) -> Proof {
         let is_whole = matches!(content, Content::Whole(_));
         let is_known = is_whole || announced.is_some();
@@ -202,7 +202,8 @@ fn condition(mode: PutMode) -> Option<&'static str> {
     (mode == PutMode::Create).then_some("*")
 }
 
-/// Where the answer shows that the provider has what was sent, the checksum of that is the checksum of what it has.
+/// Compares the response with the digests of the sent data. If they match, the sent CRC is also the CRC of the stored
+/// data.
 fn evidence(receipt: &Receipt, sent: Digests) -> Result<Evidence, ErrorKind> {
     let agrees = match (sent.md5, receipt.etag.as_deref(), receipt.checksum.as_deref()) {
         (Some(md5), Some(etag), _) => is_etag_of(etag, &md5),

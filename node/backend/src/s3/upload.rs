@@ -26,7 +26,7 @@ pub(super) struct Digests {
     pub(super) md5: Option<[u8; 16]>,
 }
 
-/// Computes [`Digests`], and holds the body to the checksum that was announced.
+/// Computes [`Digests`] and verifies the body against its declared checksum.
 pub(super) struct Hasher {
     crc: crc_fast::Digest,
     md5: Option<Md5>,
@@ -63,13 +63,13 @@ impl Hasher {
     }
 }
 
-/// The put's hold on a body that the task of a connection reads. Dropping it takes the body away from that task.
+/// The put's handle to a body that a connection task reads. Dropping it aborts the body.
 pub(super) struct Upload(Arc<Mutex<State>>);
 
 struct State {
-    /// `None` once it has ended, failed or been taken away.
+    /// `None` once the body has ended, failed or been aborted.
     body: Option<Body>,
-    /// Bytes that the connection has not been given.
+    /// Bytes not yet passed to the connection.
     remaining: u64,
     last: Bytes,
     hasher: Hasher,
@@ -77,7 +77,7 @@ struct State {
     connection: Waker,
 }
 
-/// The connection's end.
+/// The connection's side of the upload.
 struct Pieces(Arc<Mutex<State>>);
 
 #[derive(Debug, thiserror::Error)]
@@ -85,7 +85,7 @@ struct Pieces(Arc<Mutex<State>>);
 struct GivenUp;
 
 impl Upload {
-    /// `body` is not empty.
+    /// `body` must not be empty.
     pub(super) fn begin(body: Body, hasher: Hasher) -> (Self, ByteStream) {
         let state = Arc::new(Mutex::new(State {
             remaining: body.length(),
@@ -98,7 +98,7 @@ impl Upload {
         (Self(Arc::clone(&state)), ByteStream::from_body_1_x(Pieces(state)))
     }
 
-    /// What became of the body; `None` where the connection did not read it to its end.
+    /// The body's digests or error; `None` if the connection did not read it to the end.
     pub(super) fn end(self) -> Option<Result<Digests, ErrorKind>> {
         self.0.lock().outcome.take()
     }

@@ -8,13 +8,13 @@ use crate::error::{ErrorKind, Operation, Result};
 use crate::findings::Versioning;
 use crate::listing::{ListRequest, Listing, ProviderVersion};
 
-/// The version of what was stored while a bucket kept none.
+/// The version id of objects stored while versioning was off.
 pub(super) const NULL: &str = "null";
-/// The header in which an answer names a version.
+/// The response header that carries the version id.
 pub(super) const VERSION_ID: &str = "x-amz-version-id";
 
 impl S3Backend {
-    /// What is known, or else what the provider says.
+    /// The cached versioning state. Queries the provider if it is unknown.
     pub(super) async fn versioning(&self) -> Result<Versioning> {
         let known = *self.versioning.lock();
         match known {
@@ -67,7 +67,8 @@ impl S3Backend {
         }
     }
 
-    /// Whether the bucket is known to keep versions: by its listing, or by its answers where the key may not list them.
+    /// Whether the bucket is known to be versioned, from its listing or, if the access key cannot list versions, from
+    /// response headers.
     pub(super) fn keeps_versions(&self, versioning: Versioning) -> bool {
         match versioning {
             Versioning::On => true,
@@ -76,7 +77,7 @@ impl S3Backend {
         }
     }
 
-    /// A delete was answered with a marker, which only a bucket with versions makes.
+    /// Records that a delete returned a delete marker, which only a versioned bucket creates.
     pub(super) fn note_marker(&self) {
         self.names_versions.store(true, Ordering::Relaxed);
         let mut versioning = self.versioning.lock();
@@ -85,7 +86,7 @@ impl S3Backend {
         }
     }
 
-    /// The version that an answer names, where a delete may name it too.
+    /// The version id from a response, if a delete can use it.
     pub(super) fn version(&self, id: Option<&str>) -> Option<ProviderVersion> {
         let id = id.filter(|id| !id.is_empty() && *id != NULL)?;
         self.names_versions.store(true, Ordering::Relaxed);
