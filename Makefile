@@ -8,7 +8,7 @@ CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/holdfast
 export CARGO_TARGET_DIR ?= $(CACHE)/target
 # One virtual environment for the Python tools that tests and benchmarks use.
 export HOLDFAST_VENV ?= $(CACHE)/venv
-# Tests that could not run on this machine write their names here; the last lines of make test show them.
+# Tests that are skipped on this machine write their names here. `make test` prints them at the end.
 export HOLDFAST_SKIP_REPORT ?= $(CARGO_TARGET_DIR)/skipped-tests
 
 CARGO ?= cargo
@@ -17,15 +17,15 @@ BUILD_RELEASE = deploy/with-compiled-rocksdb $(CARGO) build --release --locked -
 DEMO_ARGS ?=
 MUTANTS = "$(HOLDFAST_VENV)/bin/python" cluster-tests/mutants/run.py
 
-# A campaign ends when it has come to this, and fails if it has not after so many seconds.
+# A campaign ends when it reaches these counts, and fails if that takes more than BUDGET seconds.
 KILLS ?= 1000
 CUTS ?= 200
 REQUESTS ?= 1000000
 BUDGET ?= 3600
-# Clusters whose leaders are killed side by side: enough to keep two cores busy while some wait for an election.
+# Number of clusters whose leaders are killed in parallel: enough to keep two cores busy while some hold elections.
 LANES ?= 4
-# Its nodes lie in memory where there is room: a kill takes nothing that was written, and what a power cut takes is
-# decided above the disk.
+# Campaign nodes keep their data in /dev/shm if it has enough free space. This does not weaken the test: a kill loses no
+# written data, and power cuts are simulated above the disk.
 IN_MEMORY = $(shell df --output=avail /dev/shm 2>/dev/null | awk 'NR == 2 && $$1 > 8000000 { print "/dev/shm" }')
 
 .PHONY: help build-deps test-deps bench-deps demo release optimized test test-all verify fix test-upgrade test-backends bench campaign crash-points mutants
@@ -50,7 +50,7 @@ release: build-deps
 optimized: build-deps
 	@$(PREBUILT) $(BUILD_RELEASE)
 
-# Starts three nodes on ./demo-data; Ctrl-C stops it, a second run finds its data again.
+# Starts three nodes in ./demo-data. Ctrl-C stops them; the data is kept for the next run.
 demo: optimized
 	@exec "$(CARGO_TARGET_DIR)/release/holdfast" demo $(DEMO_ARGS)
 
@@ -71,21 +71,21 @@ test-all: test-deps
 	@deploy/install-venv "$(HOLDFAST_VENV)-data" deploy/data-clients.txt
 	$(call run-tests,all)
 
-# Nodes of an earlier commit and of this one in one cluster, there and back. Without FROM: the commit of the main branch
-# on which this checkout builds. A binary of 0.1.0 does not know where a prebuilt RocksDB is, so it is told.
+# Tests upgrade and downgrade in a cluster that mixes this commit with FROM (default: the main branch commit that this
+# checkout is based on). LD_LIBRARY_PATH is set because a 0.1.0 binary cannot locate a prebuilt RocksDB.
 test-upgrade: test-deps
 	@$(PREBUILT) sh -c 'LD_LIBRARY_PATH=$$ROCKSDB_LIB_DIR exec deploy/test-upgrade $(FROM)'
 
-# Every crash point in every mode, or those that POINTS names: p5,r1:partition.
+# Tests every crash point in every mode, or only those in POINTS, for example POINTS=p5,r1:partition.
 crash-points: test-deps
 	$(PREBUILT) $(CARGO) build --locked --workspace --bins --test house
 	HOLDFAST_CRASH_POINTS="$(or $(POINTS),all)" $(PREBUILT) $(CARGO) test --locked --workspace --test crash_points
 
-# Every planted bug must be caught by its test.
+# Injects known bugs; each must be caught by its test.
 mutants: test-deps
 	binary=$$(CARGO="$(CARGO)" $(PREBUILT) $(MUTANTS) build) && $(MUTANTS) judge "$$binary"
 
-# The conformance suite and a cluster against garage and moto; writes the matrix of docs/reference/backends.md.
+# Runs the conformance suite and a cluster against garage and moto, and updates the table in docs/reference/backends.md.
 test-backends: test-deps
 	@HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) deploy/test-backends
 
@@ -102,10 +102,10 @@ fix: build-deps
 	$(CARGO) fmt --all
 	UPDATE_REFERENCE=1 $(PREBUILT) $(CARGO) test --workspace --lib --quiet reference_page
 
-# Clusters of the release build under faults of all kinds, every answer judged; the report in target/campaign is
-# written anew every minute. A seed that has found something: HOLDFAST_SEED=… make campaign.
+# Runs release-build clusters under all kinds of faults and checks every response. The report in target/campaign is
+# updated every minute. To rerun a failing seed: HOLDFAST_SEED=… make campaign.
 #
-# One test is built beside the binaries: without any, dependencies have other features and are compiled once more.
+# One test target is built with the binaries. Otherwise the dependencies get different features and are recompiled.
 campaign: test-deps optimized
 	$(PREBUILT) $(CARGO) build --locked --workspace --bins --examples --test house
 	TMPDIR="$(or $(IN_MEMORY),$(TMPDIR),/tmp)" HOLDFAST_BINARY="$(CARGO_TARGET_DIR)/release/holdfast" \
@@ -113,7 +113,7 @@ campaign: test-deps optimized
 		HOLDFAST_LANES=$(LANES) HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/campaign" HOLDFAST_REQUIRE_FUSE=1 \
 		$(PREBUILT) $(CARGO) test --locked --workspace --test campaign -- --nocapture
 
-# Side by side with nginx, in one run; the report goes to target/bench.
+# Benchmarks Holdfast and nginx in the same run, and writes the report to target/bench.
 bench: bench-deps optimized
 	$(PREBUILT) deploy/with-compiled-rocksdb $(CARGO) build --release --locked --package node --package raft --bin holdfast --bin raft-state-size
 	$(CARGO) build --release --locked --package cluster-tests-bench --package cluster-tests-powercut

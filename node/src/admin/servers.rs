@@ -21,7 +21,7 @@ use crate::peers::{AdminDoor, ListenerLimits, PeerTls, ProvenListener};
 /// Grace period for in-flight requests at shutdown.
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 
-/// The services that every listener serves beside `Admin`: one per `.proto` file.
+/// The services that every listener serves in addition to `Admin`: one per `.proto` file.
 fn topic_services(administrator: &Administrator) -> Routes {
     Routes::default().add_service(BucketsServer::new(administrator.clone()))
 }
@@ -47,7 +47,7 @@ impl AdminServers {
         }
     }
 
-    /// Serves admins who show a certificate.
+    /// Serves the admin API to clients that present an admin certificate.
     pub(crate) fn listen(&mut self, port: Listener, tls: Arc<PeerTls>) {
         let (port, mut streams) = ProvenListener::start(port, tls, ListenerLimits::default());
         tracing::info!(address = %port.address(), "listening for admin connections");
@@ -56,14 +56,15 @@ impl AdminServers {
         self.serve(streams);
     }
 
-    /// Serves admins who may open the socket in `data_dir`, which this process has locked.
+    /// Serves the admin API on the Unix socket in `data_dir`, which this process must have locked. File permissions
+    /// control access.
     pub(crate) fn listen_locally(&mut self, data_dir: &Path) {
         match LocalSocket::listen(data_dir) {
             Ok((socket, streams)) => {
                 self.socket = Some(socket);
                 self.serve(streams);
             }
-            // The node serves its clients without it.
+            // Not fatal: the node can serve S3 clients without the socket.
             Err(error) => tracing::warn!(
                 %error,
                 folder = %data_dir.display(),
@@ -78,7 +79,7 @@ impl AdminServers {
     {
         let mut stopping = self.stopping.subscribe();
         let stopped = async move {
-            // A closed channel means that these servers are gone.
+            // A closed channel means that the servers were dropped, which also stops them.
             let _ = stopping.wait_for(|stopping| *stopping).await;
         };
         let routes = topic_services(&self.administrator);
@@ -90,7 +91,7 @@ impl AdminServers {
         ));
     }
 
-    /// Accepts nobody any more, and lets calls that are under way finish.
+    /// Stops accepting connections and gives in-flight requests a grace period to finish.
     pub(crate) async fn stop(mut self) {
         self.port = None;
         self.socket = None;

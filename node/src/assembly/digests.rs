@@ -5,13 +5,12 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use raft::View;
 
-/// Computes digests on a thread of its own, one at a time.
+/// Computes digests on a blocking thread, one at a time.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Digests(Arc<Mutex<()>>);
 
 impl Digests {
-    /// Reads the whole of a view and writes its digest into the log. The thread ends by itself; what it
-    /// reads stays open until then.
+    /// Hashes the whole view in the background and logs the digest. The view stays open until the thread finishes.
     pub(super) fn tell(&self, view: View) {
         let busy = Arc::clone(&self.0);
         tokio::task::spawn_blocking(move || {

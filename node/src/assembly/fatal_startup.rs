@@ -10,7 +10,7 @@ use raft::{FatalCause, OpenSessionError};
 
 use crate::lifecycle::{AssembleError, Failure, chain};
 
-/// Why the process ends, by what the metadata say.
+/// Classifies a fatal error of the metadata store.
 pub(super) fn failure(cause: &FatalCause) -> Failure {
     match cause {
         FatalCause::Removed => Failure::ForOperator(cause.to_string()),
@@ -18,7 +18,7 @@ pub(super) fn failure(cause: &FatalCause) -> Failure {
     }
 }
 
-/// The error of a start; as a [`Failure`] where the next start would end in the same way.
+/// Converts a startup error into a [`Failure`] if a restart would fail in the same way.
 pub(super) fn judged(error: AssembleError) -> AssembleError {
     if is_final(&*error) {
         Failure::ForOperator(chain(&*error)).into()

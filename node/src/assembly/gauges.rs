@@ -15,13 +15,13 @@ use crate::metadata::Metadata;
 use crate::replicas::Backends;
 use crate::telemetry::names;
 
-/// How often the gauges are set anew. Reading them costs a few lookups per backend and bucket.
+/// Gauge refresh interval. A refresh costs a few lookups per backend and bucket.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Lost blobs that are counted: each is a row to read, and one is enough for an alarm.
+/// Maximum number of lost blobs to count. Each costs a row read, and one is enough to trigger an alert.
 const LOST_COUNTED: usize = 1_000;
 
-/// What the gauges are read from.
+/// The data sources of the gauges.
 pub(super) struct GaugeParts {
     pub(super) metadata: Metadata,
     pub(super) keys: Arc<BucketKeys>,
@@ -51,7 +51,7 @@ impl Gauges {
                         "cannot read gauges from the metadata"
                     );
                 }
-                // Keys come and go with buckets, through any node; whether this one is ready depends on it.
+                // Any node can create or delete bucket keys, and this node's readiness depends on them.
                 if let Err(error) = keys.refresh() {
                     tracing::warn!(
                         error = &error as &dyn std::error::Error,
@@ -82,7 +82,7 @@ fn set(metadata: &Metadata, backends: &Backends) -> Result<(), Fault> {
         let name = row.name.to_string();
         let counters = queries::backend_counters(&view, id)?;
         let gauge = |metric: &'static str| metrics::gauge!(metric, "backend" => name.clone());
-        // Gauges are floating point by their format; counts stay exact up to 2^53.
+        // Gauges are `f64`, so counts are exact up to 2^53.
         gauge(names::BACKEND_REPLICAS).set(counters.replicas as f64);
         gauge(names::QUOTA_BYTES_USED).set(counters.stored_bytes as f64);
         gauge(names::BACKEND_GARBAGE).set(counters.garbage as f64);
@@ -116,7 +116,7 @@ pub(super) fn clock_ahead(tables: &impl ReadTables) -> Result<Duration, Fault> {
     Ok(Duration::from_millis(ahead))
 }
 
-/// Nodes whose file says otherwise than the settings of the cluster.
+/// The number of nodes whose configuration file differs from the cluster settings.
 pub(super) fn drifted(tables: &impl ReadTables) -> Result<usize, Fault> {
     let Some(settings) = queries::settings(tables)? else {
         return Ok(0);

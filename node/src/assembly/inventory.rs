@@ -21,7 +21,7 @@ use crate::metadata::Metadata;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// Answers every connection to the socket `inventory` with one JSON document, until it is dropped.
+/// Sends one JSON document to every connection on the `inventory` socket, until dropped.
 #[derive(Debug)]
 pub(super) struct Inventory(JoinHandle<()>);
 
@@ -45,14 +45,14 @@ impl Drop for Inventory {
 }
 
 async fn serve(socket: &Path, metadata: &Metadata) -> Result<(), Failure> {
-    // Left by the process before this one. If it stays, binding says so.
+    // Remove a stale socket from the previous process. If that fails, `bind` reports the error.
     let _ = std::fs::remove_file(socket);
     let listener = UnixListener::bind(socket)?;
     loop {
         let (mut test, _) = listener.accept().await?;
         let view = metadata.local();
         let inventory = tokio::task::spawn_blocking(move || take(&view)).await??;
-        // A test that has stopped waiting wants no answer.
+        // The write fails if the test has disconnected.
         let _ = test.write_all(inventory.to_string().as_bytes()).await;
     }
 }
@@ -86,7 +86,7 @@ fn take(view: &View) -> Result<Value, Failure> {
     }))
 }
 
-/// The replicas on a backend whose bytes must be there.
+/// The replicas that must exist on a backend.
 fn references(view: &View, rows: &World, backend: BackendId) -> Result<Vec<Value>, Failure> {
     let identity = rows
         .identity

@@ -11,14 +11,14 @@ use tokio::time::sleep;
 
 use crate::metadata::Metadata;
 
-/// How often it is asked. Costs what one more read does.
+/// Probe interval. Each probe costs as much as one read.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long an answer may take: several elections, after which a request has waited too long as well.
+/// Probe timeout. Covers several elections; a client request would also have timed out by then.
 const LIMIT: Duration = Duration::from_secs(5);
-/// Pause after a read that was not answered, which has waited itself, unless it was refused at once.
+/// Delay after a failed probe. Short, because the probe has already waited unless it was rejected immediately.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Keeps asking until it is dropped.
+/// Probes periodically until dropped.
 #[derive(Debug)]
 pub(super) struct ReadProbe {
     answered: watch::Receiver<bool>,
@@ -26,7 +26,7 @@ pub(super) struct ReadProbe {
 }
 
 impl ReadProbe {
-    /// Starts with a node whose reads are answered.
+    /// Starts probing. Reads are assumed to be available until a probe fails.
     pub(super) fn start(metadata: Metadata) -> Self {
         let (answers, answered) = watch::channel(true);
         let asking = tokio::spawn(async move {
@@ -49,7 +49,7 @@ impl ReadProbe {
         Self { answered, asking }
     }
 
-    /// Stops asking. Nothing of it holds the metadata when this returns.
+    /// Stops probing and waits until the task has released its metadata handle.
     pub(super) async fn end(&self) {
         self.asking.abort();
         while !self.asking.is_finished() {
@@ -57,7 +57,7 @@ impl ReadProbe {
         }
     }
 
-    /// Whether the last read was answered.
+    /// Whether the last probe succeeded.
     pub(super) fn is_answered(&self) -> bool {
         *self.answered.borrow()
     }

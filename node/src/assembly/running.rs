@@ -27,18 +27,18 @@ use crate::replicas::Epochs;
 use crate::settings::adopted::{Adopted, KeepAdopted};
 use crate::settings::agreement::Agreed;
 
-/// How long a node that stops tries to let another one lead.
+/// Timeout for transferring leadership at shutdown.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
 
-/// How long a node that stops tries to end its epoch and its session while a majority is there: several commits
-/// on a busy disk, and a third of what the whole stop may take.
+/// Timeout for closing the epoch and session at shutdown while there is a quorum. Covers several commits on a busy
+/// disk, and is a third of the total shutdown time.
 const CLOSING_LIMIT: Duration = Duration::from_secs(10);
 
-/// A majority that confirms no read for so long is gone, as where all nodes are stopped at once. Peers are taken for
-/// silent after the same time.
+/// The quorum counts as lost if it confirms no read within this time, as when all nodes stop at once. Peers count as
+/// unreachable after the same time.
 const MAJORITY_LIMIT: Duration = Duration::from_secs(2);
 
-/// Between two such reads: small beside their limit.
+/// Delay between quorum checks; small compared with their timeout.
 const MAJORITY_PAUSE: Duration = Duration::from_millis(50);
 
 /// A started node.
@@ -50,15 +50,15 @@ pub struct RunningNode {
     pub(super) keys: Arc<BucketKeys>,
     pub(super) reads: ReadProbe,
     pub(super) digests: Digests,
-    /// Taken apart when the node stops.
+    /// Taken when the node stops.
     pub(super) parts: Mutex<Option<Parts>>,
-    /// Set once by whatever ends the process.
+    /// Set once, by the first fatal error.
     pub(super) fatal: watch::Receiver<Option<Failure>>,
-    /// Set once where the session was sealed and no other was opened.
+    /// Set once if the session was fenced and no new one could be opened.
     pub(super) session_lost: watch::Receiver<Option<Failure>>,
 }
 
-/// What is stopped in order.
+/// The components that are stopped in order at shutdown.
 #[derive(Debug)]
 pub(super) struct Parts {
     pub(super) admins: AdminServers,
@@ -73,7 +73,7 @@ pub(super) struct Parts {
 }
 
 impl RunningNode {
-    /// What makes backups of this node's metadata.
+    /// Returns a handle for backing up this node's metadata.
     #[must_use]
     pub fn backup(&self) -> Backup {
         self.settings.backup()
@@ -125,7 +125,7 @@ impl RunningNode {
     }
 
     async fn end_session(&self) {
-        // What is under no attempt any more need not wait for the next boot to be swept.
+        // Fence the epoch now if it has no running attempts, so that its sweep need not wait for the next start.
         self.epochs.rotate();
         if let Err(error) = self.epochs.advance().await {
             tracing::warn!(
@@ -142,7 +142,7 @@ impl RunningNode {
     }
 }
 
-/// Does `work`, and gives it up once there is no majority.
+/// Runs `work`, and cancels it if the quorum is lost.
 async fn as_long_as<Answer: Future<Output = bool>>(
     mut has_majority: impl FnMut() -> Answer,
     work: BoxFuture<'_, ()>,
@@ -159,7 +159,7 @@ async fn as_long_as<Answer: Future<Output = bool>>(
     }
 }
 
-/// Waits for a cause to end the process.
+/// Waits for a fatal error.
 async fn failure(mut cause: watch::Receiver<Option<Failure>>) -> Failure {
     let said = cause
         .wait_for(Option::is_some)
@@ -168,7 +168,7 @@ async fn failure(mut cause: watch::Receiver<Option<Failure>>) -> Failure {
         .and_then(|cause| cause.clone());
     match said {
         Some(cause) => cause,
-        // Nobody is left who could say anything: the node stops in order.
+        // The sender was dropped without an error, so the node is shutting down normally.
         None => std::future::pending().await,
     }
 }
@@ -191,7 +191,7 @@ impl Lifecycle for RunningNode {
     }
 
     fn reload_certificates(&self) -> Result<(), ReconfigureError> {
-        // A disk that hangs must not hold the lock, which the end of the node needs.
+        // Release the lock before reading the files: shutdown needs it, and the disk may hang.
         let parts = self.parts.lock();
         let tls = parts.as_ref().and_then(|parts| Some(parts.peers.as_ref()?.tls()));
         drop(parts);

@@ -53,18 +53,17 @@ use crate::settings::buckets;
 use crate::settings::storage_policy;
 use crate::settings::validator::SettingsValidator;
 
-/// How long a node may take to apply what it had applied before it stopped: minutes of log at the
-/// worst, on a slow disk.
+/// Timeout for replaying the log at startup. A slow disk may need minutes.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(300);
 
-/// How long a start waits for the other nodes to identify a new backend.
+/// How long startup waits for the other nodes to verify a new backend's identity.
 const ACTIVE_LIMIT: Duration = Duration::from_secs(10);
-/// A node waits for its peers as long as it takes.
+/// Effectively no timeout: a node waits indefinitely for its peers.
 const NO_LIMIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Puts a node together from a configuration.
+/// Assembles a node from its configuration.
 pub struct NodeAssembly {
-    /// Told of every request.
+    /// Notified of every request.
     pub observer: Arc<dyn RequestObserver>,
 }
 
@@ -78,10 +77,11 @@ impl Assemble for NodeAssembly {
 }
 
 impl NodeAssembly {
-    /// As [`Assemble::assemble`], for who needs more of the node than how it is steered.
+    /// Like [`Assemble::assemble`], but returns the concrete [`RunningNode`] for callers that need more than its
+    /// lifecycle.
     ///
     /// # Errors
-    /// What stands in the way of a start; whatever was started by then is stopped.
+    /// A startup step failed. Everything already started has been stopped.
     pub async fn start(
         self,
         config: Config,
@@ -103,7 +103,7 @@ impl NodeAssembly {
             None => (None, None),
         };
         let store = open_store(local, fatal).await?;
-        // The data directory is this process's alone from here on.
+        // This process now holds the lock on the data directory.
         admins.listen_locally(&local.data_dir);
         let node = unless_failed(failed.clone(), Box::pin(enter_cluster(&config, store, peering))).await?;
         let started = Started {
@@ -131,21 +131,21 @@ impl NodeAssembly {
 
 struct Started<'a> {
     local: &'a NodeConfig,
-    /// What this node's file says of the settings.
+    /// The cluster settings in this node's configuration file.
     own: &'a ClusterSettings,
     failed: watch::Receiver<Option<Failure>>,
     began: Instant,
     administrator: Administrator,
-    /// To be told whether others may join.
+    /// Publishes whether other nodes may join.
     admission: watch::Sender<Admission>,
 }
 
-/// Without peers nobody asks.
+/// A placeholder for a node without peers, which receives no join requests.
 fn nobody_joins() -> watch::Sender<Admission> {
     watch::Sender::new(Admission::Undecided)
 }
 
-/// Everything of a running node but the metadata itself.
+/// The components of a running node, except for the Raft node.
 struct NodeComponents {
     metadata: Metadata,
     settings: Arc<Adopted>,
@@ -236,7 +236,8 @@ impl Started<'_> {
                 has_master_key: local.master_key.is_some(),
             },
         });
-        // Its own file, too, whether it would be taken or not: somebody has meant this node to be alone.
+        // Validate this node's file even if the cluster settings override it: it may show that the operator meant the
+        // node to run alone.
         agreement.fits(own)?;
         let agreed = agreement.reach(own).await?;
         let settings = match &agreed {
@@ -247,7 +248,7 @@ impl Started<'_> {
         let memory = BodyMemory::new(local.server.body_memory);
         let backends = Arc::new(Backends::default());
         backends.set_policy(storage_policy(settings));
-        // Nothing is granted under these until `Adopted` has found out the revision.
+        // No quota is granted under revision 0. `Adopted` sets the real revision later.
         backends.quotas().adopt(0, settings.quotas());
         let attach = AttachParts {
             metadata: metadata.clone(),
@@ -288,7 +289,7 @@ impl Started<'_> {
             BlobReader::new(identity.cluster, incarnations(&metadata)?, Arc::clone(&backends));
         let chunk = ChunkSize::from_bytes(u64::from(settings.encryption.chunk_size))
             .ok_or("encryption.chunk_size is not a power of two from 2^12 to 2^20")?;
-        // They may have been changed since: the first who looks finds out.
+        // The settings may have changed since they were read. Revision 0 makes the first lookup reload them.
         let granted = Granted {
             revision: 0,
             policy: Arc::new(Grants::of(settings)),
@@ -401,8 +402,8 @@ impl Started<'_> {
     }
 }
 
-/// Where clients reach this node, as far as its configuration says: where it listens everywhere, under the name by
-/// which its peers reach it.
+/// The S3 address that clients use, according to the configuration. For a wildcard listener, uses the host from the
+/// advertised peer address.
 fn s3_address(local: &NodeConfig) -> String {
     let listening = &local.server.listen_addr;
     let everywhere = match &listening.host {
@@ -417,7 +418,7 @@ fn s3_address(local: &NodeConfig) -> String {
     }
 }
 
-/// Tells the cluster this node's name, if it was alone and was renamed, and where it is reached.
+/// Registers this node's address and name with the cluster. The name can have changed while the node ran alone.
 async fn introduce(
     metadata: &Metadata,
     local: &NodeConfig,
@@ -431,7 +432,7 @@ async fn introduce(
     let known = nodes.iter().find(|(node, _)| *node == own.node);
     let is_known = known
         .is_some_and(|(_, record)| record.name == local.name && record.address == cluster.advertise_addr);
-    // Nodes of an earlier release, if there are any, could not read the command.
+    // Other nodes may run an earlier release, which cannot decode the command.
     if is_known || (!identity.feature_level.has(Feature::NodeAddresses) && nodes.len() > 1) {
         return Ok(());
     }
@@ -449,7 +450,7 @@ async fn introduce(
     }
 }
 
-/// Opens a session, however long it takes until somebody leads.
+/// Opens a session, retrying until there is a leader.
 async fn open_session(handle: &MetadataHandle) -> Result<Session, OpenSessionError> {
     loop {
         match Session::open(handle, SessionOptions::of(handle)).await {
@@ -461,8 +462,8 @@ async fn open_session(handle: &MetadataHandle) -> Result<Session, OpenSessionErr
     }
 }
 
-/// Waits until the backends take replicas: on several nodes each has to read their identity first. Those
-/// that cannot be used from here are not waited for, and one whose other readers stay away not for long.
+/// Waits until the backends are active, which requires every node to read their identity. Skips backends that this node
+/// cannot use, and times out if other nodes are unreachable.
 async fn wait_until_active(metadata: &Metadata, backends: &Backends) -> Result<(), Fault> {
     let active = async {
         let mut applied = metadata.applied();
@@ -472,7 +473,7 @@ async fn wait_until_active(metadata: &Metadata, backends: &Backends) -> Result<(
             for (_, row) in queries::backends(&view)? {
                 waiting |= row.state == BackendState::Attaching && backends.takes_writes(&row.name);
             }
-            // An error means that the node has stopped; whoever comes next says so.
+            // An error means that the node has stopped. The next startup step reports it.
             if !waiting || applied.changed().await.is_err() {
                 return Ok(());
             }
@@ -491,7 +492,7 @@ async fn open_store(local: &NodeConfig, fatal: Fatal) -> Result<Store, AssembleE
     Ok(tokio::task::spawn_blocking(move || Store::open(options)).await??)
 }
 
-/// Founds a cluster where there is none, and recovers. With peers that takes until a majority of them is there.
+/// Creates a cluster if there is none, and replays the log. With peers, waits until a majority is reachable.
 async fn enter_cluster(
     config: &Config,
     store: Store,
@@ -513,7 +514,7 @@ async fn enter_cluster(
             let join = local.cluster.as_ref().and_then(|cluster| cluster.join.as_ref());
             peering.join = match (join, condition) {
                 (Some(join), Condition::Pristine) => Some(invitation(join)?),
-                // Known already, it needs the token no more; only where it is now can it say with one alone.
+                // The cluster already knows this node, which needs the token only to report a new address.
                 (Some(join), Condition::HalfBootstrapped(_)) => invitation(join)
                     .inspect_err(|error| tracing::warn!(%error, "cannot repeat the join request"))
                     .ok(),
@@ -563,7 +564,7 @@ pub(super) fn compaction(metadata: &MetadataConfig) -> CompactionLimits {
     }
 }
 
-/// A way out of the process that first says why, and then does not wait for anybody.
+/// Creates the fatal error handler. It logs the cause and signals the process to exit without waiting for other tasks.
 fn fatal() -> (Fatal, watch::Receiver<Option<Failure>>) {
     let (sender, receiver) = watch::channel(None);
     let fatal = Fatal::with(move |cause| {
@@ -573,8 +574,8 @@ fn fatal() -> (Fatal, watch::Receiver<Option<Failure>>) {
     (fatal, receiver)
 }
 
-/// What `work` comes to, or why the metadata cannot go on as soon as that is known: everything else waits
-/// for it in vain and would blame the wait.
+/// Runs `work`, but returns a fatal metadata error as soon as one occurs. Otherwise `work` would wait in vain and
+/// report a misleading timeout.
 async fn unless_failed<T>(
     mut failed: watch::Receiver<Option<Failure>>,
     work: impl Future<Output = Result<T, AssembleError>>,
@@ -583,7 +584,7 @@ async fn unless_failed<T>(
         let found = failed.wait_for(Option::is_some).await.map(|cause| cause.clone());
         match found {
             Ok(Some(failure)) => failure,
-            // Nobody is left who could say anything.
+            // The sender was dropped without an error.
             Ok(None) | Err(_) => std::future::pending().await,
         }
     };
@@ -599,7 +600,7 @@ fn sealing(
     settings: &ClusterSettings,
     identity: &Identity,
 ) -> Result<Sealing, AssembleError> {
-    // Named is needed: also where encryption is off now, buckets have keys from the time when it was on.
+    // Load a configured key even if encryption is off, because buckets may have keys from when it was on.
     let master = match &local.master_key {
         Some(source) => Some(load_master(source, identity)?),
         None => None,

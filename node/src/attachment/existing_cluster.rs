@@ -20,26 +20,26 @@ use crate::config::{BackendSecrets, BackendSettings, Config};
 use crate::lifecycle::chain;
 use crate::replicas::AttachError;
 
-/// How long the others are waited for once one backend is known to be free: one that hangs keeps no new cluster from
-/// beginning.
+/// How long to wait for the remaining backends once one is known to be unowned, so that a hung backend cannot block
+/// cluster creation.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The backends of a node that may found a cluster.
+/// Checks the backends of a node that may create a cluster.
 #[derive(Debug)]
 pub(crate) struct ExistingClusterCheck {
     backends: Vec<BackendSettings>,
     secrets: BackendSecrets,
-    /// How long each may take.
+    /// Timeout for each backend.
     limit: Duration,
 }
 
-/// What a backend says of whose it is.
+/// The result of checking a backend's owner.
 enum BackendOwner {
-    /// Nobody's.
+    /// The backend has no owner.
     Free,
-    /// Somebody's, or nobody may know: why no cluster begins here.
+    /// The backend has or may have an owner. Contains the reason for not creating a cluster.
     Objection(String),
-    /// Nothing, and why. It may be a disk that is not mounted yet.
+    /// The check failed for the given reason, for example because a disk is not mounted yet.
     Silence(String),
 }
 
@@ -72,7 +72,7 @@ impl ExistingClusterCheck {
                 Some(BackendOwner::Objection(why)) => return Some(why),
                 Some(BackendOwner::Silence(why)) => silence = Some(why),
                 None if is_one_free => return None,
-                // Without any backend the node would not serve, and would have a cluster that nobody wants.
+                // Without a backend the node could not serve, and would only leave an unwanted cluster behind.
                 None => {
                     return silence.map(|why| format!("cannot determine the owner of any backend: {why}"));
                 }
@@ -117,7 +117,7 @@ async fn ask(backend: &BackendSettings, secrets: &BackendSecrets, limit: Duratio
     }
 }
 
-/// Whether the backend is there, and keeps to itself what it holds: that does not pass by waiting.
+/// Whether the backend is reachable but its identity is unreadable. Waiting does not fix that.
 fn is_of_what_lies_there(error: &AttachError) -> bool {
     let AttachError::Backend { source, .. } = error else {
         return false;

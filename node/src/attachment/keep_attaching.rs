@@ -20,23 +20,23 @@ use crate::replicas::Backends;
 use crate::replicas::{AttachError, was_removed};
 use crate::settings::agreement::Agreement;
 
-/// How often a backend that cannot be used is looked at. A disk is mounted by a person or a machine that
-/// starts; neither waits for a second.
+/// Poll interval for an unusable backend. Short compared with mounting a disk by hand or at boot.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// How seldom at last, where a provider answers and bills each look: within the minute that `admin backends attach` waits.
+/// Maximum backoff for a provider that responds and bills each check. Shorter than the minute that `admin backends
+/// attach` waits.
 const LONGEST_INTERVAL: Duration = Duration::from_secs(30);
 
-/// What it takes to attach a backend.
+/// The dependencies for attaching a backend.
 #[derive(Debug, Clone)]
 pub(crate) struct AttachParts {
     pub(crate) metadata: Metadata,
     pub(crate) identity: Identity,
     pub(crate) backends: Arc<Backends>,
     pub(crate) secrets: BackendSecrets,
-    /// Longest time that a request to a backend may go without progress.
+    /// Idle timeout for backend requests.
     pub(crate) timeout: Duration,
-    /// What bodies under way may hold together.
+    /// The memory budget shared by all bodies in flight.
     pub(crate) memory: BodyMemory,
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct KeepAttaching {
 }
 
 impl KeepAttaching {
-    /// `backends` are those that the node has started with.
+    /// `backends` are the backends configured at startup.
     pub(crate) fn start(
         parts: &AttachParts,
         agreement: Arc<Agreement>,
@@ -84,11 +84,11 @@ struct Keeper {
     _task: JoinSet<()>,
 }
 
-/// By which settings the adapter in use was opened, if there is one.
+/// Whether the adapter in use, if any, was opened with the current settings.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Adapter {
     Current,
-    /// It serves until the identity is found by the new ones.
+    /// The old adapter stays in use until the identity has been verified with the new settings.
     Outdated,
 }
 
@@ -103,7 +103,8 @@ impl Keeper {
     }
 }
 
-/// Lets the keepers follow the settings. A backend that these drop keeps its adapter, for an upload that was under way.
+/// Starts and stops keepers as the settings change. A backend removed from the settings keeps its adapter, for uploads
+/// still in progress.
 async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTreeMap<BackendName, Keeper>) {
     let mut followed = None;
     loop {
@@ -143,7 +144,7 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
         if matches!(settings.kind, BackendKind::S3(_)) && error.is_an_answer() {
             pause = (waited * 2).min(LONGEST_INTERVAL);
         }
-        // Said once, and again when it is something else.
+        // Log each error once, until it changes.
         let why = chain(&error);
         if told.as_ref() != Some(&why) {
             tracing::warn!(backend = %settings.name, error = why, "backend cannot be used yet");
@@ -152,18 +153,19 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
     }
 }
 
-/// A directory's adapter holds its root open, and that descriptor stays dead when the disk is mounted again.
+/// Whether a backend must be opened or reopened. A directory's adapter holds its root open, and that descriptor stays
+/// invalid after the disk is remounted.
 pub(crate) fn needs_opening(backends: &Backends, settings: &BackendSettings) -> bool {
     let is_directory = matches!(settings.kind, BackendKind::Fs { .. });
     !backends.takes_writes(&settings.name) || (is_directory && backends.is_cut_off(&settings.name))
 }
 
 async fn attach(parts: &AttachParts, settings: &BackendSettings) -> Result<(), AttachError> {
-    // Before any request: it is not ours to ask any more.
+    // Check first: a removed backend must not receive any more requests.
     if was_removed(&parts.metadata, &settings.name)? {
         return Err(AttachError::Removed(settings.name.clone()));
     }
-    // Without a limit: a disk that hangs costs this one thread, and not another each time.
+    // No timeout, so that a hung disk blocks one thread instead of one more on every retry.
     found_on(settings, &parts.secrets).await?;
     parts.attacher().attach(settings).await
 }

@@ -21,10 +21,11 @@ use crate::metadata::Metadata;
 use crate::replicas::{AttachError, Attachment, Backends, enter, was_removed};
 use crate::telemetry::names::BACKEND_METRICS;
 
-/// How long a start waits for one backend where it can do without: one that hangs is attached when it answers.
+/// How long startup waits for a backend that it can do without. A hung backend is attached later, when it responds.
 const LONGEST_ATTACH: Duration = Duration::from_secs(5);
 
-/// How long a provider may take to say whose a bucket is. Unlike a disk, it can be left without leaving a thread.
+/// Timeout for reading a bucket's identity. Unlike disk I/O, a request to a provider can time out without leaking a
+/// thread.
 const LONGEST_LOOK: Duration = Duration::from_secs(30);
 
 /// Attaches backends on behalf of one session.
@@ -33,9 +34,9 @@ pub(crate) struct Attacher<'a> {
     pub(crate) identity: &'a Identity,
     pub(crate) backends: &'a Backends,
     pub(crate) secrets: &'a BackendSecrets,
-    /// Longest time that a request to a backend may go without progress.
+    /// Idle timeout for backend requests.
     pub(crate) timeout: Duration,
-    /// The memory of all bodies under way.
+    /// The memory budget shared by all bodies in flight.
     pub(crate) memory: &'a BodyMemory,
 }
 
@@ -83,7 +84,7 @@ impl Attacher<'_> {
         if usable > 0 || is_provider_away {
             return Ok(());
         }
-        // There is nothing else to go on with.
+        // No backend is usable, so wait for those that timed out.
         for settings in silent {
             match self.attach(settings).await {
                 Ok(()) => return Ok(()),
@@ -95,10 +96,10 @@ impl Attacher<'_> {
         first.map_or(Ok(()), Err)
     }
 
-    /// Attaches a backend, or finds the one that was attached before.
+    /// Attaches a backend, reusing its record if it has one.
     ///
     /// # Errors
-    /// It cannot be used. Where it only lacks its identity, what lies there can be read from now on.
+    /// The backend is unusable. If only its identity object is missing, it is still attached for reads.
     pub(crate) async fn attach(&self, settings: &BackendSettings) -> Result<(), AttachError> {
         let adapter = open(settings, self.timeout, self.memory, self.secrets).await?;
         let attachment = Attachment {
@@ -112,10 +113,10 @@ impl Attacher<'_> {
     }
 }
 
-/// Makes the row of a backend, also under the name of one that was removed.
+/// Creates a backend's record, even if a removed backend had the same name.
 ///
 /// # Errors
-/// The command did not get through.
+/// The metadata command failed.
 pub(crate) async fn enter_backend(
     metadata: &Metadata,
     settings: &BackendSettings,
@@ -194,17 +195,17 @@ async fn open_folder(name: &BackendName, path: &Path) -> Result<FsBackend, Attac
     })
 }
 
-/// What a backend says of whose it is, before anything is known of it. Waits for a disk as long as it takes.
+/// Reads a backend's identity without attaching it. Waits indefinitely for a disk.
 ///
 /// # Errors
-/// It answers that it cannot tell.
+/// The backend cannot be opened or read.
 pub(crate) async fn found_on(
     settings: &BackendSettings,
     secrets: &BackendSecrets,
 ) -> Result<Found, AttachError> {
     let (name, prefix) = (&settings.name, settings.prefix());
     let found = match &settings.kind {
-        // The memory of a process that starts is empty.
+        // A memory backend always starts empty.
         BackendKind::Memory => Ok(Found::Missing),
         BackendKind::Fs { path, .. } => read_identity(&open_folder(name, path).await?, &prefix).await,
         BackendKind::S3(options) => {
@@ -218,7 +219,7 @@ pub(crate) async fn found_on(
     })
 }
 
-/// The life of `cluster` that uses a backend now; `None` where it cannot be told from here.
+/// The incarnation of `cluster` that currently owns a backend, or `None` if this node cannot determine it.
 pub(crate) async fn life_on(
     settings: &BackendSettings,
     secrets: &BackendSecrets,

@@ -23,39 +23,39 @@ use crate::codec::{Problem, Raw, Value};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FeatureLevel(pub u32);
 
-/// What a level switches on.
+/// A feature that a level enables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
-    /// Nodes note in the table of nodes where they are reached.
+    /// Nodes record their addresses in the `nodes` table.
     NodeAddresses,
-    /// The end of a quarantine covers all that its incarnation has written, also where the restored state has never
-    /// heard of it.
+    /// Ending a quarantine sweeps everything that its incarnation wrote, including epochs that the restored state does
+    /// not know.
     WholeLifeSweeps,
-    /// The settings may ask for several copies, name failure domains, and spread objects over backends.
+    /// The settings may configure multiple replicas, failure domains and spreading objects across backends.
     Copies,
-    /// Backends are drained, removed and given up.
+    /// Backends can be drained, removed and abandoned.
     Drains,
-    /// Pauses and cursors of jobs stand in the state.
+    /// Job pauses and cursors are stored in the state.
     JobControl,
     /// Backends may have quotas, under which epochs hold reservations.
     Quotas,
-    /// The settings may name backends of type `s3`.
+    /// The settings may include backends of type `s3`.
     S3Backends,
-    /// Rebuilds from the backends: their findings, and that nothing is written or deleted until one is accepted.
+    /// Rebuilding from the backends: its report entries, and the ban on writes and deletes until it is accepted.
     Rebuild,
 }
 
-/// The cluster is at a level with which this release cannot work.
+/// This release does not support the cluster's feature level.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum UnknownLevel {
-    /// It was raised beyond what this release knows.
+    /// The level is newer than this release supports.
     #[error(
         "the cluster is at feature level {0}, but this release supports at most {newest}: run the release \
          that the other nodes run, or a later one",
         newest = FeatureLevel::NEWEST
     )]
     Above(FeatureLevel),
-    /// It was not raised before this release was installed.
+    /// The level is too old: it was not raised before this release was installed.
     #[error(
         "the cluster is at feature level {0}, but this release requires at least {oldest}: run the previous \
          release, raise the level with `holdfast admin upgrade finalize`, and install this release again",
@@ -65,23 +65,23 @@ pub enum UnknownLevel {
 }
 
 impl FeatureLevel {
-    /// The oldest level with which this release works.
+    /// The oldest level that this release supports.
     pub const OLDEST: Self = Self(1);
-    /// The newest level that this release knows. New clusters begin with it.
+    /// The newest level that this release supports. New clusters start at this level.
     pub const NEWEST: Self = Self(4);
-    /// The level of clusters whose first entry names none.
+    /// The level of clusters whose first log entry specifies none.
     pub const UNNAMED: Self = Self(2);
 
-    /// Whether this level has switched something on.
+    /// Whether this level enables `feature`.
     #[must_use]
     pub fn has(self, feature: Feature) -> bool {
         self >= feature.since()
     }
 
-    /// This level, if this release can work with it.
+    /// Returns this level if this release supports it.
     ///
     /// # Errors
-    /// It cannot; says what an operator can do.
+    /// The level is unsupported. The message tells the operator what to do.
     pub fn known(self) -> Result<Self, UnknownLevel> {
         match self {
             level if level > Self::NEWEST => Err(UnknownLevel::Above(level)),
@@ -92,7 +92,7 @@ impl FeatureLevel {
 }
 
 impl Feature {
-    /// All of them, in the order of their levels.
+    /// All features, ordered by level.
     pub const ALL: &'static [Self] = &[
         Self::NodeAddresses,
         Self::WholeLifeSweeps,
@@ -104,7 +104,7 @@ impl Feature {
         Self::Rebuild,
     ];
 
-    /// The level that switches it on.
+    /// The first level that enables the feature.
     #[must_use]
     pub const fn since(self) -> FeatureLevel {
         match self {
@@ -119,7 +119,7 @@ impl Feature {
         }
     }
 
-    /// What it is, for an operator.
+    /// A short description for operators.
     #[must_use]
     pub const fn summary(self) -> &'static str {
         match self {

@@ -22,37 +22,37 @@ use super::table::KeyTable;
 use crate::metadata::Metadata;
 use crate::replicas::Backends;
 
-/// How long a new key waits for the proofs of the other nodes: far longer than the leader needs to find that
-/// one of them is away.
+/// How long a new key waits for the other nodes to prove it. Much longer than the leader needs to detect an unreachable
+/// node.
 const PROOF_LIMIT: Duration = Duration::from_secs(10);
-/// Pause before it is asked again whether all have proved it.
+/// Poll interval while waiting for the proofs.
 const PROOF_PAUSE: Duration = Duration::from_millis(20);
 
-/// What was proved: all keys of a revision, by a session.
+/// Records that a session has proved all keys of a revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Proved {
     revision: u64,
     session: SessionId,
 }
 
-/// Why a body cannot be sealed or a key not be used.
+/// Why a key cannot be created or used.
 #[derive(Debug, thiserror::Error)]
 pub enum KeysError {
-    /// The keys of the state cannot be understood.
+    /// The keys in the metadata cannot be decoded.
     #[error(transparent)]
     Contents(#[from] ContentsError),
-    /// They contradict themselves.
+    /// The keys in the metadata are inconsistent.
     #[error(transparent)]
     Invalid(#[from] InvalidContents),
-    /// A command did not get through.
+    /// A metadata command failed.
     #[error(transparent)]
     Execute(#[from] ExecuteError),
-    /// A command was answered otherwise than expected.
+    /// A command returned an unexpected outcome.
     #[error("unexpected outcome of {command}: {outcome:?}")]
     Refused {
         /// The command.
         command: &'static str,
-        /// The answer.
+        /// The outcome.
         outcome: Outcome,
     },
     /// The keyring object was not written.
@@ -64,13 +64,13 @@ pub enum KeysError {
     /// The bucket's blobs are encrypted, and this node has no master key.
     #[error("bucket {0} is encrypted, but no master key is configured on this node")]
     NoMaster(BucketId),
-    /// The bucket was deleted meanwhile.
+    /// The bucket was deleted concurrently.
     #[error("bucket {0} no longer exists")]
     NoSuchBucket(BucketId),
-    /// The task that makes keys ended without an answer: the process is going down.
+    /// The key creation task stopped because the process is shutting down.
     #[error("failed to create a bucket key: the key creation task has stopped")]
     Ended,
-    /// No randomness.
+    /// Generating random bytes failed.
     #[error(transparent)]
     NoEntropy(#[from] NoEntropy),
 }
@@ -79,14 +79,14 @@ pub enum KeysError {
 pub struct Master {
     /// The key.
     pub key: MasterKey,
-    /// Where it came from, for people.
+    /// The key provider's name, for display.
     pub provider: String,
-    /// What the provider needs to obtain it again.
+    /// The data that the provider needs to load the key again.
     pub sealed: Vec<u8>,
 }
 
 impl Master {
-    /// Enters the key where there is none yet.
+    /// Creates the keyring entry for this key as the cluster's first master key.
     pub(super) fn first_version(&self, domain: DomainId) -> Result<MasterEntry, NoEntropy> {
         Ok(MasterEntry {
             version: MasterVersion(1),
@@ -97,16 +97,16 @@ impl Master {
     }
 }
 
-/// How bodies are written, as the settings say.
+/// The configured encryption mode.
 pub enum Sealing {
-    /// Encrypted, under keys that this master key wraps.
+    /// Encrypted with bucket keys wrapped by this master key.
     Enabled(Master),
     /// Unencrypted by the operator's choice, for buckets without a key. A bucket that has a key stays encrypted:
     /// existing data is read with the master key and new data is sealed.
     Disabled {
         /// The operator's explicit opt-out.
         disabled: EncryptionDisabled,
-        /// Needed where a bucket has a key.
+        /// Required for buckets that already have a key.
         master: Option<Master>,
     },
 }
@@ -129,17 +129,18 @@ pub struct BucketKeys {
     table: ArcSwap<KeyTable>,
     pub(super) making: tokio::sync::Mutex<()>,
     pub(super) holders: Holders,
-    /// The ended quarantines whose keyrings this process has seen to. The state does not tell whether another has.
+    /// The number of ended quarantines whose keyrings this process has cleaned up. The metadata does not record whether
+    /// another process has done so.
     pub(super) cleared_quarantines: AtomicUsize,
-    /// Set once the recorded keyring is known to be of this life.
+    /// Set once the recorded keyring is known to belong to this incarnation.
     pub(super) owns_keyring: AtomicBool,
 }
 
 impl BucketKeys {
-    /// Reads and unwraps the keys of the state.
+    /// Loads and unwraps the keys from the metadata.
     ///
     /// # Errors
-    /// They cannot be understood, or the master key is not theirs.
+    /// The keys cannot be decoded, or the master key does not match.
     pub fn open(
         metadata: Metadata,
         backends: Arc<Backends>,
@@ -160,18 +161,18 @@ impl BucketKeys {
         })
     }
 
-    /// Whether what is written to a bucket is encrypted.
+    /// Whether writes to the bucket are encrypted.
     pub(crate) fn encrypts(&self, record: &BucketRecord) -> bool {
         record.key_version.is_some() || matches!(self.sealing, Sealing::Enabled(_))
     }
 
-    /// Bucket keys that no master key of this node unwraps, as they were read last. What they wrap can be
-    /// neither read nor added to here.
+    /// The number of bucket keys that this node could not unwrap at the last load. It can neither read nor write the
+    /// data that they protect.
     pub fn locked(&self) -> usize {
         self.table.load().locked()
     }
 
-    /// The keys as they were read last.
+    /// The most recently loaded keys.
     pub fn current(&self) -> Arc<KeyTable> {
         self.table.load_full()
     }
@@ -192,10 +193,10 @@ impl BucketKeys {
         })
     }
 
-    /// Reads the keys anew if the state has others.
+    /// Reloads the keys if their revision has changed.
     ///
     /// # Errors
-    /// They cannot be understood.
+    /// The keys cannot be decoded.
     pub fn refresh(&self) -> Result<Arc<KeyTable>, KeysError> {
         let revision = queries::revision(&self.metadata.local(), Table::Keys).map_err(ContentsError::from)?;
         let table = self.table.load_full();
@@ -205,18 +206,18 @@ impl BucketKeys {
         self.read_anew()
     }
 
-    /// Reads the keys anew, also where their revision is the same: which version is active stands with
-    /// the buckets, and changes without it.
+    /// Reloads the keys even if their revision is unchanged. The active version is stored in the bucket record and can
+    /// change without a new revision.
     fn read_anew(&self) -> Result<Arc<KeyTable>, KeysError> {
         let table = Arc::new(read_table(&self.metadata, &self.identity, &self.sealing)?);
         self.table.store(Arc::clone(&table));
         Ok(table)
     }
 
-    /// How a body of the bucket is sealed. Makes the bucket's key when it has none yet.
+    /// Returns the encryption for a new body in the bucket, creating the bucket's key if it has none.
     ///
     /// # Errors
-    /// There is no key and none could be made. Never falls back to plaintext.
+    /// The bucket has no key and creating one failed. Never falls back to plaintext.
     pub async fn encryption(
         self: &Arc<Self>,
         bucket: BucketId,
@@ -235,14 +236,14 @@ impl BucketKeys {
             }
             (Sealing::Enabled(_), None) => {}
         }
-        // In a task of its own: what is begun is not left half done by a client that goes away.
+        // Use a separate task, so that a client disconnect cannot interrupt key creation.
         let keys = Arc::clone(self);
         let making = tokio::spawn(async move { keys.keyring_with_active(bucket).await });
         let keyring = making.await.unwrap_or(Err(KeysError::Ended))?;
         Ok(Encryption::Enabled(keyring))
     }
 
-    /// A keyring with the key that the state has for new blobs of a bucket. Makes that if need be.
+    /// Returns a keyring that contains the bucket's active key, creating the key if necessary.
     async fn keyring_with_active(&self, bucket: BucketId) -> Result<Arc<Keyring>, KeysError> {
         if self.active_version(bucket)?.is_none() {
             let _only_one = self.making.lock().await;
@@ -260,14 +261,14 @@ impl BucketKeys {
         Ok(Arc::clone(self.read_anew()?.keyring()))
     }
 
-    /// The key version that the state has for new blobs of a bucket.
+    /// The bucket's active key version, which wraps the data keys of new blobs.
     fn active_version(&self, bucket: BucketId) -> Result<Option<KeyVersion>, KeysError> {
         let record = queries::bucket(&self.metadata.local(), bucket).map_err(ContentsError::from)?;
         Ok(record.and_then(|record| record.key_version))
     }
 
-    /// Makes, proves, records and activates a key version of a bucket that has no active one. Goes on
-    /// where an earlier try left off.
+    /// Creates, proves, records and activates a key version for a bucket that has no active one. Resumes an interrupted
+    /// earlier try.
     async fn make(&self, bucket: BucketId) -> Result<(), KeysError> {
         let pending = {
             let view = self.metadata.local();
@@ -292,11 +293,11 @@ impl BucketKeys {
             .await
     }
 
-    /// Lets a version wrap new blobs, as soon as every node has proved that it can unwrap it.
+    /// Activates a key version once every node has proved that it can unwrap it.
     async fn activate(&self, bucket: BucketId, version: KeyVersion) -> Result<(), KeysError> {
         let deadline = Instant::now() + PROOF_LIMIT;
         loop {
-            // Whoever leads does it where nodes are silent (`jobs::skip_unreachable`).
+            // If nodes are unreachable, the leader activates the key instead (`jobs::skip_unreachable`).
             let activate = Command::ActivateKey(ActivateKey {
                 bucket,
                 version,
@@ -307,7 +308,7 @@ impl BucketKeys {
                 Outcome::Rejected(Rejection::SessionMissing(_)) if Instant::now() < deadline => {
                     tokio::time::sleep(PROOF_PAUSE).await;
                 }
-                // Another node was faster.
+                // Another node activated a key first.
                 Outcome::Rejected(Rejection::Changed) if self.active_version(bucket)?.is_some() => {
                     return Ok(());
                 }
@@ -321,11 +322,11 @@ impl BucketKeys {
         }
     }
 
-    /// Proves every version that waits for proofs and that this node can unwrap. `seen` is what the last call
-    /// returned: nothing is done while that holds.
+    /// Proves every pending key version that this node can unwrap. `seen` is the result of the previous call; does
+    /// nothing if the revision and session are unchanged.
     ///
     /// # Errors
-    /// The keys cannot be understood, or a proof did not get through.
+    /// The keys cannot be decoded, or a `ProveKey` command failed.
     pub(crate) async fn prove_pending(&self, seen: Option<Proved>) -> Result<Proved, KeysError> {
         let view = self.metadata.local();
         let session = self.metadata.session().id();
@@ -346,7 +347,7 @@ impl BucketKeys {
                 continue;
             }
             match self.prove(place.bucket, place.version).await {
-                // The bucket is gone.
+                // `Refused`: the bucket was deleted.
                 Err(KeysError::Refused { .. }) | Ok(()) => {}
                 Err(error) => return Err(error),
             }
@@ -378,7 +379,7 @@ impl BucketKeys {
             .expect_done("PutBucketKey", Command::PutBucketKey(command))
             .await
         {
-            // Where another node has made it, that one is used.
+            // If another node created this version first, use that key.
             Ok(())
             | Err(KeysError::Refused {
                 outcome: Outcome::Rejected(Rejection::Changed),

@@ -15,38 +15,37 @@ use crate::metadata::RequestView;
 /// Whether a user may create buckets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CreateBuckets {
-    /// It may, and owns what it creates.
+    /// The user may create buckets and owns them.
     Allowed,
-    /// It may not.
+    /// The user may not create buckets.
     Denied,
 }
 
-/// What the users' configuration grants. An implementation is immutable; a reload puts another in its
-/// place.
+/// The permissions of the configured users. Implementations are immutable; a reload replaces the whole policy.
 pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
     /// The credential of an active access key.
     fn credential(&self, access_key: &str) -> Option<Arc<Credential>>;
 
-    /// Whether the access key's grants name the bucket, whoever owns it.
+    /// Whether the access key is granted access to the bucket, regardless of its owner.
     fn grants(&self, access_key: &str, bucket: &str) -> bool;
 
     /// Whether the access key's user may create buckets.
     fn create_buckets(&self, access_key: &str) -> CreateBuckets;
 
-    /// Whether the configuration has a bucket of this name, which then only the operator removes.
+    /// Whether the bucket is declared in the configuration. Only an operator can remove such a bucket.
     fn is_configured(&self, bucket: &str) -> bool;
 }
 
 /// A bucket that the caller may use.
 #[derive(Debug, Clone)]
 pub struct UsableBucket {
-    /// Its number.
+    /// The bucket's id.
     pub id: BucketId,
-    /// Its row.
+    /// The bucket's record.
     pub record: BucketRecord,
 }
 
-/// Whether the caller may use a bucket of this name and, where it exists, this owner.
+/// Whether the caller is granted access to the named bucket or owns it. `owner` is `None` for a missing bucket.
 pub(crate) fn may_use(policy: &dyn AccessPolicy, caller: &Caller, name: &str, owner: Option<&str>) -> bool {
     policy.grants(caller.access_key(), name) || owner.is_some_and(|owner| owner == &**caller.user())
 }
@@ -73,11 +72,11 @@ pub fn usable_bucket(
     Ok(UsableBucket { id, record })
 }
 
-/// The bucket, if the caller may delete it: it owns it, and the configuration does not name it. Being
-/// allowed to use a bucket is not being allowed to take it away from all others who are.
+/// The bucket, if the caller may delete it: the caller owns it and it is not declared in the configuration. Access
+/// alone is not enough, because deleting a bucket affects all its other users.
 ///
 /// # Errors
-/// [`Error::AccessDenied`] where somebody else owns the bucket.
+/// [`Error::AccessDenied`] if another user owns the bucket or the configuration declares it.
 pub fn owned_bucket(
     policy: &dyn AccessPolicy,
     caller: &Caller,
@@ -92,7 +91,7 @@ pub fn owned_bucket(
 }
 
 impl Gateway {
-    /// The bucket, if the caller may use it; its name is handed back. See [`usable_bucket`].
+    /// Returns the bucket and its name if the caller may use it. See [`usable_bucket`].
     pub(super) async fn usable(
         &self,
         view: &RequestView,
@@ -110,7 +109,7 @@ impl Gateway {
 }
 
 fn missing(policy: &dyn AccessPolicy, caller: &Caller, bucket: &BucketName) -> Error {
-    // A user who may create buckets learns from CreateBucket which names are free anyway.
+    // This leaks nothing: CreateBucket already tells such a user which names are free.
     let may_create = policy.create_buckets(caller.access_key()) == CreateBuckets::Allowed;
     if may_create || may_use(policy, caller, bucket.as_str(), None) {
         Error::NoSuchBucket

@@ -20,20 +20,20 @@ use crate::metadata::Metadata;
 /// Why a backend cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum AttachError {
-    /// The backend could not be opened or asked.
+    /// Opening the backend or a request to it failed.
     #[error("backend {name}")]
     Backend {
-        /// Its name.
+        /// The backend.
         name: BackendName,
-        /// Why.
+        /// The cause.
         source: node_backend::Error,
     },
-    /// What lies there belongs to somebody else, or to nobody although it should be ours.
+    /// The backend's identity is missing or does not match.
     #[error("backend {name} cannot be used: {verdict}")]
     NotOurs {
-        /// Its name.
+        /// The backend.
         name: BackendName,
-        /// What was found.
+        /// The result of the identity check.
         verdict: Verdict,
     },
     /// The settings still name a backend that an operator has removed.
@@ -41,65 +41,65 @@ pub enum AttachError {
         "backend {0} was removed: delete it from the settings, or run `holdfast admin backends attach {0}`"
     )]
     Removed(BackendName),
-    /// The name stands for a backend of another kind.
+    /// The backend was attached as a different kind.
     #[error("backend {name} was attached as {attached} but is configured as {configured}")]
     OtherKind {
-        /// Its name.
+        /// The backend.
         name: BackendName,
         /// Its kind in the state.
         attached: String,
         /// Its kind in the configuration.
         configured: &'static str,
     },
-    /// The name stands for a backend with another prefix.
+    /// The backend was attached with a different prefix.
     #[error("backend {name} was attached with the prefix {attached:?}, which cannot be changed")]
     OtherPrefix {
-        /// Its name.
+        /// The backend.
         name: BackendName,
         /// Its prefix in the state.
         attached: String,
     },
-    /// A command did not get through.
+    /// A metadata command failed.
     #[error("backend {name}: metadata command failed")]
     Execute {
-        /// Its name.
+        /// The backend.
         name: BackendName,
-        /// Why.
+        /// The cause.
         source: ExecuteError,
     },
-    /// A command was answered otherwise than expected.
+    /// A command returned an unexpected outcome.
     #[error("backend {name}: {command} returned unexpected outcome {outcome:?}")]
     Refused {
-        /// Its name.
+        /// The backend.
         name: BackendName,
         /// The command.
         command: &'static str,
-        /// The answer.
+        /// The outcome.
         outcome: Outcome,
     },
     /// The state could not be read.
     #[error(transparent)]
     Fault(#[from] Fault),
-    /// The prefix of the row is impossible.
+    /// The backend's prefix is invalid.
     #[error("backend {name}: invalid prefix")]
     Prefix {
-        /// Its name.
+        /// The backend.
         name: BackendName,
-        /// Why.
+        /// The cause.
         source: node_backend::KeyError,
     },
-    /// No randomness for a nonce.
+    /// Generating the nonce failed.
     #[error("cannot get random bytes from the operating system: {0}")]
     Random(getrandom::Error),
 }
 
 impl AttachError {
-    /// Whether the backend says nothing, or to come back later.
+    /// Whether the backend is unavailable or throttling, so that a retry may succeed.
     pub fn is_outage(&self) -> bool {
         matches!(self, Self::Backend { source, .. } if source.class() == Class::Retry)
     }
 
-    /// Whether the backend was reached, and will say the same until somebody changes something.
+    /// Whether the backend responded with an error that persists until an operator acts.
     pub fn is_an_answer(&self) -> bool {
         match self {
             Self::Backend { source, .. } => {
@@ -112,8 +112,8 @@ impl AttachError {
         }
     }
 
-    /// Whether it is the backend that stands in the way, and not the state or a mistake in the file: the
-    /// node can do without it, and it may be there later.
+    /// Whether the error is specific to this backend, as opposed to a metadata or configuration error. The node can run
+    /// without the backend, which may recover later.
     pub fn is_of_the_backend(&self) -> bool {
         matches!(
             self,
@@ -130,8 +130,8 @@ pub struct Attachment<'a> {
 }
 
 impl Attachment<'_> {
-    /// Attaches a backend, or finds the one that was attached before. One that only lacks its identity is an error,
-    /// but is readable afterwards.
+    /// Attaches a backend, reusing its record if it has one. If only its identity object is missing, returns an error
+    /// but attaches the backend for reads.
     pub async fn attach(
         &self,
         name: &BackendName,
@@ -158,7 +158,7 @@ impl Attachment<'_> {
             });
         }
         let expected = self.expected(id, row.nonce);
-        // Nobody but the leader changes an identity; the others find it changed when they look again.
+        // Only the leader rewrites an identity. The other nodes see the new one at their next check.
         if expected.incarnation.counter > IncarnationCounter::FIRST && self.metadata.leads_once_known().await
         {
             let taken = take_over_earlier(name, &*adapter, &prefix, &expected).await;
@@ -190,8 +190,8 @@ impl Attachment<'_> {
             let readers = vec![self.metadata.session().id()];
             let activate = Command::ActivateBackend(ActivateBackend { backend: id, readers });
             match execute(self.metadata, name, activate).await? {
-                // Where other nodes have sessions the leader activates it once all of them have read the
-                // identity; or another node was faster.
+                // If other nodes have sessions, the leader activates the backend once all of them have read the
+                // identity. `Changed` means that another node activated it first.
                 Outcome::Done | Outcome::Rejected(Rejection::SessionMissing(_) | Rejection::Changed) => {}
                 outcome => {
                     return Err(AttachError::Refused {
@@ -210,7 +210,7 @@ impl Attachment<'_> {
         self.take(name, attached, verdict).await
     }
 
-    /// Uses a backend as far as its identity allows.
+    /// Registers a backend for the operations that its identity permits.
     async fn take(
         &self,
         name: &BackendName,
@@ -226,10 +226,11 @@ impl Attachment<'_> {
         };
         match verdict {
             Verdict::Ours => {}
-            // Its guard lets reads pass and nothing else.
+            // The identity guard permits only reads.
             Verdict::Missing => {
                 if self.backends.get(id).is_none() {
-                    // So that repair takes it for a source. If this fails, the first read finds out.
+                    // Cache the verdict so that repair can use the backend as a source. If this fails, the first read
+                    // checks again.
                     let _ = attached.check_identity().await;
                     self.backends.insert(attached);
                 }
@@ -237,7 +238,7 @@ impl Attachment<'_> {
             }
             Verdict::EarlierIncarnation(_) | Verdict::Foreign(_) => return not_ours(verdict),
         }
-        // So that the guard knows it before the first write.
+        // Cache the verdict in the guard before the first write.
         let checked = attached.check_identity().await;
         let checked = checked.map_err(|source| AttachError::Backend {
             name: name.clone(),
@@ -264,7 +265,7 @@ impl Attachment<'_> {
     }
 }
 
-/// Whether the last backend of this name was removed.
+/// Whether the most recent backend with this name was removed.
 pub fn was_removed(metadata: &Metadata, name: &BackendName) -> Result<bool, Fault> {
     let last = queries::backends(&metadata.local())?
         .into_iter()
@@ -290,7 +291,7 @@ pub async fn enter(
     });
     let outcome = execute(metadata, name, attach).await?;
     let id = match outcome {
-        // Or another node has entered it meanwhile.
+        // `BackendExists`: another node created the record first.
         Outcome::BackendAttached(id) | Outcome::Rejected(Rejection::BackendExists(id)) => id,
         outcome => {
             return Err(AttachError::Refused {

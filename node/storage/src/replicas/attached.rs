@@ -18,29 +18,29 @@ use super::policy::StoragePolicy;
 use super::quotas::Quotas;
 use crate::telemetry::copies;
 
-/// A backend whose identity this node has read, with everything that is needed to address it.
+/// A backend whose identity this node has read, with its adapter and key prefix.
 #[derive(Debug)]
 pub struct AttachedBackend {
-    /// Its number in the state.
+    /// The backend's id in the metadata.
     pub id: BackendId,
-    /// The prefix that its row fixes.
+    /// The key prefix from the backend record.
     pub prefix: KeyPrefix,
-    /// The adapter with its decorators; refuses what is destructive while the identity is not ours.
+    /// The decorated adapter. Rejects writes and deletes while the identity does not match.
     pub backend: Arc<dyn Backend>,
-    /// Knows how its requests have ended.
+    /// The circuit breaker, which tracks request outcomes.
     pub(super) circuit: Arc<Circuit>,
     pub(super) guard: Arc<Guard<Breaker<Arc<dyn Backend>>>>,
-    /// When it was first noticed that the identity is not ours.
+    /// When the identity mismatch was first observed.
     not_ours_since: Mutex<Option<Instant>>,
-    /// Whether the last check of the identity did not reach the backend.
+    /// Whether the last identity check failed to reach the backend.
     is_cut_off: AtomicBool,
 }
 
 impl AttachedBackend {
-    /// Guards `adapter`, under whose prefix the identity `expected` was found.
+    /// Wraps `adapter` in a circuit breaker and in a guard that requires the identity `expected`.
     ///
     /// # Errors
-    /// The prefix leaves no room for a key.
+    /// The prefix is too long to form a key.
     pub fn new(adapter: Arc<dyn Backend>, prefix: KeyPrefix, expected: Identity) -> Result<Self, KeyError> {
         let id = expected.backend;
         let circuit = Arc::new(Circuit::new(Arc::clone(adapter.name()), copies::circuit_changed));
@@ -57,13 +57,13 @@ impl AttachedBackend {
         })
     }
 
-    /// Reads the identity anew; from then on the backend is used as that allows.
+    /// Rereads the identity. The result determines which operations the guard permits.
     ///
     /// # Errors
-    /// The backend could not be asked.
+    /// The request to the backend failed.
     pub async fn check_identity(&self) -> node_backend::Result<Verdict> {
         let checked = self.guard.check().await;
-        // Not `Throttled`: a directory whose threads all hang must not be given new ones.
+        // Exclude `Throttled`: reopening a directory whose threads are all hung would start more threads.
         let is_cut_off = checked
             .as_ref()
             .is_err_and(|error| matches!(error.kind(), ErrorKind::Unavailable));
@@ -71,19 +71,20 @@ impl AttachedBackend {
         checked
     }
 
-    /// Whether it was ours when it was looked at last, so that something may be written to it.
+    /// Whether the identity matched at the last check, which permits writes.
     pub fn takes_writes(&self) -> bool {
         self.guard.verdict() == Some(Verdict::Ours)
     }
 
-    /// For how long it has been known not to be ours, if it is not.
+    /// How long the identity has been known not to match; `None` if it matches.
     pub(super) fn not_ours_for(&self) -> Option<Duration> {
         let mut since = self.not_ours_since.lock();
         *since = (!self.takes_writes()).then(|| since.unwrap_or_else(Instant::now));
         since.map(|since| since.elapsed())
     }
 
-    /// Probes it if its circuit asks for that. A probe reads the identity: what comes back may be another place.
+    /// Probes the backend if its circuit breaker is due for a probe. The probe reads the identity, because a backend
+    /// that recovers may point to different storage.
     pub(crate) async fn probe_if_due(&self) {
         if let Err(error) = self.circuit.probe_if_due(self.check_identity()).await {
             tracing::info!(
@@ -94,14 +95,14 @@ impl AttachedBackend {
         }
     }
 
-    /// Whether the length of a put of `stored` bytes explains its `error`, which then says nothing about shorter ones.
+    /// Whether a put of `stored` bytes was probably rejected for its size. Shorter puts may then still succeed.
     pub(crate) fn is_refusal_of_length(&self, error: &node_backend::Error, stored: u64) -> bool {
         error.operation() == Operation::Put
             && matches!(error.kind(), ErrorKind::Denied | ErrorKind::Invalid { .. })
             && stored > self.backend.capabilities().max_put
     }
 
-    /// Where an attempt lies on this backend.
+    /// The key of an attempt on this backend.
     pub fn key(&self, key: &PhysicalKey) -> Result<BackendKey, KeyError> {
         BackendKey::parse(&key.under(self.prefix.as_str().trim_end_matches('/')))
     }
@@ -113,24 +114,24 @@ pub struct Backends {
     by_id: ArcSwap<BTreeMap<BackendId, Arc<AttachedBackend>>>,
     policy: ArcSwap<StoragePolicy>,
     quotas: Quotas,
-    /// Held while circuits are given their settings, so that none is left with earlier ones.
+    /// Serializes the configuration of circuit breakers, so that none keeps outdated settings.
     configuring: Mutex<()>,
-    /// When each backend that is not attached here was first missed.
+    /// When each unattached backend was first found to be missing on this node.
     missed: Mutex<BTreeMap<BackendId, Instant>>,
 }
 
 impl Backends {
-    /// How they are used.
+    /// The current storage policy.
     pub fn policy(&self) -> Arc<StoragePolicy> {
         self.policy.load_full()
     }
 
-    /// How much they may hold.
+    /// The backend quotas.
     pub fn quotas(&self) -> &Quotas {
         &self.quotas
     }
 
-    /// Goes by this policy from now on. Writes under way keep theirs.
+    /// Replaces the policy. Writes in progress keep the previous one.
     pub fn set_policy(&self, policy: StoragePolicy) {
         let _configuring = self.configuring.lock();
         for attached in self.all() {
@@ -139,14 +140,14 @@ impl Backends {
         self.policy.store(Arc::new(policy));
     }
 
-    /// The backend of this id, if it is ours and the settings name it.
+    /// The backend with this id, if its identity matches and the settings list it.
     pub(super) fn writable(&self, id: BackendId) -> Option<Arc<AttachedBackend>> {
         let attached = self.get(id)?;
         let is_listed = self.policy.load().locate(attached.backend.name()).is_some();
         (is_listed && attached.takes_writes()).then_some(attached)
     }
 
-    /// For how long a backend that is not attached has been missed.
+    /// How long an unattached backend has been missing on this node.
     pub(super) fn unattached_for(&self, id: BackendId) -> Duration {
         self.missed
             .lock()
@@ -165,8 +166,8 @@ impl Backends {
         self.by_id.load().values().cloned().collect()
     }
 
-    /// The time that each server has told last, and when. Several buckets on one server are one clock, and
-    /// must not outvote the nodes.
+    /// The latest clock reading of each server, and when it was taken. Buckets on the same server count as one clock,
+    /// so that they cannot outvote the nodes.
     pub(crate) fn clocks(&self) -> Vec<(MillisUtc, Instant)> {
         let policy = self.policy();
         let mut latest = BTreeMap::new();
@@ -189,7 +190,7 @@ impl Backends {
             .collect()
     }
 
-    /// Whether something may be written to the backend of this name.
+    /// Whether the named backend accepts writes.
     pub fn takes_writes(&self, name: &BackendName) -> bool {
         let attached = self.by_id.load();
         attached
@@ -197,7 +198,7 @@ impl Backends {
             .any(|attached| **attached.backend.name() == *name && attached.takes_writes())
     }
 
-    /// Whether the adapter of this name did not even reach the identity when that was checked last.
+    /// Whether the last identity check failed to reach the named backend.
     pub fn is_cut_off(&self, name: &BackendName) -> bool {
         let attached = self.by_id.load();
         attached
@@ -205,7 +206,7 @@ impl Backends {
             .any(|attached| **attached.backend.name() == *name && attached.is_cut_off.load(Ordering::Relaxed))
     }
 
-    /// Drops the adapter of a backend that was removed. Reads under way keep theirs.
+    /// Drops the adapter of a removed backend. Reads in progress keep their reference.
     pub fn remove(&self, id: BackendId) {
         let Some(attached) = self.get(id) else { return };
         copies::circuit_is(attached.backend.name(), CircuitState::Closed);
@@ -216,7 +217,7 @@ impl Backends {
         });
     }
 
-    /// Adds a backend, or takes the place of an earlier adapter of the same id.
+    /// Adds a backend, replacing any adapter with the same id.
     pub fn insert(&self, attached: AttachedBackend) {
         let _configuring = self.configuring.lock();
         attached.circuit.configure(self.policy.load().breaker);

@@ -14,15 +14,15 @@ use super::ticket::Ticket;
 use crate::metadata::Metadata;
 use crate::telemetry::copies;
 
-/// Every attempt that a [`Written`] names. Dropped, all of them are given up.
+/// All attempts listed in a [`Written`]. Dropping this discards them.
 #[derive(Debug, Default)]
 pub struct Attempts {
-    /// Of those that have ended.
+    /// The tickets of the finished attempts.
     tickets: Vec<Ticket>,
     short: Vec<ShortBlob>,
 }
 
-/// A blob that is committed with fewer copies than are wanted.
+/// A blob that is under-replicated at commit.
 #[derive(Debug)]
 struct ShortBlob {
     blob: BlobId,
@@ -32,7 +32,7 @@ struct ShortBlob {
 }
 
 impl Attempts {
-    /// Takes the attempts of `blob` over and names them, and it, in `written`.
+    /// Takes ownership of the attempts of `blob`, and records them and the blob in `written`.
     pub(super) fn enter(&mut self, written: &mut Written, mut blob: NewBlob, finished: Finished) {
         let Finished {
             verified,
@@ -89,12 +89,12 @@ impl ShortBlob {
     }
 }
 
-/// Waits for a put and adds its copy. `false` where the copy is left to repair.
+/// Waits for a put and adds its replica. Returns `false` if the replica is left to repair.
 async fn run_on(mut put: PutTask, metadata: &Metadata) -> bool {
     let ended = match timeout(PATIENCE, &mut put).await {
         Ok(ended) => ended,
         Err(_) => {
-            // No client waits for these puts, so nothing else keeps them from piling up before a backend that hangs.
+            // No client waits for these puts, so only the circuit breaker keeps them from piling up on a hung backend.
             put.backend.circuit.write_failed();
             put.await
         }
@@ -102,7 +102,7 @@ async fn run_on(mut put: PutTask, metadata: &Metadata) -> bool {
     let Some(Ok(copy)) = ended else { return false };
     let (blob, backend) = (copy.blob, copy.replica.backend);
     match copy.add(metadata).await {
-        // A blob that has died meanwhile misses nothing.
+        // A blob that was deleted in the meantime is not under-replicated.
         Ok(Outcome::Done | Outcome::Rejected(Rejection::NoSuchBlob | Rejection::ReplicaExists)) => true,
         answer => {
             tracing::warn!(%blob, %backend, ?answer, "failed to add a replica that finished after the commit");

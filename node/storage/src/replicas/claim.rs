@@ -7,7 +7,8 @@ use raft_types::BackendId;
 use super::epoch::EpochInUse;
 use super::ticket::InFlight;
 
-/// Bytes claimed in an epoch, which is not sealed meanwhile. Dropped, those that no attempt has taken are free again.
+/// Bytes claimed from an epoch's reservation. The epoch is not fenced while the claim exists. Dropping the claim
+/// releases the bytes that no attempt has taken.
 #[derive(Debug)]
 pub(super) struct Claim {
     epoch: InFlight,
@@ -34,23 +35,23 @@ impl Claim {
         self.backend
     }
 
-    /// How many bytes no attempt has taken.
+    /// The bytes that no attempt has taken yet.
     pub(super) fn left(&self) -> u64 {
         self.bytes
     }
 
-    /// Leaves so many of them to the ticket of an attempt.
+    /// Transfers `stored` bytes to the ticket of an attempt.
     pub(super) fn take(&mut self, stored: u64) {
         self.bytes -= stored;
         self.has_begun = true;
     }
 
-    /// Whether an attempt has taken some, so that the epoch counts the backend as used.
+    /// Whether an attempt has taken bytes, which means that the epoch has recorded the backend as used.
     pub(super) fn has_begun(&self) -> bool {
         self.has_begun
     }
 
-    /// Frees what is left.
+    /// Releases the remaining bytes.
     pub(super) fn release(&mut self) {
         let left = std::mem::take(&mut self.bytes);
         if left > 0 {

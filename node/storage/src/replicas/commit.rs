@@ -22,7 +22,7 @@ pub async fn commit(
     commit_then(metadata, command, tickets, None).await
 }
 
-/// As [`commit`]; the task goes on with `sequel` once the command is known to have taken effect, and else drops it.
+/// Like [`commit`], then runs `sequel` in the same task if the command took effect. Otherwise drops `sequel`.
 pub(super) async fn commit_then(
     metadata: &Metadata,
     command: Command,
@@ -46,7 +46,7 @@ pub(super) async fn commit_then(
         } else {
             named.let_go(&result);
             let is_in_effect = result.as_ref().is_ok_and(took_effect);
-            // A client that has gone hears nothing.
+            // The send fails if the client has disconnected.
             let _ = answer.send(result);
             is_in_effect
         };
@@ -54,7 +54,7 @@ pub(super) async fn commit_then(
             sequel.await;
         }
     });
-    // The runtime is going down with the process: what became of the command is not known here.
+    // The task ends without a result only when the runtime shuts down. The command's outcome is then unknown.
     answered.await.unwrap_or(Err(ExecuteError::SessionSealed))
 }
 
@@ -72,12 +72,11 @@ struct Named(Vec<Ticket>);
 impl Named {
     fn let_go(mut self, result: &Result<Outcome, ExecuteError>) {
         match result {
-            // It never reached the log. Dropping the tickets hands the attempts over.
+            // The command never reached the log. Dropping the tickets discards the attempts.
             Err(ExecuteError::NotApplied(_)) => self.0.clear(),
-            // Applied or rejected: either way the state holds what the command named, as replica or as
-            // garbage.
+            // Whether applied or rejected, the command has recorded each attempt as a replica or as garbage.
             Ok(outcome) if !matches!(outcome, Outcome::Refused(_)) => self.settle(),
-            // Everything else leaves its outcome open.
+            // The outcome is unknown.
             Ok(_) | Err(_) => {}
         }
     }

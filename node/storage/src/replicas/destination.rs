@@ -15,19 +15,19 @@ use super::epoch::{Epochs, EpochsError};
 use super::ticket::Ticket;
 use crate::metadata::Metadata;
 
-/// Why no attempt was begun.
+/// Why an attempt could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum BeginError {
-    /// No ticket could be had.
+    /// No ticket could be issued.
     #[error(transparent)]
     Epoch(#[from] EpochsError),
-    /// The backend's prefix leaves no room for the key.
+    /// The backend's prefix is too long to form the key.
     #[error(transparent)]
     Key(#[from] KeyError),
 }
 
 impl BeginError {
-    /// Whether another backend may fare better.
+    /// Whether the error is specific to this backend, so that another one may succeed.
     pub(crate) fn is_of_the_backend(&self) -> bool {
         matches!(
             self,
@@ -36,7 +36,7 @@ impl BeginError {
     }
 }
 
-/// An attempt that has its key and no byte yet.
+/// An attempt that has a key but has sent no data yet.
 #[derive(Debug)]
 pub(crate) struct Destination {
     pub(super) attempt: BlobAttempt,
@@ -45,7 +45,7 @@ pub(crate) struct Destination {
     key: BackendKey,
 }
 
-/// A copy that lies on its backend and that no row names yet. Dropped, it is given up.
+/// A verified replica that no row references yet. Dropping it discards the attempt.
 #[derive(Debug)]
 pub(crate) struct VerifiedCopy {
     pub(crate) blob: BlobId,
@@ -54,13 +54,13 @@ pub(crate) struct VerifiedCopy {
     pub(crate) ticket: Ticket,
 }
 
-/// An attempt that failed and may have left bytes all the same. Dropped, it is given up.
+/// A failed attempt, which may still have left data on the backend. Dropping it discards the attempt.
 #[derive(Debug)]
 pub(crate) struct FailedCopy {
-    /// `None` once it is withdrawn.
+    /// `None` once the attempt is withdrawn.
     pub(crate) ticket: Option<Ticket>,
     pub(crate) cause: Error,
-    /// Of the put itself: `cause` may be that of a HEAD after it.
+    /// Whether the put was never sent. Separate from `cause`, which may come from the HEAD after the put.
     is_unsent: bool,
 }
 
@@ -68,7 +68,7 @@ impl Destination {
     /// Begins an attempt to write the `stored` bytes of `blob`.
     ///
     /// # Errors
-    /// It has no ticket or no key.
+    /// No ticket could be issued, or the key is invalid.
     pub(crate) async fn begin(
         epochs: &Arc<Epochs>,
         backend: Arc<AttachedBackend>,
@@ -79,7 +79,7 @@ impl Destination {
         Self::of(backend, ticket, &physical, stored)
     }
 
-    /// The attempt that `ticket` stands for.
+    /// Creates the attempt for `ticket`.
     pub(super) fn of(
         backend: Arc<AttachedBackend>,
         ticket: Ticket,
@@ -107,23 +107,23 @@ impl Destination {
         })
     }
 
-    /// Ends the attempt without a request, now or later.
+    /// Cancels the attempt without sending a put or a later delete.
     pub(crate) fn withdraw(self) {
         self.ticket.withdraw();
     }
 
-    /// Stores `body`, whose CRC64-NVME is `checksum`, as an attempt that no command names before its end.
+    /// Stores `body`, whose CRC64-NVME is `checksum`. No command may reference the attempt until the put has finished.
     ///
     /// # Errors
-    /// The put failed, or the backend has stored something else.
+    /// The put failed, or the stored data does not match.
     pub(crate) async fn put(self, body: Body, checksum: Crc64) -> Result<VerifiedCopy, FailedCopy> {
         self.put_checked_by(body, &OnceLock::from(checksum))
             .await
             .map_err(FailedCopy::withdraw_if_unsent)
     }
 
-    /// As [`put`](Self::put), with a checksum that need not be set until the last byte of `body` is written.
-    /// It withdraws nothing, since a commit may name the attempt meanwhile.
+    /// Like [`put`](Self::put), but `checksum` only has to be set before the last byte of `body` is written. Never
+    /// withdraws the attempt, because a commit may reference it while it runs.
     pub(super) async fn put_checked_by(
         mut self,
         body: Body,
@@ -170,7 +170,7 @@ impl Destination {
     }
 
     async fn verify(&mut self, stored: Stored, checksum: &OnceLock<Crc64>) -> Result<(), Error> {
-        // Before the verdict: wrong bytes are deleted by their version, too.
+        // Record the version before verifying, because deleting corrupt data also needs it.
         let version = stored.version.as_ref().map(|version| version.as_str().to_owned());
         self.ticket.set_provider_version(version.clone());
         self.attempt.provider_version = version;
@@ -187,7 +187,7 @@ impl Destination {
         }
     }
 
-    /// Asks a backend that echoed no checksum what it has stored.
+    /// Sends a HEAD request, for backends that return no checksum from a put.
     async fn ask(&self) -> Result<Stored, Error> {
         let head = self.backend.backend.head(&self.key).await?;
         Ok(Stored {
@@ -207,7 +207,7 @@ impl Destination {
     }
 
     fn failed(self, cause: Error) -> FailedCopy {
-        // The backend is not to blame for a body that broke off, or that is longer than it was known to take.
+        // Do not count a failed client body, or a put above the backend's known size limit, against the backend.
         if !matches!(cause.kind(), ErrorKind::Body(_))
             && !self.backend.is_refusal_of_length(&cause, self.attempt.stored)
         {
@@ -222,8 +222,8 @@ impl Destination {
 }
 
 impl FailedCopy {
-    /// Frees the room of a put that never left. Not for an attempt that a commit has named as running: repair waits
-    /// until that is given up.
+    /// Releases the quota claim of a put that was never sent. Must not be used for an attempt that a commit lists as
+    /// running, because repair waits until such an attempt is discarded.
     pub(super) fn withdraw_if_unsent(mut self) -> Self {
         if self.is_unsent
             && let Some(ticket) = self.ticket.take()
@@ -235,7 +235,7 @@ impl FailedCopy {
 }
 
 impl VerifiedCopy {
-    /// Makes it a replica of its blob. Where that is rejected it is garbage.
+    /// Records the replica in its blob's row. If the command is rejected, the replica becomes garbage.
     ///
     /// # Errors
     /// As [`commit`].

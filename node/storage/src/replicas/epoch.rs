@@ -25,78 +25,77 @@ use super::reservations::QuotaReservations;
 use super::ticket::{Discarded, InFlight, Ticket};
 use crate::metadata::{AnySession, Metadata, SessionPort};
 
-/// Attempts after which a session opens another epoch: bounds the listing of one sweep.
+/// Maximum number of attempts per epoch. Bounds the size of a sweep's listing.
 const MAX_ATTEMPTS: u32 = 100_000;
-/// Use after which a session opens another epoch, so that the safety net of the sweep does not
-/// depend on crashes.
+/// Maximum time that an epoch accepts attempts, so that sweeps also run on nodes that never crash.
 const MAX_USE: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long a closing epoch waits for its attempts before it is fenced regardless.
 const FORCE_SEAL_AFTER: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// Why no attempt could be begun.
+/// Why an attempt could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum EpochsError {
-    /// A drain has begun since the body was placed.
+    /// The backend started draining after the body was placed.
     #[error("backend {0} is draining")]
     Draining(BackendId),
-    /// The command that opens an epoch did not get through.
+    /// The command that opens an epoch failed.
     #[error("failed to open an epoch")]
     Execute(#[from] ExecuteError),
-    /// The state answered with something else than an epoch.
+    /// The command that opens an epoch returned an unexpected outcome.
     #[error("failed to open an epoch: unexpected outcome {0:?}")]
     Refused(Outcome),
-    /// The task that opens one ended without an answer: the process is going down.
+    /// The task that opens an epoch stopped because the process is shutting down.
     #[error("failed to open an epoch: the task that opens it has stopped")]
     Ended,
-    /// The quota of the backend is used up; another backend may have room.
+    /// The backend's quota is exhausted. Another backend may have free capacity.
     #[error("not enough free quota on backend {backend}")]
     NoRoom {
         /// The backend.
         backend: BackendId,
     },
-    /// Whether its quota leaves room was not found out.
+    /// The reservation failed, so the free quota is unknown.
     #[error("failed to reserve quota on backend {backend}")]
     Reserve {
         /// The backend.
         backend: BackendId,
-        /// Why.
+        /// The cause.
         source: ReserveError,
     },
 }
 
-/// Why an epoch did not move on. It is tried again.
+/// Why an epoch could not be advanced. The step is retried later.
 #[derive(Debug, thiserror::Error)]
 pub enum AdvanceError {
-    /// A command did not get through.
+    /// A metadata command failed.
     #[error("command for epoch {epoch} failed")]
     Execute {
         /// The epoch.
         epoch: EpochId,
-        /// Why.
+        /// The cause.
         source: ExecuteError,
     },
-    /// What it holds of a quota was not given back.
+    /// The epoch's unused quota reservation could not be released.
     #[error("failed to release the quota reservation of epoch {epoch}")]
     Trim {
         /// The epoch.
         epoch: EpochId,
-        /// Why.
+        /// The cause.
         source: ReserveError,
     },
-    /// A command was answered otherwise than expected.
+    /// A command returned an unexpected outcome.
     #[error("epoch {epoch}: unexpected outcome of {command}: {outcome:?}")]
     Refused {
         /// The epoch.
         epoch: EpochId,
         /// The command.
         command: &'static str,
-        /// The answer.
+        /// The outcome.
         outcome: Outcome,
     },
 }
 
-/// Hands out attempts of the session in use, opening and ending epochs as they are used up. What an
-/// earlier session opened was sealed with it.
+/// Issues attempts for the current session and rotates epochs at their limits. The epochs of an earlier session were
+/// fenced with that session.
 #[derive(Debug)]
 pub struct Epochs {
     metadata: Metadata,
@@ -112,14 +111,14 @@ pub struct Epochs {
     wake: Arc<Notify>,
 }
 
-/// When an epoch ends. Settings that tests shrink.
+/// Limits at which an epoch ends. Tests lower them.
 #[derive(Debug, Clone, Copy)]
 pub struct EpochLimits {
-    /// Attempts of one epoch.
+    /// Maximum number of attempts per epoch.
     pub attempts: u32,
-    /// Time of use.
+    /// Maximum time that an epoch accepts attempts.
     pub in_use: Duration,
-    /// Time from closing to sealing by force.
+    /// How long a closing epoch waits for its attempts before it is fenced regardless.
     pub force_seal_after: Duration,
 }
 
@@ -141,17 +140,17 @@ pub(crate) struct EpochInUse {
     opened: Instant,
     next_attempt: AtomicU32,
     in_flight: AtomicU64,
-    /// Attempts whose fate only the settling of a number, or the end of the session, will decide.
+    /// Attempts whose outcome is unknown until their command is settled or the session ends.
     unknown: AtomicU64,
     usage: Mutex<Usage>,
-    /// The backends that were draining at its first attempt.
+    /// The backends that were draining at the epoch's first attempt.
     draining: OnceLock<Vec<BackendId>>,
     portions: QuotaReservations,
     wake: Arc<Notify>,
 }
 
-/// Where an epoch has attempts, and whether it still takes new ones. One lock, so that no backend is
-/// added after the list was told to the state.
+/// The backends that an epoch has used, and whether it is closed. They share one lock, so that no backend is added
+/// after the list has been reported to the state machine.
 #[derive(Debug, Default)]
 struct Usage {
     backends: BTreeSet<BackendId>,
@@ -189,7 +188,7 @@ impl EpochInUse {
         }
     }
 
-    /// Frees the room that was claimed for an attempt of which nothing was sent.
+    /// Releases the bytes claimed for an attempt that sent nothing.
     pub(super) fn unclaim(&self, backend: BackendId, stored: u64) {
         self.portions.unclaim(backend, stored);
         self.wake.notify_one();
@@ -205,12 +204,12 @@ impl EpochInUse {
         Some(self.next_attempt.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Lets it take no new attempts; since when that is so.
+    /// Stops accepting new attempts. Returns when the epoch was first closed.
     fn close(&self) -> Instant {
         *self.usage.lock().closed.get_or_insert_with(Instant::now)
     }
 
-    /// The backends to be told to the state, until [`note_told`](Self::note_told).
+    /// The used backends, or `None` once [`note_told`](Self::note_told) has been called.
     fn untold(&self) -> Option<Vec<BackendId>> {
         let usage = self.usage.lock();
         (!usage.told).then(|| usage.backends.iter().copied().collect())
@@ -224,7 +223,7 @@ impl EpochInUse {
         self.unknown.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Whether every attempt begun under it is referenced or in garbage.
+    /// Whether every attempt of the epoch is either referenced or recorded as garbage.
     fn is_settled(&self) -> bool {
         self.in_flight.load(Ordering::Acquire) == 0 && self.unknown.load(Ordering::Acquire) == 0
     }
@@ -268,7 +267,7 @@ impl Epochs {
         self.begin_within(&mut claim, blob, stored).await
     }
 
-    /// Sets room on a backend aside, for one attempt or several.
+    /// Claims capacity on a backend for one or more attempts.
     pub(super) async fn claim(
         self: &Arc<Self>,
         backend: BackendId,
@@ -282,8 +281,8 @@ impl Epochs {
             if self.is_barred(&epoch, backend) {
                 return Err(EpochsError::Draining(backend));
             }
-            // Counted before the check of closing, so that an epoch never looks settled to the job
-            // that seals it while an attempt is about to begin under it.
+            // Count the attempt before checking whether the epoch is closed, so that the job that fences epochs never
+            // sees it as settled while an attempt is about to start.
             let in_flight = InFlight::of(epoch);
             let claimed = in_flight
                 .epoch()
@@ -300,7 +299,7 @@ impl Epochs {
         }
     }
 
-    /// Begins an attempt of at most the bytes that are left of `claim`.
+    /// Starts an attempt within `claim`. `stored` must not exceed the claim's remaining bytes.
     pub(super) async fn begin_within(
         self: &Arc<Self>,
         claim: &mut Claim,
@@ -309,7 +308,8 @@ impl Epochs {
     ) -> Result<(Ticket, PhysicalKey), EpochsError> {
         let backend = claim.backend();
         let number = loop {
-            // Room that moves to another epoch may be taken on the way, which would fail a body in its middle.
+            // Stay in the same epoch if possible. While a claim moves to another epoch, another write could take its
+            // capacity, which would fail this body partway through.
             if claim.has_begun() && self.is_kept_unsealed(claim.epoch()) {
                 break claim.epoch().next_attempt.fetch_add(1, Ordering::Relaxed);
             }
@@ -333,22 +333,22 @@ impl Epochs {
         ))
     }
 
-    /// Whether the sealing of an epoch still waits for its claims.
+    /// Whether fencing the epoch still waits for its claims.
     fn is_kept_unsealed(&self, epoch: &EpochInUse) -> bool {
         let closed = epoch.usage.lock().closed;
         epoch.session == self.metadata.session().id()
             && closed.is_none_or(|at| at.elapsed() < self.limits.force_seal_after)
     }
 
-    /// Moves a claim out of an epoch that has ended. It is given back first: there may not be room for it twice.
+    /// Moves a claim from an ended epoch to the current one. Releases it first, because the quota may not fit it twice.
     async fn carry_over(self: &Arc<Self>, claim: &mut Claim) -> Result<(), EpochsError> {
         let (backend, bytes) = (claim.backend(), claim.left());
         claim.release();
         let trimmed = claim.epoch().portions.trim(&self.metadata, Trim::Always).await;
         trimmed.map_err(|source| EpochsError::Reserve { backend, source })?;
         if claim.epoch().portions.is_held_on(backend) {
-            // Room is first looked for in this node's state, which on a follower may not have heard of that yet.
-            // Without a barrier no command would get through either.
+            // The next claim checks free capacity in the local state, and a follower may not have applied the release
+            // yet. Ignore a failed barrier: any command would then fail too.
             let _ = self.metadata.view(self.metadata.barrier()).await;
         }
         *claim = self.claim(backend, bytes).await?;
@@ -371,7 +371,7 @@ impl Epochs {
     /// that was draining at that time.
     fn is_barred(&self, epoch: &EpochInUse, backend: BackendId) -> bool {
         let draining = || -> Vec<BackendId> {
-            // Where the rows cannot be read, apply decides.
+            // If the rows cannot be read, leave the check to the state machine.
             let rows = queries::backends(&self.metadata.local())
                 .unwrap_or_default()
                 .into_iter();
@@ -393,15 +393,15 @@ impl Epochs {
         current.as_ref().is_some_and(|current| current.id == epoch.id) && !self.is_used_up(epoch)
     }
 
-    /// Opens the next epoch and lets the present one close. In a task of its own: a request that is
-    /// dropped meanwhile leaves no epoch that nobody knows.
+    /// Opens the next epoch and starts closing the current one. Runs in a separate task, so that a cancelled request
+    /// cannot leak an open epoch.
     async fn open(self: &Arc<Self>) -> Result<Arc<EpochInUse>, EpochsError> {
         let epochs = Arc::clone(self);
         let opening = tokio::spawn(async move { epochs.open_next().await });
         opening.await.unwrap_or(Err(EpochsError::Ended))
     }
 
-    /// Single flight.
+    /// Concurrent callers open only one epoch.
     async fn open_next(self: &Arc<Self>) -> Result<Arc<EpochInUse>, EpochsError> {
         let _only_one = self.opening.lock().await;
         if let Some(epoch) = self.current.load_full().filter(|epoch| !self.is_used_up(epoch)) {
@@ -430,7 +430,7 @@ impl Epochs {
         Ok(epoch)
     }
 
-    /// Nobody waits for an epoch whose opening had no answer in time: if there is one, it ends unused.
+    /// Handles an `OpenEpoch` command with an unknown outcome: if it did open an epoch, closes that epoch unused.
     fn end_if_opened(self: &Arc<Self>, session: AnySession, number: u64) {
         let epochs = Arc::clone(self);
         tokio::spawn(async move {
@@ -446,7 +446,7 @@ impl Epochs {
         self.wake.notify_one();
     }
 
-    /// Attempts that are under way, or wait to be handed over, in the epochs that are open or closing.
+    /// The number of attempts in open and closing epochs that are running or queued to be discarded.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn in_flight(&self) -> u64 {
         let closing = self.closing.lock().clone();
@@ -459,7 +459,7 @@ impl Epochs {
         self.current.load().as_ref().map(|epoch| epoch.id)
     }
 
-    /// Resolves when an epoch may have become ready to be closed or sealed, or is to give something back.
+    /// Resolves when an epoch may be ready to be closed or fenced, or must release reserved quota.
     pub async fn changed(&self) {
         tokio::select! {
             () = self.wake.notified() => {}
@@ -467,7 +467,7 @@ impl Epochs {
         }
     }
 
-    /// A write on another node waits for the answer, so a recall is not left to the next turn.
+    /// Resolves on a quota recall. A write on another node is waiting for it, so it cannot wait for the next tick.
     async fn recalled(&self) {
         let mut effects = self.effects.lock().await;
         loop {
@@ -479,19 +479,19 @@ impl Epochs {
         }
     }
 
-    /// Ends the use of the present epoch; the next attempt opens another.
+    /// Starts closing the current epoch. The next attempt opens a new one.
     pub fn rotate(&self) {
         if let Some(earlier) = self.current.swap(None) {
             self.let_close(earlier);
         }
     }
 
-    /// Moves closing epochs on: tells the state that they take no new attempts, and seals those whose
-    /// attempts are all settled, or that waited too long. What fails is tried at the next call, and
-    /// holds up no other epoch. Gives back what they hold of quotas, and what is recalled from the present one.
+    /// Advances the closing epochs: records that they are closed, releases their unused quota, and fences those whose
+    /// attempts are all settled or that have timed out. Also releases quota recalled from the current epoch. A failed
+    /// step is retried at the next call and does not block other epochs.
     ///
     /// # Errors
-    /// What kept the last epoch of those that failed.
+    /// The error of the last epoch that failed.
     pub async fn advance(&self) -> Result<(), AdvanceError> {
         if self
             .current
@@ -520,7 +520,7 @@ impl Epochs {
         let since = epoch.close();
         let session = self.metadata.session();
         if epoch.session != session.id() {
-            // Its session was sealed, and it with it.
+            // The epoch was fenced with its session.
             return Ok(Advanced::Ended);
         }
         let EpochInUse { id, .. } = *epoch;
@@ -529,7 +529,7 @@ impl Epochs {
             self.execute(&*session, id, "CloseEpoch", close).await?;
             epoch.note_told();
         }
-        // In this order: the last attempt may free room as it ends, and a sealed epoch gives nothing back.
+        // Check before trimming: the last attempt may release quota as it ends, and a fenced epoch cannot be trimmed.
         let is_settled = epoch.is_settled();
         self.trim(epoch, Trim::Always).await?;
         if !is_settled && since.elapsed() < self.limits.force_seal_after {
@@ -557,7 +557,7 @@ impl Epochs {
     ) -> Result<(), AdvanceError> {
         let executed = session.execute(command).await;
         match executed.map_err(|source| AdvanceError::Execute { epoch, source })? {
-            // An earlier try, of which no answer came, has done it.
+            // `EpochNotOpen`: an earlier try succeeded, but its response was lost.
             Outcome::Done | Outcome::Rejected(Rejection::EpochNotOpen(_)) => Ok(()),
             outcome => Err(AdvanceError::Refused {
                 epoch,
@@ -568,10 +568,10 @@ impl Epochs {
     }
 }
 
-/// How far an epoch has come.
+/// The result of advancing an epoch.
 enum Advanced {
-    /// It is sealed.
+    /// The epoch is fenced.
     Ended,
-    /// It has attempts that are not settled.
+    /// The epoch has unsettled attempts.
     Waits,
 }

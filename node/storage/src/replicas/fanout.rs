@@ -29,7 +29,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 /// Allowance restored per byte accepted: a backend that sustains 1 MB/s is never dropped.
 const PATIENCE_PER_BYTE: Duration = Duration::from_micros(1);
 
-/// The attempts of one blob. Dropped, all of them are given up.
+/// The attempts of one blob. Dropping this discards them all.
 #[derive(Debug)]
 pub(super) struct FanOut<'a> {
     epochs: &'a Arc<Epochs>,
@@ -47,20 +47,20 @@ pub(super) struct FanOut<'a> {
     finished: Finished,
 }
 
-/// Attempts that wait for the first byte. Dropped, they are withdrawn: no request is spent on deleting them.
+/// Attempts that have not sent a byte yet. Dropping this withdraws them, which saves the delete requests.
 #[derive(Debug, Default)]
 struct Unstarted(Vec<Destination>);
 
-/// A put under way.
+/// A put in progress.
 #[derive(Debug)]
 struct Lane {
     put: PutTask,
-    /// `None` where it has all bytes from the start.
+    /// `None` if the put received its whole body at the start.
     writer: Option<BodyWriter>,
     intake: Intake,
 }
 
-/// What a put has done with the latest piece.
+/// Whether a put has accepted the latest piece.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Intake {
     Taken,
@@ -68,12 +68,12 @@ enum Intake {
     Closed,
 }
 
-/// What became of the attempts of one blob by the time that enough of them were verified.
+/// The state of a blob's attempts when the write quorum was reached.
 #[derive(Debug, Default)]
 pub(super) struct Finished {
     pub(super) verified: Vec<VerifiedCopy>,
     pub(super) failed: Vec<FailedCopy>,
-    /// They have been given every byte, and their backends have not answered yet.
+    /// Puts that have received every byte and are waiting for the backend's response.
     pub(super) running: Vec<PutTask>,
 }
 
@@ -132,7 +132,7 @@ impl<'a> FanOut<'a> {
         }
     }
 
-    /// Sends the last bytes of a stream; `checksum` is that of all of them.
+    /// Sends the last piece of a stream. `checksum` covers the whole stream.
     pub(super) async fn write_last(&mut self, piece: &Bytes, checksum: Crc64) -> Result<(), WriteError> {
         if let Some(replay) = &self.replay {
             replay.set_checksum(checksum);
@@ -141,7 +141,7 @@ impl<'a> FanOut<'a> {
         self.write(piece).await
     }
 
-    /// Waits until enough copies are verified.
+    /// Waits until enough replicas are verified.
     pub(super) async fn finish(mut self) -> Result<Finished, WriteError> {
         while !self.lanes.is_empty() && !self.route.is_quorum(&self.holders, |id| self.is_verified(id)) {
             let (put, ended) = self.next_end().await;
@@ -153,7 +153,7 @@ impl<'a> FanOut<'a> {
             mut finished,
             ..
         } = self;
-        // The row lists them as they were chosen, not as they happened to answer.
+        // Store the replicas in placement order, not in order of completion.
         finished
             .verified
             .sort_by_key(|copy| holders.iter().position(|id| *id == copy.replica.backend));
@@ -161,7 +161,7 @@ impl<'a> FanOut<'a> {
         Ok(finished)
     }
 
-    /// Waits until one more put has taken `piece`, or goes on without the one at `behind`.
+    /// Waits until one more put accepts `piece`, or drops the lagging put at index `behind`.
     async fn catch_up(&mut self, behind: usize, piece: &Bytes) -> Result<(), WriteError> {
         let is_dispensable = self.route.is_quorum(&self.holders, |id| self.keeps_up(id));
         let lagging = self.lanes.iter_mut().filter(|lane| lane.intake == Intake::Behind);
@@ -177,7 +177,7 @@ impl<'a> FanOut<'a> {
         if is_fed {
             return Ok(());
         }
-        // Its body ends short, so its task fails and gives the attempt up.
+        // Dropping the lane truncates its body, so its task fails and discards the attempt.
         let slow = self.lanes.remove(behind).put.backend;
         tracing::warn!(blob = %self.blob, backend = %slow.backend.name(), "continuing the write without a slow \
             backend");
@@ -214,7 +214,7 @@ impl<'a> FanOut<'a> {
     async fn replace(&mut self, failed: &AttachedBackend) -> Result<(), WriteError> {
         self.route.exclude(failed.id);
         self.holders.retain(|id| *id != failed.id);
-        // Boxed, so that the future of every write does not grow by what few of them do.
+        // Box this rare path to keep the future of every write small.
         Box::pin(self.replenish()).await?;
         if !self.unstarted.0.is_empty() {
             copies::failover(failed.backend.name());
@@ -223,8 +223,8 @@ impl<'a> FanOut<'a> {
         Ok(())
     }
 
-    /// Begins attempts up to the factor, as far as that can be done. Fails where those that there are then could not
-    /// be acknowledged.
+    /// Starts attempts up to the replication factor, as far as backends are available. Fails if there are too few
+    /// attempts to acknowledge the write.
     async fn replenish(&mut self) -> Result<(), WriteError> {
         let mut refusal = None;
         while self.holders.len() < self.route.factor() && self.replay.as_ref().is_none_or(Replay::is_complete)
@@ -255,7 +255,7 @@ impl<'a> FanOut<'a> {
         Err(self.failure(refusal))
     }
 
-    /// A put that failed goes before a refusal: it may succeed when the client tries again.
+    /// Reports a failed put in preference to a refused attempt, because the client's retry of a put may succeed.
     fn failure(&mut self, refusal: Option<BeginError>) -> WriteError {
         match (self.finished.failed.pop(), refusal) {
             (None, Some(refusal)) => refusal.into(),
@@ -303,7 +303,7 @@ impl Drop for Unstarted {
 }
 
 impl Lane {
-    /// Hands `piece` over. Dropped before its end, it has done nothing.
+    /// Passes `piece` to the put. Cancel safe.
     async fn feed(&mut self, piece: &Bytes) {
         let is_closed = match &mut self.writer {
             Some(writer) => writer.write(piece.clone()).await.is_err(),

@@ -6,10 +6,10 @@ use node_backend::{BackendKey, ListRequest, Listing, Operation, Result};
 use super::attached::AttachedBackend;
 
 impl AttachedBackend {
-    /// Reads the identity anew.
+    /// Rereads the identity and checks that it matches.
     ///
     /// # Errors
-    /// It is not ours, or the backend could not be asked.
+    /// The identity does not match, or the request failed.
     pub async fn confirm_identity(&self) -> Result<()> {
         match self.check_identity().await? {
             Verdict::Ours => Ok(()),
@@ -17,19 +17,19 @@ impl AttachedBackend {
         }
     }
 
-    /// Writes the identity where there is none.
+    /// Writes the identity object if it is missing.
     ///
     /// # Errors
-    /// Another one is there, or the backend failed.
+    /// The backend has a different identity, or a request failed.
     pub async fn restore_identity(&self) -> Result<()> {
         identity::write_identity(self.guard.inner(), &self.prefix, self.guard.expected()).await?;
         self.confirm_identity().await
     }
 
-    /// Whether any attempt of this cluster lies there.
+    /// Whether the backend stores any attempt of this cluster.
     ///
     /// # Errors
-    /// It could not be listed.
+    /// The listing failed.
     pub async fn holds_attempts(&self) -> Result<bool> {
         let mut request = ListRequest::first(Listing::Objects, self.prefix.home());
         loop {
@@ -46,10 +46,10 @@ impl AttachedBackend {
         }
     }
 
-    /// Deletes the keyring, and last the identity.
+    /// Deletes the keyring, then the identity.
     ///
     /// # Errors
-    /// The identity is not ours, or the backend failed.
+    /// The identity does not match, or a request failed.
     pub async fn vacate(&self) -> Result<()> {
         identity::vacate(self.guard.inner(), &self.prefix, self.guard.expected()).await
     }

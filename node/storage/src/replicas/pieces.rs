@@ -10,26 +10,26 @@ use node_crypto::{KeyId, KeyRef};
 use raft_types::ids::{BlobId, BucketId, KeyVersion};
 use raft_types::records::{BlobContent, Replica, Suite};
 
-/// A part of a blob that is to be read.
+/// A range of a blob to read.
 #[derive(Debug, Clone)]
 pub struct PieceRead {
     /// The blob.
     pub blob: BlobId,
-    /// What its replicas hold.
+    /// The blob's size and frame parameters.
     pub content: BlobContent,
-    /// Where they lie.
+    /// The blob's replicas.
     pub replicas: Vec<Replica>,
-    /// Plaintext bytes of the blob; not empty unless the blob is.
+    /// The plaintext range. Empty only if the blob is empty.
     pub range: Range<u64>,
 }
 
-/// Why a piece cannot be opened. No replica is to blame.
+/// Why a piece cannot be opened. These errors do not indicate a bad replica.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The key is missing, locked or damaged.
     #[error(transparent)]
     Key(#[from] keys::Error),
-    /// The row names a bucket key version that this node's keyring does not name.
+    /// The row references a bucket key version that is not in this node's keyring.
     #[error("blob {blob}: key version {version} of bucket {bucket} is not available on this node")]
     UnknownKey {
         /// The blob.
@@ -39,7 +39,7 @@ pub enum OpenError {
         /// The version that its row names.
         version: KeyVersion,
     },
-    /// The row contradicts itself.
+    /// The row is inconsistent.
     #[error("the row of blob {blob} is corrupt: {what}")]
     Row {
         /// The blob.
@@ -47,12 +47,12 @@ pub enum OpenError {
         /// What is wrong.
         what: &'static str,
     },
-    /// The row's lengths cannot be.
+    /// The row's lengths are invalid.
     #[error("the row of blob {blob} is corrupt")]
     Layout {
         /// The blob.
         blob: BlobId,
-        /// Why.
+        /// The cause.
         source: LayoutError,
     },
 }
@@ -62,13 +62,13 @@ pub enum OpenError {
 pub struct PieceOpener<'a> {
     /// The unwrapped bucket keys.
     pub keyring: &'a Keyring,
-    /// The key's identity by bucket and version.
+    /// Maps a bucket and key version to the key's id.
     pub ids: &'a dyn KeyIds,
 }
 
-/// Names the bucket key of a bucket.
+/// Looks up the ids of bucket keys.
 pub trait KeyIds: std::fmt::Debug + Send + Sync {
-    /// The key's id; `None` where the version is not known.
+    /// The key's id, or `None` if the version is unknown.
     fn key_id(&self, bucket: BucketId, version: KeyVersion) -> Option<KeyId>;
 }
 
@@ -76,7 +76,7 @@ impl PieceOpener<'_> {
     /// A decoder for the piece.
     ///
     /// # Errors
-    /// The key or the row does not serve.
+    /// The key is unavailable or the row is corrupt.
     pub(crate) fn decoder(&self, piece: &PieceRead) -> Result<Decoder, OpenError> {
         let blob = piece.blob;
         let row = |what| OpenError::Row { blob, what };

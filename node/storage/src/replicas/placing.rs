@@ -13,7 +13,7 @@ use raft_types::records::{BackendState, Replica};
 use super::attached::Backends;
 
 impl Backends {
-    /// How a backend is, seen from this node. One that is not attached here, or not ours, is down.
+    /// A backend's health as seen by this node. An unattached backend, or one whose identity does not match, is down.
     pub(crate) fn health(&self, id: BackendId) -> Health {
         let Some(attached) = self.get(id) else {
             return down_for(self.unattached_for(id));
@@ -29,7 +29,7 @@ impl Backends {
         }
     }
 
-    /// Whether requests to a backend are worth making.
+    /// Whether a backend is not known to be down.
     pub fn is_usable(&self, id: BackendId) -> bool {
         self.health(id).availability != Availability::Down
     }
@@ -47,8 +47,8 @@ impl Backends {
         node_planner::read_order(replicas, |id| self.health(id));
     }
 
-    /// The backends whose circuits are open here, or that were found not to be ours: an emptied one fails no
-    /// request and gets no suspects, so nothing else would tell the leader.
+    /// The backends with an open circuit or an identity mismatch on this node. An emptied backend fails no request and
+    /// produces no suspect replicas, so this is the only way for the leader to learn of it.
     pub(crate) fn failing(&self) -> Vec<BackendId> {
         let all = self.all().into_iter();
         all.filter(|attached| attached.circuit.reading().open_for.is_some() || !attached.takes_writes())

@@ -5,28 +5,28 @@ use node_common::ReplicationSettings;
 use node_planner::{Domain, RoutingStrategy};
 use raft_types::BackendName;
 
-/// How the backends are used. Replaced as a whole while the node runs.
+/// The policy for using the backends. Replaced as a whole at run time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoragePolicy {
     pub routing: RoutingStrategy,
     pub replication: ReplicationSettings,
     pub breaker: BreakerSettings,
-    /// In the order of the settings. One that is not among them takes no writes.
+    /// The backends in configured order. Unlisted backends receive no writes.
     pub backends: Vec<ListedBackend>,
 }
 
-/// A backend that the settings name.
+/// A backend listed in the settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedBackend {
     pub name: BackendName,
-    /// Its failure domain, unless it is one of its own.
+    /// The failure domain. `None` puts the backend in a domain of its own.
     pub domain: Option<String>,
-    /// The server of its endpoint, where it has one.
+    /// The endpoint's host, for remote backends.
     pub host: Option<String>,
 }
 
 impl StoragePolicy {
-    /// The rank of a listed backend, and its domain, which is numbered by the rank of its first member.
+    /// The rank and failure domain of a listed backend. A domain's number is the rank of its first member.
     pub(super) fn locate(&self, name: &BackendName) -> Option<(u32, Domain)> {
         let ranked = || (0..).zip(&self.backends);
         let (rank, listed) = ranked().find(|(_, listed)| listed.name == *name)?;

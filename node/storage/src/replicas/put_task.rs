@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use super::attached::AttachedBackend;
 use super::destination::{Destination, FailedCopy, VerifiedCopy};
 
-/// How a put has ended; `None` where it panicked, which the panic hook has told the operator, or ends with the process.
+/// The result of a put. `None` if the task panicked, which the panic hook logs, or the process is shutting down.
 pub(super) type Ended = Option<Result<VerifiedCopy, FailedCopy>>;
 
 /// The task of one put. It holds the attempt's ticket, so an abandoned put continues until the backend responds or
@@ -25,7 +25,7 @@ pub(super) struct PutTask {
 }
 
 impl PutTask {
-    /// `memory` is that of the bytes, given back when nothing of them is under way any more.
+    /// Spawns the put. The task holds `memory`, the body's memory grant, until the put finishes.
     pub(super) fn start<F>(
         destination: Destination,
         memory: Arc<Taken>,
@@ -53,7 +53,7 @@ impl Future for PutTask {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ended> {
         let ended = ready!(Pin::new(&mut self.task).poll(cx)).ok();
-        // Here and not in the task, so that the line bears the id of the request.
+        // Log here instead of in the task, so that the line carries the request id.
         if let Some(Err(FailedCopy { cause, .. })) = &ended {
             tracing::warn!(
                 backend = %cause.backend(),

@@ -6,22 +6,22 @@ use std::sync::Arc;
 use raft_types::BackendName;
 use tokio::sync::watch;
 
-/// Most bytes on each backend that has a quota.
+/// The byte limit of each backend that has a quota.
 pub(super) type Limits = BTreeMap<BackendName, u64>;
 
-/// The quotas that this node goes by. Clones see the same.
+/// The quotas in effect on this node. Clones share the same state.
 #[derive(Debug, Clone, Default)]
 pub struct Quotas(watch::Sender<Stated>);
 
 #[derive(Debug, Default)]
 struct Stated {
     revision: u64,
-    /// Replaced only by others, so that every attempt can tell a change by the address.
+    /// Replaced only when a limit changes, so that attempts can detect a change by pointer comparison.
     limits: Arc<Limits>,
 }
 
 impl Quotas {
-    /// Goes by the settings of this revision from now on.
+    /// Applies the limits from settings revision `revision`.
     pub fn adopt(&self, revision: u64, limits: BTreeMap<BackendName, u64>) {
         self.0.send_modify(|stated| {
             stated.revision = revision;
@@ -36,7 +36,7 @@ impl Quotas {
         self.0.borrow().limits.get(backend).copied()
     }
 
-    /// All of them.
+    /// The current limits of all backends.
     pub(super) fn limits(&self) -> Arc<Limits> {
         Arc::clone(&self.0.borrow().limits)
     }
@@ -47,9 +47,9 @@ impl Quotas {
         Arc::ptr_eq(&stated.limits, limits).then_some(stated.revision)
     }
 
-    /// Resolves once other settings than those of this revision are in use.
+    /// Resolves once the settings revision differs from `revision`.
     pub(super) async fn changed_from(&self, revision: u64) {
-        // The sender is this very value.
+        // Cannot fail, because `self` owns the sender.
         let _ = self
             .0
             .subscribe()

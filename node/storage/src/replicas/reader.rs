@@ -21,17 +21,17 @@ use crate::telemetry::sealing::{self, SealingFailure, SealingOperation};
 /// more per-replica reports add nothing.
 const SUSPICION_QUEUE: usize = 1_024;
 
-/// How often broken connections are opened again for one piece, which has a gigabyte at most. A backend that breaks
-/// more often is failing, and each request to it is paid for.
+/// Maximum number of reconnects for one piece, which is at most 1 GiB. A backend that disconnects more often is
+/// failing, and each request to it is billed.
 const REOPENINGS: u32 = 8;
 
-/// A get that fails within this time was refused or cut off, not waited out: the client has time for another.
+/// A get that fails within this time was refused or reset, not timed out, so the client can wait for a retry.
 const QUICK_FAILURE: Duration = Duration::from_secs(1);
 
 /// Why a piece could not be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {
-    /// The piece cannot be opened; no replica is to blame.
+    /// The piece cannot be opened. This does not indicate a bad replica.
     #[error(transparent)]
     Open(#[from] OpenError),
     /// Every replica failed.
@@ -39,28 +39,28 @@ pub(crate) enum ReadError {
     Replicas {
         /// The blob.
         blob: BlobId,
-        /// How the last one failed.
+        /// The error of the last replica tried.
         #[source]
         last: Option<ReplicaError>,
     },
 }
 
-/// How one replica failed.
+/// Why reading one replica failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReplicaError {
     /// The backend failed.
     #[error(transparent)]
     Backend(#[from] node_backend::Error),
-    /// The bytes are not those that were written.
+    /// The data failed verification.
     #[error(transparent)]
     Damaged(#[from] node_crypto::frame::DecodeError),
     /// This node has not attached the backend.
     #[error("backend {0} is not attached on this node")]
     NotAttached(raft_types::ids::BackendId),
-    /// The life of the cluster in which it was written is not known.
+    /// The incarnation that wrote the replica is unknown.
     #[error("unknown incarnation {0}")]
     UnknownIncarnation(IncarnationCounter),
-    /// A defect of this node.
+    /// An internal error.
     #[error("failed to build the backend key")]
     Key(#[from] node_backend::KeyError),
 }
@@ -102,15 +102,15 @@ pub struct PieceStream {
 struct Source {
     replica: Replica,
     body: ReadBody,
-    /// Stored bytes that came and were not decoded yet.
+    /// Stored bytes that have been received but not decoded yet.
     buffered: Bytes,
     asked: Instant,
-    /// Whether a chunk of it was handed out.
+    /// Whether this source has returned at least one chunk.
     has_served: bool,
 }
 
 impl BlobReader {
-    /// `incarnations` are all lives of the cluster so far.
+    /// `incarnations` must list every incarnation of the cluster so far.
     pub fn new(
         cluster: ClusterId,
         incarnations: Vec<Incarnation>,
@@ -128,8 +128,8 @@ impl BlobReader {
         )
     }
 
-    /// Begins to read a piece. A replica that is being removed serves
-    /// as long as it is there: it may be the last that a read which has lasted can use.
+    /// Starts reading a piece. Replicas that are being removed are tried too, because a long-running read may have no
+    /// other.
     ///
     /// # Errors
     /// The piece cannot be opened.
@@ -195,7 +195,7 @@ impl BlobReader {
         known.copied().ok_or(ReplicaError::UnknownIncarnation(counter))
     }
 
-    /// Reports a replica, unless so many wait already that one more says nothing new.
+    /// Reports a suspect replica. Drops the report if the queue is full.
     fn suspect(&self, blob: BlobId, address: AttemptAddress) {
         metrics::counter!("s3o_replicas_suspected_total").increment(1);
         let _ = self.suspicions.try_send(Suspicion { blob, address });
@@ -206,7 +206,7 @@ impl PieceStream {
     /// The next verified plaintext; `None` at the end of the piece.
     ///
     /// # Errors
-    /// Every replica failed. What was handed out so far is good.
+    /// Every replica failed. The bytes already returned are valid.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, ReadError> {
         loop {
             let mut source = match self.source.take() {
@@ -229,7 +229,7 @@ impl PieceStream {
         }
     }
 
-    /// Adds replicas that were found later; whether any of them was not tried yet.
+    /// Adds newly discovered replicas. Returns whether any of them has not been tried yet.
     pub(crate) fn add_replicas(&mut self, mut replicas: Vec<Replica>) -> bool {
         replicas.retain(|replica| !self.tried.contains(&replica.address()));
         self.reader.backends.read_order(&mut replicas);
@@ -238,7 +238,7 @@ impl PieceStream {
         !self.untried.is_empty()
     }
 
-    /// Decodes until a piece of plaintext is there, the range is complete, or the source fails.
+    /// Decodes until plaintext is available, the range is complete, or the source fails.
     async fn advance(&mut self, source: &mut Source) -> Result<Option<Bytes>, ReplicaError> {
         loop {
             if let Some(bytes) = self.decoder.push(&mut source.buffered)? {
@@ -334,7 +334,7 @@ impl PieceStream {
                 operation.failed(SealingFailure::Damaged);
             }
         }
-        // Of one that is suspect or being removed the state knows already.
+        // Replicas that are already suspect or being removed need no report.
         if in_doubt && replica.state == ReplicaState::Present {
             self.reader.suspect(self.piece.blob, address);
         }
@@ -342,7 +342,7 @@ impl PieceStream {
     }
 }
 
-/// How a piece is opened, if it is sealed.
+/// The decrypt operation to count for a piece, or `None` if it is unencrypted.
 fn opening(piece: &PieceRead) -> Option<SealingOperation> {
     piece.content.frame.sealing.as_ref()?;
     let whole = piece.range == (0..piece.content.size);

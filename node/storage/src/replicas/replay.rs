@@ -10,22 +10,22 @@ use raft_types::checksum::Crc64;
 use super::destination::Destination;
 use super::put_task::PutTask;
 
-/// The stored bytes of a blob from the first one on.
+/// The stored bytes of a blob, from its start.
 #[derive(Debug)]
 pub(super) enum Replay {
-    /// All of them.
+    /// The complete blob.
     Whole(Bytes, Crc64),
-    /// Those that were streamed so far, as long as they fit.
+    /// The bytes streamed so far, kept while they fit in the buffer.
     Streamed {
         pieces: Vec<Bytes>,
-        /// Bytes that still fit; `None` once some did not.
+        /// Remaining buffer capacity; `None` after an overflow.
         room: Option<u64>,
         checksum: Arc<OnceLock<Crc64>>,
     },
 }
 
 impl Replay {
-    /// Keeps a stream until it is longer than `room` bytes.
+    /// Buffers a stream until it exceeds `room` bytes.
     pub(super) fn of_stream(room: u64) -> Self {
         Self::Streamed {
             pieces: Vec::new(),
@@ -34,12 +34,12 @@ impl Replay {
         }
     }
 
-    /// Whether a put that begins now can be given every byte.
+    /// Whether the buffer still holds every byte, so that a new put can start.
     pub(super) fn is_complete(&self) -> bool {
         !matches!(self, Self::Streamed { room: None, .. })
     }
 
-    /// Notes the next piece of the stream.
+    /// Appends the next piece of the stream.
     pub(super) fn push(&mut self, piece: &Bytes) {
         let Self::Streamed { pieces, room, .. } = self else {
             return;
@@ -51,14 +51,14 @@ impl Replay {
         }
     }
 
-    /// Tells the puts of the stream what their backends must confirm.
+    /// Sets the checksum against which the stream's puts are verified.
     pub(super) fn set_checksum(&self, crc: Crc64) {
         if let Self::Streamed { checksum, .. } = self {
             checksum.get_or_init(|| crc);
         }
     }
 
-    /// Starts a put with what is kept. The rest of a stream goes to the writer.
+    /// Starts a put with the buffered bytes. For a stream, also returns the writer for the remaining bytes.
     pub(super) fn start(
         &self,
         destination: Destination,

@@ -22,50 +22,50 @@ use crate::metadata::Metadata;
 const MIN_SPARE: u64 = 8 << 20;
 /// Maximum spare bytes, because after a crash they stay reserved until the second sweep.
 const MAX_SPARE: u64 = 256 << 20;
-/// How long holders have to answer a recall, which takes them one commit. Leaves time for an election.
+/// How long holders have to respond to a recall. That takes one commit; the rest allows for an election.
 const RECALL_LIMIT: Duration = Duration::from_secs(5);
-/// How long a claim may take with all its rounds, and with those of the claims before it.
+/// Timeout for a claim, including all its rounds and the time queued behind earlier claims.
 const CLAIM_LIMIT: Duration = Duration::from_secs(20);
 
-/// Why no room was reserved, or none given back.
+/// Why quota could not be reserved or released.
 #[derive(Debug, thiserror::Error)]
 pub enum ReserveError {
-    /// The quota is used up, or held by sessions that do not answer.
+    /// The quota is exhausted, or reserved by unresponsive sessions.
     #[error("not enough free quota on the backend")]
     Full,
-    /// The epoch ends; the next one goes by the new quota.
+    /// A quota has changed. This epoch ends, and the next one uses the new quota.
     #[error("a backend quota has changed")]
     Outdated,
-    /// No majority answers, or this node does not take over the settings of the cluster.
+    /// There is no quorum, or this node has not applied the current cluster settings.
     #[error("quota reservation timed out after {:?}", CLAIM_LIMIT)]
     TimedOut,
     /// The state could not be read.
     #[error(transparent)]
     Fault(#[from] Fault),
-    /// A command did not get through.
+    /// A metadata command failed.
     #[error(transparent)]
     Execute(#[from] ExecuteError),
-    /// A command was answered otherwise than expected.
+    /// A command returned an unexpected outcome.
     #[error("unexpected outcome of the reservation command: {0:?}")]
     Refused(Outcome),
 }
 
-/// When idle bytes are given back.
+/// When to release unclaimed bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trim {
-    /// Where another epoch has asked for them, or would not know that it can.
+    /// Only if another epoch has recalled them, or if the row shows them as claimed, which would prevent a recall.
     IfWanted,
-    /// The epoch takes no more claims.
+    /// Unconditionally, because the epoch accepts no more claims.
     Always,
 }
 
-/// The quota under which a portion is held.
+/// The quota under which a reservation is held.
 #[derive(Debug)]
 pub(super) struct QuotaTerms {
     pub(super) limit: u64,
-    /// The quotas of that time.
+    /// The limits of all backends when the epoch was opened.
     pub(super) among: Arc<Limits>,
-    /// Those of now.
+    /// The current quotas.
     pub(super) quotas: Quotas,
 }
 
@@ -76,7 +76,7 @@ pub(super) struct QuotaReservation {
     epoch: EpochId,
     terms: QuotaTerms,
     balance: Mutex<Balance>,
-    /// Locked while a command is under way, never while others are waited for: they may wait for this one.
+    /// Held while a command is in flight, but never while waiting for other holders, which may be waiting for this one.
     exchange: tokio::sync::Mutex<Exchange>,
 }
 
@@ -84,28 +84,29 @@ pub(super) struct QuotaReservation {
 #[derive(Debug, Default)]
 struct Balance {
     granted: u64,
-    /// Above `granted` only by an [`Overdraft`].
+    /// Exceeds `granted` only during an [`Overdraft`].
     claimed: u64,
 }
 
 #[derive(Debug, Default)]
 struct Exchange {
-    /// Of the last command.
+    /// The serial number of the last command.
     serial: u64,
-    /// Recalls up to this index were waited for in vain: a node that is down delays one write, not each.
+    /// Recalls up to this log index have timed out. They are not awaited again, so a node that is down delays only one
+    /// write.
     unanswered: u64,
 }
 
-/// What asking once came to.
+/// The result of one reservation request.
 enum Round {
     Granted,
-    /// Others were asked to give something back, in the entry of this index.
+    /// The log entry at this index recalled quota from other holders.
     Recalled(u64),
-    /// The settings of this revision hold no more.
+    /// This settings revision is outdated.
     Stale(u64),
 }
 
-/// A claim that waits for its grant. Later ones queue behind it, so that small bodies cannot starve a large one.
+/// A claim that is waiting for its grant. Later claims queue behind it, so that small bodies cannot starve a large one.
 struct Overdraft<'a> {
     portion: &'a QuotaReservation,
     bytes: u64,
@@ -122,7 +123,7 @@ impl QuotaReservation {
         }
     }
 
-    /// Claims bytes of what is held, if that is enough.
+    /// Claims bytes from the existing reservation. Returns `false` if they do not fit.
     pub(super) fn claim_held(&self, bytes: u64) -> bool {
         let mut balance = self.balance.lock();
         let fits = balance.claimed + bytes <= balance.granted;
@@ -136,7 +137,7 @@ impl QuotaReservation {
         self.balance.lock().claimed -= bytes;
     }
 
-    /// Claims bytes, asking the state for them.
+    /// Claims bytes, extending the reservation through Raft if necessary.
     pub(super) async fn claim(&self, metadata: &Metadata, bytes: u64) -> Result<(), ReserveError> {
         let rounds = async {
             loop {
@@ -165,7 +166,8 @@ impl QuotaReservation {
         let QuotaTerms { limit, among, quotas } = &self.terms;
         let settings = quotas.revision_stating(among).ok_or(ReserveError::Outdated)?;
         let (overdraft, claimed) = Overdraft::of(self, bytes);
-        // A full backend costs no entry of the log. The state here is as new as the barrier of the request.
+        // Check locally first, so that a full backend causes no log entry. The local state is at least as recent as the
+        // request's barrier.
         match self.room(metadata, claimed)? {
             Room::Free(_) | Room::Idle => {}
             Room::Recalled(index) if index > exchange.unanswered => return Ok(Round::Recalled(index)),
@@ -198,7 +200,7 @@ impl QuotaReservation {
         Ok(occupancy.room(self.epoch, claimed, self.terms.limit))
     }
 
-    /// Resolves when a claim of `bytes` no longer depends on the recall in the entry `index`.
+    /// Resolves when a claim of `bytes` no longer depends on the recall at log index `index`.
     async fn answered(&self, metadata: &Metadata, index: u64, bytes: u64) -> Result<(), ReserveError> {
         let unanswered = self.exchange.lock().await.unanswered;
         let mut applied = metadata.applied();
@@ -210,7 +212,7 @@ impl QuotaReservation {
             {
                 return Ok(());
             }
-            // The node stops, and its session with it.
+            // The channel closes when the node shuts down, which ends the session.
             applied.changed().await.map_err(|_| ExecuteError::SessionSealed)?;
         }
     }
@@ -223,13 +225,13 @@ impl QuotaReservation {
         }
     }
 
-    /// Gives back what is idle.
+    /// Releases the unclaimed bytes.
     pub(super) async fn trim(&self, metadata: &Metadata, when: Trim) -> Result<(), ReserveError> {
         let mut exchange = self.exchange.lock().await;
         let row = queries::reservation(&metadata.local(), self.backend, self.epoch)?.unwrap_or_default();
         let claimed = {
             let mut balance = self.balance.lock();
-            // The row may be behind an answer, or ahead of one that was lost.
+            // The row may lag behind a response, or reflect a command whose response was lost.
             let granted = balance.granted.max(row.granted);
             let is_wanted = row.recalled.is_some() || row.claimed > balance.claimed;
             let is_left_over = when == Trim::Always && granted > balance.claimed;
@@ -255,7 +257,7 @@ impl QuotaReservation {
 }
 
 impl<'a> Overdraft<'a> {
-    /// Also says what all claims add up to.
+    /// Claims `bytes`. Also returns the total of all claims.
     fn of(portion: &'a QuotaReservation, bytes: u64) -> (Self, u64) {
         let mut balance = portion.balance.lock();
         balance.claimed += bytes;

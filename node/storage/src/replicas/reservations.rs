@@ -11,8 +11,8 @@ use super::quotas::{Limits, Quotas};
 use super::reservation::{QuotaReservation, QuotaTerms, ReserveError, Trim};
 use crate::metadata::Metadata;
 
-/// An epoch goes by the quotas that held when it was opened, and ends when one of them changes. So on a backend
-/// either all of its attempts are reserved or none is, and a lower limit recalls every portion.
+/// An epoch uses the quotas in effect when it was opened, and ends when any of them changes. On each backend, either
+/// all of its attempts are therefore reserved or none is, and lowering a limit recalls every reservation.
 #[derive(Debug)]
 pub(super) struct QuotaReservations {
     epoch: EpochId,
@@ -37,10 +37,10 @@ impl QuotaReservations {
         self.quotas.revision_stating(&self.limits).is_none()
     }
 
-    /// Takes room for an attempt. A call that fails or is dropped has taken none.
+    /// Claims quota for an attempt. A failed or cancelled call claims nothing.
     ///
     /// # Errors
-    /// There is none, or the state could not be asked for it.
+    /// The quota is exhausted, or the reservation command failed.
     pub(super) async fn claim(
         &self,
         metadata: &Metadata,
@@ -48,7 +48,7 @@ impl QuotaReservations {
         bytes: u64,
     ) -> Result<(), ReserveError> {
         match self.on(metadata, backend)? {
-            // Boxed: the rare way through the log would make the future of every write larger.
+            // Box the rare path through the Raft log to keep the future of every write small.
             Some(portion) if !portion.claim_held(bytes) => Box::pin(portion.claim(metadata, bytes)).await,
             _ => Ok(()),
         }
@@ -59,17 +59,17 @@ impl QuotaReservations {
         self.by_backend.lock().get(&backend).is_some_and(Option::is_some)
     }
 
-    /// Takes back the claim of an attempt of which nothing was sent.
+    /// Releases the claim of an attempt that sent nothing.
     pub(super) fn unclaim(&self, backend: BackendId, bytes: u64) {
         if let Some(Some(portion)) = self.by_backend.lock().get(&backend) {
             portion.unclaim(bytes);
         }
     }
 
-    /// Gives back what is idle.
+    /// Releases the unclaimed bytes on all backends.
     ///
     /// # Errors
-    /// The state did not take it; it is offered again at the next call.
+    /// The command failed. The next call retries it.
     pub(super) async fn trim(&self, metadata: &Metadata, when: Trim) -> Result<(), ReserveError> {
         let portions: Vec<_> = self.by_backend.lock().values().flatten().cloned().collect();
         for portion in portions {

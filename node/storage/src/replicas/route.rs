@@ -20,23 +20,23 @@ pub(crate) enum PlaceError {
     /// The state could not be read.
     #[error(transparent)]
     Fault(#[from] Fault),
-    /// It would not fit even if every backend answered.
+    /// The body would not fit even if every backend were available.
     #[error("too few backends have free capacity for {bytes} bytes")]
     NoRoom {
-        /// Its length.
+        /// The body's length.
         bytes: u64,
     },
-    /// Too few backends take writes at the moment.
+    /// Too few backends currently accept writes.
     #[error("too few writable backends: {usable} available, {needed} required")]
     TooFew {
-        /// How many do.
+        /// The number of writable backends.
         usable: usize,
-        /// How many must.
+        /// The number of backends required.
         needed: usize,
     },
 }
 
-/// The backends as they were when a request was accepted, less those that have failed it since.
+/// A snapshot of the backends taken when a request was accepted, minus those that have failed during the request.
 #[derive(Debug)]
 pub struct Route {
     backends: Arc<Backends>,
@@ -45,11 +45,11 @@ pub struct Route {
     strategy: RoutingStrategy,
     replication: ReplicationSettings,
     bytes: u64,
-    /// Stored bytes of the longest blob so far, so that a short last one stays with the others.
+    /// Stored size of the largest blob so far, so that a small final blob is placed on the same backends as the others.
     longest_put: u64,
-    /// Stored bytes of the blobs after the present one.
+    /// Total stored size of the blobs after the current one.
     to_come: u64,
-    /// Room for them on the backends that have a quota.
+    /// Quota claimed for those blobs.
     claims: Vec<Claim>,
 }
 
@@ -57,7 +57,7 @@ impl Route {
     /// The route of a body of `bytes` bytes.
     ///
     /// # Errors
-    /// It could not be acknowledged.
+    /// Too few backends can store the body.
     pub(crate) fn plan(
         backends: &Arc<Backends>,
         tables: &impl ReadTables,
@@ -107,27 +107,27 @@ impl Route {
         self
     }
 
-    /// Where the copies go if nothing fails.
+    /// The backends that receive the replicas if none fails.
     pub(crate) fn first_choice(&self) -> Vec<BackendId> {
         self.place(self.factor(), &[])
     }
 
-    /// How many copies are written at once.
+    /// The number of replicas written concurrently.
     pub(crate) fn width(&self) -> usize {
         self.factor().min(self.usable()).max(1)
     }
 
-    /// Whether there may be a backend to take the place of one that fails.
+    /// Whether a spare backend may be available for failover.
     pub(super) fn has_spares(&self) -> bool {
         self.active().count() > self.width()
     }
 
-    /// How many copies are wanted.
+    /// The replication factor.
     pub(super) fn factor(&self) -> usize {
         self.replication.factor as usize
     }
 
-    /// The best backend for one more copy beside those on `holders`.
+    /// The best backend for one more replica in addition to those on `holders`.
     pub(super) fn next(&mut self, holders: &[BackendId]) -> Option<Arc<AttachedBackend>> {
         while let Some(id) = self.place(1, holders).pop() {
             match self.backends.get(id) {
@@ -138,14 +138,14 @@ impl Route {
         holders.is_empty().then(|| self.last_resort())?
     }
 
-    /// Says how many bytes are stored of the blob that begins now, and after it.
+    /// Sets the stored size of the next blob, and the total of the blobs after it.
     pub(super) fn announce_blob(&mut self, stored: u64, to_come: u64) {
         self.longest_put = self.longest_put.max(stored);
         self.to_come = to_come;
     }
 
-    /// Begins an attempt. Under a quota it reserves for the blobs to come as well, so that a body which does not fit
-    /// is refused before its first byte.
+    /// Starts an attempt. Under a quota it also claims capacity for the remaining blobs, so that a body that does not
+    /// fit is rejected before its first byte.
     pub(super) async fn begin(
         &mut self,
         epochs: &Arc<Epochs>,
@@ -174,13 +174,14 @@ impl Route {
         Destination::of(backend, ticket, &physical, stored)
     }
 
-    /// Gives a backend nothing more of this body. So a body meets at most one failure per backend.
+    /// Excludes a backend for the rest of this body, so that each backend can fail it at most once.
     pub(super) fn exclude(&mut self, backend: BackendId) {
         self.excluded.push(backend);
         self.claims.retain(|claim| claim.backend() != backend);
     }
 
-    /// Whether copies on `holders` would be worth an acknowledgement: `write_copies` of them, or all that can be had.
+    /// Whether replicas on `holders` are enough to acknowledge the write: `write_copies` of them or, unless the policy
+    /// is strict, as many as are possible.
     pub(super) fn accepts(&self, holders: &[BackendId]) -> bool {
         holders.len() >= self.write_copies()
             || (holders.len() >= self.fewest() && self.place(1, holders).is_empty())
@@ -205,7 +206,8 @@ impl Route {
     }
 
     fn place(&self, copies: usize, holders: &[BackendId]) -> Vec<BackendId> {
-        // A late failure of a long body is the client's to retry, which must not lead to the same backend again.
+        // A long body cannot fail over once it exceeds the replay buffer. The client must retry, and the retry must
+        // avoid the backend that failed.
         let precedence = if self.longest_put > REPLAY {
             Precedence::Health
         } else {
@@ -223,7 +225,7 @@ impl Route {
         node_planner::place(&self.candidates, &placement)
     }
 
-    /// A backend whose circuit is open. It may be back, and the alternative is to fail for certain.
+    /// A backend whose circuit is open. It may have recovered, and the write would otherwise certainly fail.
     fn last_resort(&self) -> Option<Arc<AttachedBackend>> {
         self.active()
             .filter(|candidate| candidate.has_room(self.bytes) && !self.excluded.contains(&candidate.backend))

@@ -8,8 +8,8 @@ use tokio::sync::mpsc;
 
 use super::epoch::EpochInUse;
 
-/// Attempts that wait to be handed to garbage. More than this many at once are left to the sweep of
-/// their epoch: a node that drops so many uploads in one moment has lost its backend or its clients.
+/// Capacity of the queue of attempts to discard. On overflow, attempts are left to the sweep of their epoch. A node
+/// drops that many uploads at once only when it has lost a backend or its clients.
 pub(super) const DISCARD_QUEUE: usize = 16_384;
 
 /// One attempt in progress.
@@ -23,7 +23,7 @@ pub struct Ticket {
     discards: mpsc::Sender<Discarded>,
 }
 
-/// An attempt that is to be given up. Holds its epoch open until that is recorded.
+/// An attempt queued to be discarded. Keeps its epoch from being fenced until the discard is recorded.
 #[derive(Debug)]
 pub struct Discarded {
     /// The attempt.
@@ -31,11 +31,11 @@ pub struct Discarded {
     epoch: InFlight,
 }
 
-/// Counts as an attempt in flight of its epoch.
+/// A guard that counts as one in-flight attempt of its epoch.
 #[derive(Debug)]
 pub(super) struct InFlight(Arc<EpochInUse>);
 
-/// Where dropped tickets go.
+/// The queue that receives the attempts of dropped tickets.
 #[derive(Debug)]
 pub struct Discards {
     sender: mpsc::Sender<Discarded>,
@@ -61,7 +61,7 @@ impl Discards {
         self.sender.clone()
     }
 
-    /// The receiving end, for the one job that gives attempts up.
+    /// Takes the receiver, for the single job that discards attempts.
     pub fn take_receiver(&mut self) -> Option<mpsc::Receiver<Discarded>> {
         self.receiver.take()
     }
@@ -89,24 +89,24 @@ impl Ticket {
         }
     }
 
-    /// The attempt, as commands name it.
+    /// The attempt, in the form that commands use.
     pub(crate) fn attempt(&self) -> Option<&BlobAttempt> {
         self.attempt.as_ref()
     }
 
-    /// Notes the version that the provider gave it: what a deletion has to name.
+    /// Records the provider's version id, which a delete must specify.
     pub(crate) fn set_provider_version(&mut self, version: Option<String>) {
         if let Some(attempt) = &mut self.attempt {
             attempt.provider_version = version;
         }
     }
 
-    /// The state knows the attempt's fate: a command that names it was applied or rejected.
+    /// Marks the attempt as recorded in the metadata: a command that references it was applied or rejected.
     pub(crate) fn settle(mut self) {
         self.attempt = None;
     }
 
-    /// No request was made for the attempt: there is nothing to delete, and its room is free at once.
+    /// Cancels an attempt that sent no request. Nothing has to be deleted, and its quota claim is released immediately.
     pub(crate) fn withdraw(mut self) {
         if let Some(attempt) = self.attempt.take() {
             self.epoch.unclaim(attempt.address.backend, attempt.stored);
@@ -122,7 +122,7 @@ impl Ticket {
 }
 
 impl Discarded {
-    /// The session under which the attempt was begun. Once that is sealed, the attempt is the sweep's.
+    /// The session that started the attempt. Once that session is fenced, the sweep deletes the attempt.
     pub(crate) fn session(&self) -> SessionId {
         self.epoch.0.session()
     }

@@ -25,73 +25,72 @@ use super::replay::Replay;
 use super::route::Route;
 use crate::telemetry::sealing::{SealingFailure, SealingOperation};
 
-/// A body of at most so many bytes is sealed in memory and stored in one call: for a small object the
-/// hand-over of pieces between tasks would cost more than the bytes.
+/// Bodies up to this size are sealed in memory and stored in one call. For small objects, passing pieces between tasks
+/// would cost more than processing the data.
 const IN_MEMORY: u64 = 256 * 1024;
 
-/// What a body that streams holds before it is sealed: the buffer of its connection, and what waits to be
-/// hashed and is being hashed.
+/// Memory that a streamed body uses before sealing: the connection buffer and the data queued for or being hashed.
 const UNSEALED: u64 = (128 + 512) * 1024;
 
-/// So much of a blob that streams is kept for a backend that has to take the place of another, beside what a put takes
-/// before it sends anything. Enough to outlast a refused connection or request.
+/// Size of a streamed blob's replay buffer for failover, in addition to what a put buffers before it sends anything.
+/// Large enough to cover a refused connection or a rejected request.
 pub(super) const REPLAY: u64 = 1024 * 1024;
 
 /// Maximum plaintext size of one blob, in bytes.
 const BLOB_BYTES: u64 = raft_types::limits::BLOB_SIZE;
 
-/// Why a body was not written. What had been begun is given up by its tickets.
+/// Why a body was not written. Attempts already started are discarded when their tickets are dropped.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
     /// The client's body failed its verification, or ended early.
     #[error(transparent)]
     Body(#[from] BodyError),
-    /// No attempt could be begun.
+    /// No attempt could be started.
     #[error(transparent)]
     Begin(#[from] BeginError),
-    /// The bucket's key cannot seal.
+    /// The bucket key is not usable for encryption.
     #[error(transparent)]
     Key(#[from] keys::Error),
-    /// Too few backends took the bytes.
+    /// Too few backends stored the blob.
     #[error("too few backends stored blob {blob}")]
     Backends {
         /// The blob.
         blob: BlobId,
-        /// What the last backend said.
+        /// The error of the last backend that failed.
         source: Option<node_backend::Error>,
     },
-    /// No randomness for a blob id.
+    /// Generating a blob id failed.
     #[error(transparent)]
     NoEntropy(#[from] node_crypto::NoEntropy),
-    /// A defect of this node.
+    /// An internal error.
     #[error("blob {blob}: {what}")]
     Internal {
         /// The blob.
         blob: BlobId,
-        /// What does not fit.
+        /// A description of the inconsistency.
         what: String,
     },
 }
 
-/// What is known of a body before its first byte.
+/// Properties of a body that are known before its first byte.
 #[derive(Debug, Clone)]
 pub struct BodyFacts {
     /// Footer of the body's blobs; [`FooterFacts::place`] is set for each blob.
     pub footer: FooterFacts,
     /// The bucket.
     pub bucket: BucketId,
-    /// The checksum that is computed although the client declares none.
+    /// The checksum to compute if the client declares none.
     pub computed: Option<ChecksumAlgorithm>,
 }
 
 /// A verified body that is stored on backends but not committed yet.
 #[derive(Debug)]
 pub struct WrittenBody {
-    /// For the commit.
+    /// The blobs and attempts to commit.
     pub written: Written,
-    /// What the body turned out to be.
+    /// The body's length and checksums.
     pub digests: Digests,
-    /// The attempts that `written` names.
+    /// The attempts listed in `written`.
     pub attempts: Attempts,
 }
 
@@ -112,24 +111,24 @@ impl BlobWriter {
         }
     }
 
-    /// Lets a test have bodies of many blobs without so many bytes.
+    /// Lowers the blob size, so that tests can write multi-blob bodies with little data.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn with_blobs_of(self, blob_bytes: u64) -> Self {
         Self { blob_bytes, ..self }
     }
 
-    /// What a body of `length` bytes may hold in memory on its way to so many backends.
+    /// The maximum memory needed to write a body of `length` bytes to `copies` backends.
     pub(crate) fn memory_for(&self, length: u64, copies: usize) -> u64 {
         let copies = copies as u64;
         if self.is_sealed_in_memory(length) {
-            // A buffer that grows is up to twice as long as what is in it.
+            // A growing buffer can allocate up to twice its length.
             return 2 * length * copies;
         }
         let chunk = self.chunk.bytes() as u64;
         UNSEALED + 2 * chunk + copies * budget::streamed_put(chunk)
     }
 
-    /// What it holds beside that, so that a backend on its route can be replaced.
+    /// The additional memory needed to fail over to another backend on `route`.
     pub(crate) fn replay_memory(&self, length: u64, route: &Route) -> u64 {
         if self.is_sealed_in_memory(length) || !route.has_spares() {
             return 0;
@@ -141,12 +140,12 @@ impl BlobWriter {
         length <= IN_MEMORY.min(self.blob_bytes)
     }
 
-    /// Reads `body` to its verified end and stores it along `route`. `memory` is what
-    /// [`memory_for`](Self::memory_for) and [`replay_memory`](Self::replay_memory) say. It is given back when the
-    /// last put has ended that may hold bytes of the body, which can be long after its request.
+    /// Reads and verifies `body`, and stores it on the backends of `route`. `memory` is a grant for the sum of
+    /// [`memory_for`](Self::memory_for) and [`replay_memory`](Self::replay_memory). It is released when the last put
+    /// that may hold the body's bytes ends, which can be long after the request.
     ///
     /// # Errors
-    /// The body or too many backends failed; then nothing will stay of it.
+    /// The body or too many backends failed. Any data already stored is deleted later.
     pub async fn write<B: VerifiedBody>(
         &self,
         facts: BodyFacts,
@@ -207,7 +206,7 @@ impl BlobWriter {
                 attempts.enter(&mut written, new, finished);
                 continue;
             }
-            // The footer of the last blob says what the whole body is, so it ends when the body is verified.
+            // The last blob's footer describes the whole body, so it is written only after the body is verified.
             if !rest.is_empty() || body.next().await?.is_some() {
                 return Err(WriteError::Body(BodyError::TooLong));
             }
@@ -261,7 +260,7 @@ impl BlobWriter {
     }
 }
 
-/// What is known of a blob before its first byte.
+/// Properties of a blob that are known before its first byte.
 struct Shape {
     size: u64,
     stored: u64,
@@ -274,12 +273,12 @@ struct OneBlob<'a> {
     size: u64,
     encoder: Encoder,
     fanout: FanOut<'a>,
-    /// What is sealed so far of a blob that is stored in one call; `None` where it streams.
+    /// The sealed bytes so far, for a blob that is stored in one call. `None` for a streamed blob.
     whole: Option<BytesMut>,
 }
 
 impl OneBlob<'_> {
-    /// Takes its plaintext from `rest` and `body`.
+    /// Reads the blob's plaintext from `rest`, then from `body`.
     async fn fill<B: VerifiedBody>(&mut self, body: &mut B, rest: &mut Bytes) -> Result<(), WriteError> {
         let mut missing = self.size;
         while missing > 0 {
@@ -299,7 +298,8 @@ impl OneBlob<'_> {
         Ok(())
     }
 
-    /// Sends the footer, with `body` in that of the last blob, and waits for the backends. The blob names no replica yet.
+    /// Sends the footer and waits for the backends. `body` is set for the last blob. The returned blob lists no
+    /// replicas yet.
     async fn end(self, body: Option<BodyResults>) -> Result<(NewBlob, Finished), WriteError> {
         let Self {
             blob,
@@ -350,7 +350,7 @@ fn body_results(digests: &Digests) -> BodyResults {
     }
 }
 
-/// The next plaintext of a blob that still wants `missing` bytes; what is too much stays in `rest`.
+/// Returns up to `missing` bytes of plaintext and keeps any excess in `rest`.
 async fn next_piece<B: VerifiedBody>(
     body: &mut B,
     rest: &mut Bytes,
@@ -363,7 +363,7 @@ async fn next_piece<B: VerifiedBody>(
     Ok(rest.split_to(take))
 }
 
-/// How the row of a blob describes its frame.
+/// The frame description stored in a blob's row.
 pub fn frame(chunk: ChunkSize, protection: &Protection) -> Frame {
     let chunk_log2 = u32::from(chunk.log2());
     match protection {
@@ -386,7 +386,7 @@ pub fn frame(chunk: ChunkSize, protection: &Protection) -> Frame {
 
 fn draw_blob() -> Result<BlobId, node_crypto::NoEntropy> {
     let mut id = node_crypto::BlobId::generate()?.0;
-    // One group so far: its number stands in the first two bytes.
+    // The first two bytes hold the group number. There is only group 0.
     id[..2].fill(0);
     Ok(BlobId(id))
 }
