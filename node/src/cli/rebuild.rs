@@ -19,23 +19,24 @@ pub(super) struct RebuildArgs {
     /// Newest backup written by `holdfast admin backup`. Only replicas that are not in it are read.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
-    /// Take buckets and keys from the keyring of this quarantined incarnation instead of the newest, to read buckets
-    /// that a restore discarded. Data that needs later keys is left out.
+    /// Recover encrypted buckets that a restore left out, by using the bucket keys of this earlier incarnation instead
+    /// of the newest ones. `holdfast admin quarantine` shows the number. Data encrypted with later keys is left out.
     #[arg(long, value_name = "INCARNATION")]
     keyring_of: Option<u32>,
-    /// Set the owner of a bucket that is not in the backup. A bucket without an owner cannot be deleted, and only
-    /// access keys granted it in the configuration can use it. Can be repeated.
+    /// Set the owner of a bucket that is not in the backup. A bucket without an owner cannot be deleted, and can be
+    /// used only with access keys that the configuration allows for it. Can be repeated.
     #[arg(long, value_name = "BUCKET=USER", value_parser = parse_owner)]
     owner: Vec<(BucketName, PrincipalName)>,
     /// Do not read this configured backend, because it is lost or new. Can be repeated.
     #[arg(long, value_name = "BACKEND")]
     without: Vec<BackendName>,
-    /// Leave out this write, as identified by `holdfast admin rebuild list`. Can be repeated.
+    /// Leave out the write with this id, as shown by `holdfast admin rebuild list`. Can be repeated.
     #[arg(long, value_name = "WRITE")]
     skip: Vec<BlobId>,
-    /// How to handle unencrypted blobs where encrypted ones are expected. Anyone with write access to a backend can
-    /// forge them.
-    #[arg(long, value_name = "WHAT")]
+    /// Adopt or skip unencrypted data found in a bucket that should be encrypted. Without this option, such data aborts
+    /// the rebuild. Adopt it only if the cluster once ran without encryption, because anyone with write access to a
+    /// backend can forge it.
+    #[arg(long, value_name = "ACTION")]
     unencrypted: Option<Unencrypted>,
     /// Continue even if blobs have more replicas than the configured replication factor. The surplus is deleted once
     /// the rebuild is accepted.

@@ -67,9 +67,9 @@ pub(crate) struct Choices {
 /// How to handle an unencrypted, and therefore unauthenticated, blob.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Unencrypted {
-    /// Adopt it: it was written before encryption was enabled.
+    /// Include the data, trusting that it was written while encryption was off.
     Adopt,
-    /// Leave it out and list it in the report.
+    /// Leave the data out and list it in the report.
     Skip,
 }
 

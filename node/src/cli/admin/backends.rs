@@ -21,8 +21,8 @@ pub(super) enum BackendsCommand {
         /// Backend name.
         name: String,
     },
-    /// Detect the capabilities of a backend's provider (about 15 requests). The queried node uses the result from then
-    /// on.
+    /// Detect the capabilities of a backend's provider (about 15 requests). Only the node that runs the probe uses the
+    /// result.
     Probe {
         /// Backend name.
         name: String,
@@ -55,9 +55,10 @@ pub(super) enum BackendsCommand {
         #[arg(long, requires = "accept_loss")]
         yes: bool,
     },
-    /// List objects and uploads with no healthy replica: lost with a backend, or found missing or damaged.
+    /// List objects and uploads that have no healthy replica, because a backend was removed or the replicas are missing
+    /// or damaged.
     Lost {
-        /// Also list those that would be lost without this backend.
+        /// Also list the objects and uploads that would be lost if this backend were removed.
         #[arg(long, value_name = "NAME")]
         without: Option<String>,
     },

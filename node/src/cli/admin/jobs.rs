@@ -17,7 +17,7 @@ pub(super) struct JobsArgs {
 
 #[derive(Subcommand)]
 enum JobsCommand {
-    /// Pause a job until it is resumed, across leader changes. The current batch is completed.
+    /// Pause a job after its current batch. It stays paused until it is resumed, even if the leader changes.
     Pause(Named),
     /// Resume a paused job.
     Resume(Named),

@@ -86,15 +86,16 @@ enum AdminCommand {
     Backends(BackendsCommand),
     /// Show background jobs, with the work they have deferred and why.
     Jobs(JobsArgs),
-    /// Show pending deletions and sweeps, what blocks them, and the sessions with their epochs.
+    /// Show how much unreferenced data is waiting to be deleted from each backend, and what delays its deletion. Also
+    /// lists each node's sessions (process runs) and their epochs (key prefixes that are swept for leftovers).
     Garbage,
     /// Show or replace the cluster settings.
     #[command(subcommand)]
     Settings(SettingsCommand),
     /// Back up the metadata to a file, encrypted with the cluster secret. Restore it with `holdfast restore`.
     Backup(BackupArgs),
-    /// List quarantined incarnations, whose data is kept on the backends even if no object refers to it. A restore or
-    /// recovery quarantines the previous incarnation.
+    /// List quarantined incarnations (earlier generations of the cluster). A restore or recovery quarantines the
+    /// previous incarnation: its data is kept on the backends even if no object refers to it.
     Quarantine(QuarantineArgs),
     /// Show the report of `holdfast rebuild` and whether the rebuild has been accepted.
     Rebuild(RebuildArgs),

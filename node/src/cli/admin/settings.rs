@@ -16,8 +16,9 @@ use crate::config::{ClusterSettings, Problems};
 pub(super) enum SettingsCommand {
     /// Show the cluster settings that differ from the defaults. Secrets are never shown.
     Show,
-    /// Replace the cluster settings with the cluster-wide part of a configuration file. Fails without changes if the
-    /// settings were modified since the revision you saw.
+    /// Replace the cluster settings with those in a configuration file. Node-local keys in the file are ignored. If the
+    /// settings are modified concurrently, or after the revision given with --seen, the command fails and changes
+    /// nothing.
     Apply(ApplyArgs),
 }
 
@@ -25,7 +26,8 @@ pub(super) enum SettingsCommand {
 pub(super) struct ApplyArgs {
     /// Configuration file, in the format used to start a node. Variables are expanded from this command's environment.
     file: PathBuf,
-    /// Expected settings revision, as shown by `settings show`. Defaults to the current revision.
+    /// Apply only if the cluster settings are still at this revision, as shown by `settings show`. Defaults to the
+    /// current revision.
     #[arg(long, value_name = "N")]
     seen: Option<u64>,
     /// Show the changes without applying them.

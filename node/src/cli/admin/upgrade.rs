@@ -16,8 +16,8 @@ pub(super) struct UpgradeArgs {
 
 #[derive(Subcommand)]
 enum UpgradeCommand {
-    /// Activate the newest feature level. Refused while any node is unreachable or supports fewer levels than another.
-    /// Afterwards, nodes cannot be downgraded to a release without that level.
+    /// Activate the newest feature level. Every node must be reachable and support that level. Afterwards, nodes cannot
+    /// be downgraded to a release that does not support it.
     Finalize,
 }
 

@@ -61,7 +61,8 @@ pub(crate) struct DemoArgs {
         hide_env_values = true
     )]
     secret_key: Option<String>,
-    /// Number of backends; with two or more, each object has two replicas [default: 2, or the existing demo's number].
+    /// Number of backends. With two or more, each object has two replicas. Defaults to 2, or to the existing demo's
+    /// number.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=16))]
     backends: Option<u32>,
     /// Configuration file merged over each node's embedded configuration. Its buckets and users are added; its backends
