@@ -284,7 +284,7 @@ async fn what_the_guide_of_disasters_tells_to_type_ends_in_a_cluster_that_serves
     let [look, recover, restore, of_admins @ ..] = &scripts[..] else {
         panic!("{} blocks", scripts.len())
     };
-    // Those need a node that runs: `cluster-tests/tests/three_nodes/new_life.rs` types them.
+    // Those need a node that runs: `cluster-tests/tests/three_nodes/incarnation.rs` types them.
     let asks_a_node = |script: &String| script.starts_with("holdfast admin quarantine");
     assert!(of_admins.iter().all(asks_a_node), "{of_admins:?}");
     let run = |script: &str| {

@@ -3,9 +3,9 @@
 mod clocks;
 mod cluster;
 mod formation;
+mod incarnation;
 mod membership;
 mod net;
-mod new_life;
 mod replication;
 mod snapshots;
 mod strangers;
