@@ -38,7 +38,7 @@ pub(crate) fn open(local: &NodeConfig) -> Result<ClusterSecret, KeyFileError> {
 ///
 /// # Errors
 /// It is not there, or is no secret.
-pub(crate) fn of_earlier_life(local: &NodeConfig) -> Result<ClusterSecret, KeyFileError> {
+pub(crate) fn of_earlier_incarnation(local: &NodeConfig) -> Result<ClusterSecret, KeyFileError> {
     ClusterSecret::from_file(&place(local))
 }
 

@@ -12,8 +12,8 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Response, Status};
 
 use super::backup::BackupPieces;
-use super::status::said;
-use super::translate::Spoken;
+use super::status::decode_error;
+use super::translate::WireFormat;
 use super::wire;
 use super::wire::admin_client::AdminClient as Calls;
 use crate::port::admin::{
@@ -50,7 +50,7 @@ pub enum CallError {
 
 impl From<Status> for CallError {
     fn from(status: Status) -> Self {
-        if let Some(error) = said(&status) {
+        if let Some(error) = decode_error(&status) {
             return Self::Said(error);
         }
         match status.code() {
@@ -98,7 +98,7 @@ impl AdminClient {
     /// # Errors
     /// Like every call: the error returned by the node, or a transport failure.
     pub async fn status(&mut self) -> Result<ClusterStatus, CallError> {
-        heard(self.0.get_status(wire::GetStatusRequest {}).await)
+        decode_response(self.0.get_status(wire::GetStatusRequest {}).await)
     }
 
     /// Promotes or demotes a node.
@@ -106,7 +106,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn set_vote(&mut self, request: SetVote) -> Result<(), CallError> {
-        self.0.set_vote(request.say()).await?;
+        self.0.set_vote(request.encode()).await?;
         Ok(())
     }
 
@@ -115,7 +115,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn remove_node(&mut self, request: RemoveNode) -> Result<(), CallError> {
-        self.0.remove_node(request.say()).await?;
+        self.0.remove_node(request.encode()).await?;
         Ok(())
     }
 
@@ -124,7 +124,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn replace_node(&mut self, request: ReplaceNode) -> Result<(), CallError> {
-        self.0.replace_node(request.say()).await?;
+        self.0.replace_node(request.encode()).await?;
         Ok(())
     }
 
@@ -133,7 +133,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn transfer_leadership(&mut self, request: TransferLeadership) -> Result<String, CallError> {
-        let leader = self.0.transfer_leadership(request.say()).await?;
+        let leader = self.0.transfer_leadership(request.encode()).await?;
         Ok(leader.into_inner().name)
     }
 
@@ -142,7 +142,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn issue_token(&mut self, request: IssueToken) -> Result<IssuedToken, CallError> {
-        heard(self.0.issue_token(request.say()).await)
+        decode_response(self.0.issue_token(request.encode()).await)
     }
 
     /// Lists the join tokens.
@@ -151,7 +151,7 @@ impl AdminClient {
     /// As every call.
     pub async fn tokens(&mut self) -> Result<Vec<Token>, CallError> {
         let list = self.0.list_tokens(wire::ListTokensRequest {}).await?;
-        Ok(Spoken::hear(list.into_inner().tokens))
+        Ok(WireFormat::decode(list.into_inner().tokens))
     }
 
     /// Revokes the token with this id.
@@ -192,7 +192,7 @@ impl AdminClient {
     /// As every call.
     pub async fn backends(&mut self) -> Result<Vec<Backend>, CallError> {
         let list = self.0.list_backends(wire::ListBackendsRequest {}).await?;
-        Ok(Spoken::hear(list.into_inner().backends))
+        Ok(WireFormat::decode(list.into_inner().backends))
     }
 
     /// Starts a backend lifecycle action. Returns once it is committed; the leader carries it out.
@@ -200,7 +200,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn change_backend(&mut self, request: ChangeBackend) -> Result<(), CallError> {
-        self.0.change_backend(request.say()).await?;
+        self.0.change_backend(request.encode()).await?;
         Ok(())
     }
 
@@ -210,7 +210,7 @@ impl AdminClient {
     /// As every call.
     pub async fn drains(&mut self) -> Result<Vec<Drain>, CallError> {
         let list = self.0.list_drains(wire::ListDrainsRequest {}).await?;
-        Ok(Spoken::hear(list.into_inner().drains))
+        Ok(WireFormat::decode(list.into_inner().drains))
     }
 
     /// Lists objects and uploads that are unreadable, or would be without a given backend.
@@ -218,7 +218,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn losses(&mut self, request: ListLosses) -> Result<LossPage, CallError> {
-        heard(self.0.list_losses(request.say()).await)
+        decode_response(self.0.list_losses(request.encode()).await)
     }
 
     /// Detects the capabilities of a backend's provider.
@@ -226,7 +226,7 @@ impl AdminClient {
     /// # Errors
     /// The call has failed, or the probe.
     pub async fn probe_backend(&mut self, backend: String) -> Result<Probe, CallError> {
-        heard(self.0.probe_backend(wire::ProbeBackendRequest { backend }).await)
+        decode_response(self.0.probe_backend(wire::ProbeBackendRequest { backend }).await)
     }
 
     /// Lists the background jobs and their deferred work.
@@ -235,7 +235,7 @@ impl AdminClient {
     /// As every call.
     pub async fn jobs(&mut self) -> Result<Vec<Job>, CallError> {
         let list = self.0.list_jobs(wire::ListJobsRequest {}).await?;
-        Ok(Spoken::hear(list.into_inner().jobs))
+        Ok(WireFormat::decode(list.into_inner().jobs))
     }
 
     /// Pauses, resumes or triggers a job.
@@ -243,7 +243,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn control_job(&mut self, request: ControlJob) -> Result<(), CallError> {
-        self.0.control_job(request.say()).await?;
+        self.0.control_job(request.encode()).await?;
         Ok(())
     }
 
@@ -252,7 +252,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn garbage(&mut self) -> Result<Garbage, CallError> {
-        heard(self.0.get_garbage(wire::GetGarbageRequest {}).await)
+        decode_response(self.0.get_garbage(wire::GetGarbageRequest {}).await)
     }
 
     /// The cluster-wide settings, without their secrets.
@@ -260,7 +260,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn settings(&mut self) -> Result<Settings, CallError> {
-        heard(self.0.get_settings(wire::GetSettingsRequest {}).await)
+        decode_response(self.0.get_settings(wire::GetSettingsRequest {}).await)
     }
 
     /// Replaces the settings, or previews the changes.
@@ -268,7 +268,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn apply_settings(&mut self, request: ApplySettings) -> Result<SettingsApplied, CallError> {
-        heard(self.0.apply_settings(request.say()).await)
+        decode_response(self.0.apply_settings(request.encode()).await)
     }
 
     /// Returns the active feature level and the levels that each node supports.
@@ -276,7 +276,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn upgrade(&mut self) -> Result<Upgrade, CallError> {
-        heard(self.0.get_upgrade(wire::GetUpgradeRequest {}).await)
+        decode_response(self.0.get_upgrade(wire::GetUpgradeRequest {}).await)
     }
 
     /// Activates the newest feature level that all nodes support.
@@ -284,7 +284,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn finalize_upgrade(&mut self) -> Result<Upgrade, CallError> {
-        heard(self.0.finalize_upgrade(wire::FinalizeUpgradeRequest {}).await)
+        decode_response(self.0.finalize_upgrade(wire::FinalizeUpgradeRequest {}).await)
     }
 
     /// Lists earlier incarnations that are quarantined or still being swept.
@@ -293,7 +293,7 @@ impl AdminClient {
     /// As every call.
     pub async fn quarantines(&mut self) -> Result<Vec<Quarantine>, CallError> {
         let list = self.0.list_quarantines(wire::ListQuarantinesRequest {}).await?;
-        Ok(Spoken::hear(list.into_inner().quarantines))
+        Ok(WireFormat::decode(list.into_inner().quarantines))
     }
 
     /// Ends the quarantine of an incarnation, so that its unreferenced data is deleted.
@@ -302,7 +302,7 @@ impl AdminClient {
     /// As every call.
     pub async fn end_quarantine(&mut self, incarnation: u32) -> Result<Quarantine, CallError> {
         let request = wire::EndQuarantineRequest { incarnation };
-        heard(self.0.end_quarantine(request).await)
+        decode_response(self.0.end_quarantine(request).await)
     }
 
     /// The last rebuild of the metadata from the backends.
@@ -310,7 +310,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn rebuild(&mut self) -> Result<Rebuild, CallError> {
-        heard(self.0.get_rebuild(wire::GetRebuildRequest {}).await)
+        decode_response(self.0.get_rebuild(wire::GetRebuildRequest {}).await)
     }
 
     /// Returns a page of the rebuild report. An empty page marks the end.
@@ -318,8 +318,8 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn findings(&mut self, request: ListFindings) -> Result<Vec<Finding>, CallError> {
-        let list = self.0.list_findings(request.say()).await?;
-        Ok(Spoken::hear(list.into_inner().findings))
+        let list = self.0.list_findings(request.encode()).await?;
+        Ok(WireFormat::decode(list.into_inner().findings))
     }
 
     /// Accepts the rebuild, enabling writes and garbage collection.
@@ -327,7 +327,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn accept_rebuild(&mut self) -> Result<Rebuild, CallError> {
-        heard(self.0.accept_rebuild(wire::AcceptRebuildRequest {}).await)
+        decode_response(self.0.accept_rebuild(wire::AcceptRebuildRequest {}).await)
     }
 
     /// Deletes an accepted rebuild and its report from the metadata. Returns the deleted record.
@@ -335,7 +335,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn forget_rebuild(&mut self) -> Result<Rebuild, CallError> {
-        heard(self.0.forget_rebuild(wire::ForgetRebuildRequest {}).await)
+        decode_response(self.0.forget_rebuild(wire::ForgetRebuildRequest {}).await)
     }
 
     /// Lists recorded invariant violations, oldest first.
@@ -344,7 +344,7 @@ impl AdminClient {
     /// As every call.
     pub async fn incidents(&mut self) -> Result<Vec<Incident>, CallError> {
         let list = self.0.list_incidents(wire::ListIncidentsRequest {}).await?;
-        Ok(Spoken::hear(list.into_inner().incidents))
+        Ok(WireFormat::decode(list.into_inner().incidents))
     }
 
     /// Deletes an incident record.
@@ -352,7 +352,7 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn dismiss_incident(&mut self, id: String) -> Result<Incident, CallError> {
-        heard(self.0.dismiss_incident(wire::DismissIncidentRequest { id }).await)
+        decode_response(self.0.dismiss_incident(wire::DismissIncidentRequest { id }).await)
     }
 
     /// Returns an object's metadata and replica locations.
@@ -360,12 +360,12 @@ impl AdminClient {
     /// # Errors
     /// As every call.
     pub async fn stat_object(&mut self, request: StatObject) -> Result<ObjectStat, CallError> {
-        heard(self.0.stat_object(request.say()).await)
+        decode_response(self.0.stat_object(request.encode()).await)
     }
 }
 
-fn heard<T: Spoken>(answer: Result<Response<T::Wire>, Status>) -> Result<T, CallError> {
-    Ok(T::hear(answer?.into_inner()))
+fn decode_response<T: WireFormat>(answer: Result<Response<T::Wire>, Status>) -> Result<T, CallError> {
+    Ok(T::decode(answer?.into_inner()))
 }
 
 /// A connector that yields a single stream and never reconnects.

@@ -6,7 +6,7 @@ use futures_util::Stream;
 use tonic::{Request, Response, Status};
 
 use super::backup::pieces;
-use super::translate::Spoken;
+use super::translate::WireFormat;
 use super::wire;
 use super::wire::admin_server::Admin as Calls;
 use crate::port::admin::{Admin, AdminGateway};
@@ -49,12 +49,14 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         &self,
         _: Request<wire::GetStatusRequest>,
     ) -> Result<Response<wire::ClusterStatus>, Status> {
-        Ok(Response::new(self.0.status().await?.say()))
+        Ok(Response::new(self.0.status().await?.encode()))
     }
 
     async fn set_vote(&self, request: Request<wire::SetVoteRequest>) -> Result<Response<wire::Done>, Status> {
         let admin = admin(&request)?;
-        self.0.set_vote(admin, Spoken::hear(request.into_inner())).await?;
+        self.0
+            .set_vote(admin, WireFormat::decode(request.into_inner()))
+            .await?;
         Ok(Response::new(wire::Done {}))
     }
 
@@ -64,7 +66,7 @@ impl<G: AdminGateway> Calls for AdminService<G> {
     ) -> Result<Response<wire::Done>, Status> {
         let admin = admin(&request)?;
         self.0
-            .remove_node(admin, Spoken::hear(request.into_inner()))
+            .remove_node(admin, WireFormat::decode(request.into_inner()))
             .await?;
         Ok(Response::new(wire::Done {}))
     }
@@ -75,7 +77,7 @@ impl<G: AdminGateway> Calls for AdminService<G> {
     ) -> Result<Response<wire::Done>, Status> {
         let admin = admin(&request)?;
         self.0
-            .replace_node(admin, Spoken::hear(request.into_inner()))
+            .replace_node(admin, WireFormat::decode(request.into_inner()))
             .await?;
         Ok(Response::new(wire::Done {}))
     }
@@ -85,7 +87,7 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         request: Request<wire::TransferLeadershipRequest>,
     ) -> Result<Response<wire::Leader>, Status> {
         let admin = admin(&request)?;
-        let request = Spoken::hear(request.into_inner());
+        let request = WireFormat::decode(request.into_inner());
         let name = self.0.transfer_leadership(admin, request).await?;
         Ok(Response::new(wire::Leader { name }))
     }
@@ -95,15 +97,15 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         request: Request<wire::IssueTokenRequest>,
     ) -> Result<Response<wire::IssuedToken>, Status> {
         let admin = admin(&request)?;
-        let request = Spoken::hear(request.into_inner());
-        Ok(Response::new(self.0.issue_token(admin, request).await?.say()))
+        let request = WireFormat::decode(request.into_inner());
+        Ok(Response::new(self.0.issue_token(admin, request).await?.encode()))
     }
 
     async fn list_tokens(
         &self,
         _: Request<wire::ListTokensRequest>,
     ) -> Result<Response<wire::TokenList>, Status> {
-        let tokens = self.0.tokens().await?.say();
+        let tokens = self.0.tokens().await?.encode();
         Ok(Response::new(wire::TokenList { tokens }))
     }
 
@@ -120,7 +122,7 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         &self,
         _: Request<wire::ListBackendsRequest>,
     ) -> Result<Response<wire::BackendList>, Status> {
-        let backends = self.0.backends().await?.say();
+        let backends = self.0.backends().await?.encode();
         Ok(Response::new(wire::BackendList { backends }))
     }
 
@@ -130,7 +132,7 @@ impl<G: AdminGateway> Calls for AdminService<G> {
     ) -> Result<Response<wire::Done>, Status> {
         let admin = admin(&request)?;
         self.0
-            .change_backend(admin, Spoken::hear(request.into_inner()))
+            .change_backend(admin, WireFormat::decode(request.into_inner()))
             .await?;
         Ok(Response::new(wire::Done {}))
     }
@@ -139,7 +141,7 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         &self,
         _: Request<wire::ListDrainsRequest>,
     ) -> Result<Response<wire::DrainList>, Status> {
-        let drains = self.0.drains().await?.say();
+        let drains = self.0.drains().await?.encode();
         Ok(Response::new(wire::DrainList { drains }))
     }
 
@@ -148,7 +150,10 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         request: Request<wire::ListLossesRequest>,
     ) -> Result<Response<wire::LossPage>, Status> {
         Ok(Response::new(
-            self.0.losses(Spoken::hear(request.into_inner())).await?.say(),
+            self.0
+                .losses(WireFormat::decode(request.into_inner()))
+                .await?
+                .encode(),
         ))
     }
 
@@ -158,11 +163,11 @@ impl<G: AdminGateway> Calls for AdminService<G> {
     ) -> Result<Response<wire::Probe>, Status> {
         let admin = admin(&request)?;
         let probe = self.0.probe_backend(admin, request.into_inner().backend).await?;
-        Ok(Response::new(probe.say()))
+        Ok(Response::new(probe.encode()))
     }
 
     async fn list_jobs(&self, _: Request<wire::ListJobsRequest>) -> Result<Response<wire::JobList>, Status> {
-        let jobs = self.0.jobs().await?.say();
+        let jobs = self.0.jobs().await?.encode();
         Ok(Response::new(wire::JobList { jobs }))
     }
 
@@ -172,7 +177,7 @@ impl<G: AdminGateway> Calls for AdminService<G> {
     ) -> Result<Response<wire::Done>, Status> {
         let admin = admin(&request)?;
         self.0
-            .control_job(admin, Spoken::hear(request.into_inner()))
+            .control_job(admin, WireFormat::decode(request.into_inner()))
             .await?;
         Ok(Response::new(wire::Done {}))
     }
@@ -181,14 +186,14 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         &self,
         _: Request<wire::GetGarbageRequest>,
     ) -> Result<Response<wire::Garbage>, Status> {
-        Ok(Response::new(self.0.garbage().await?.say()))
+        Ok(Response::new(self.0.garbage().await?.encode()))
     }
 
     async fn get_settings(
         &self,
         _: Request<wire::GetSettingsRequest>,
     ) -> Result<Response<wire::Settings>, Status> {
-        Ok(Response::new(self.0.settings().await?.say()))
+        Ok(Response::new(self.0.settings().await?.encode()))
     }
 
     async fn apply_settings(
@@ -196,15 +201,17 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         request: Request<wire::ApplySettingsRequest>,
     ) -> Result<Response<wire::SettingsApplied>, Status> {
         let admin = admin(&request)?;
-        let request = Spoken::hear(request.into_inner());
-        Ok(Response::new(self.0.apply_settings(admin, request).await?.say()))
+        let request = WireFormat::decode(request.into_inner());
+        Ok(Response::new(
+            self.0.apply_settings(admin, request).await?.encode(),
+        ))
     }
 
     async fn get_upgrade(
         &self,
         _: Request<wire::GetUpgradeRequest>,
     ) -> Result<Response<wire::Upgrade>, Status> {
-        Ok(Response::new(self.0.upgrade().await?.say()))
+        Ok(Response::new(self.0.upgrade().await?.encode()))
     }
 
     async fn finalize_upgrade(
@@ -212,14 +219,14 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         request: Request<wire::FinalizeUpgradeRequest>,
     ) -> Result<Response<wire::Upgrade>, Status> {
         let admin = admin(&request)?;
-        Ok(Response::new(self.0.finalize_upgrade(admin).await?.say()))
+        Ok(Response::new(self.0.finalize_upgrade(admin).await?.encode()))
     }
 
     async fn list_quarantines(
         &self,
         _: Request<wire::ListQuarantinesRequest>,
     ) -> Result<Response<wire::QuarantineList>, Status> {
-        let quarantines = self.0.quarantines().await?.say();
+        let quarantines = self.0.quarantines().await?.encode();
         Ok(Response::new(wire::QuarantineList { quarantines }))
     }
 
@@ -230,21 +237,25 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         let admin = admin(&request)?;
         let incarnation = request.into_inner().incarnation;
         let ended = self.0.end_quarantine(admin, incarnation).await?;
-        Ok(Response::new(ended.say()))
+        Ok(Response::new(ended.encode()))
     }
 
     async fn get_rebuild(
         &self,
         _: Request<wire::GetRebuildRequest>,
     ) -> Result<Response<wire::Rebuild>, Status> {
-        Ok(Response::new(self.0.rebuild().await?.say()))
+        Ok(Response::new(self.0.rebuild().await?.encode()))
     }
 
     async fn list_findings(
         &self,
         request: Request<wire::ListFindingsRequest>,
     ) -> Result<Response<wire::FindingList>, Status> {
-        let findings = self.0.findings(Spoken::hear(request.into_inner())).await?.say();
+        let findings = self
+            .0
+            .findings(WireFormat::decode(request.into_inner()))
+            .await?
+            .encode();
         Ok(Response::new(wire::FindingList { findings }))
     }
 
@@ -253,7 +264,7 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         request: Request<wire::AcceptRebuildRequest>,
     ) -> Result<Response<wire::Rebuild>, Status> {
         let admin = admin(&request)?;
-        Ok(Response::new(self.0.accept_rebuild(admin).await?.say()))
+        Ok(Response::new(self.0.accept_rebuild(admin).await?.encode()))
     }
 
     async fn forget_rebuild(
@@ -261,14 +272,14 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         request: Request<wire::ForgetRebuildRequest>,
     ) -> Result<Response<wire::Rebuild>, Status> {
         let admin = admin(&request)?;
-        Ok(Response::new(self.0.forget_rebuild(admin).await?.say()))
+        Ok(Response::new(self.0.forget_rebuild(admin).await?.encode()))
     }
 
     async fn list_incidents(
         &self,
         _: Request<wire::ListIncidentsRequest>,
     ) -> Result<Response<wire::IncidentList>, Status> {
-        let incidents = self.0.incidents().await?.say();
+        let incidents = self.0.incidents().await?.encode();
         Ok(Response::new(wire::IncidentList { incidents }))
     }
 
@@ -279,14 +290,14 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         let admin = admin(&request)?;
         let id = request.into_inner().id;
         let dismissed = self.0.dismiss_incident(admin, id).await?;
-        Ok(Response::new(dismissed.say()))
+        Ok(Response::new(dismissed.encode()))
     }
 
     async fn stat_object(
         &self,
         request: Request<wire::StatObjectRequest>,
     ) -> Result<Response<wire::ObjectStat>, Status> {
-        let request = Spoken::hear(request.into_inner());
-        Ok(Response::new(self.0.stat_object(request).await?.say()))
+        let request = WireFormat::decode(request.into_inner());
+        Ok(Response::new(self.0.stat_object(request).await?.encode()))
     }
 }

@@ -21,7 +21,7 @@ impl From<Error> for Status {
 
 /// Converts a status returned by a node to a port error. `None` for any other status: the connection failed, or the
 /// node does not implement the RPC.
-pub(super) fn said(status: &Status) -> Option<Error> {
+pub(super) fn decode_error(status: &Status) -> Option<Error> {
     // A status from the server has no source error, so one with a source was created locally.
     if std::error::Error::source(status).is_some() {
         return None;

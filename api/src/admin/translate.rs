@@ -6,27 +6,27 @@
 use super::wire;
 use crate::port::admin;
 
-/// A value of the port that has a form on the wire.
-pub(super) trait Spoken {
-    /// The form.
+/// A port type that converts to and from a protobuf type.
+pub(super) trait WireFormat {
+    /// The protobuf type.
     type Wire;
 
-    fn say(self) -> Self::Wire;
+    fn encode(self) -> Self::Wire;
 
     /// Decodes the value. Enum values unknown to this release map to the fallback variant.
-    fn hear(wire: Self::Wire) -> Self;
+    fn decode(wire: Self::Wire) -> Self;
 }
 
 macro_rules! as_it_is {
     ($($name:ty)*) => {
-        $(impl Spoken for $name {
+        $(impl WireFormat for $name {
             type Wire = Self;
 
-            fn say(self) -> Self {
+            fn encode(self) -> Self {
                 self
             }
 
-            fn hear(wire: Self) -> Self {
+            fn decode(wire: Self) -> Self {
                 wire
             }
         })*
@@ -35,43 +35,43 @@ macro_rules! as_it_is {
 
 as_it_is!(String bool u32 u64 i64);
 
-impl<T: Spoken> Spoken for Option<T> {
+impl<T: WireFormat> WireFormat for Option<T> {
     type Wire = Option<T::Wire>;
 
-    fn say(self) -> Self::Wire {
-        self.map(T::say)
+    fn encode(self) -> Self::Wire {
+        self.map(T::encode)
     }
 
-    fn hear(wire: Self::Wire) -> Self {
-        wire.map(T::hear)
+    fn decode(wire: Self::Wire) -> Self {
+        wire.map(T::decode)
     }
 }
 
-impl<T: Spoken> Spoken for Vec<T> {
+impl<T: WireFormat> WireFormat for Vec<T> {
     type Wire = Vec<T::Wire>;
 
-    fn say(self) -> Self::Wire {
-        self.into_iter().map(T::say).collect()
+    fn encode(self) -> Self::Wire {
+        self.into_iter().map(T::encode).collect()
     }
 
-    fn hear(wire: Self::Wire) -> Self {
-        wire.into_iter().map(T::hear).collect()
+    fn decode(wire: Self::Wire) -> Self {
+        wire.into_iter().map(T::decode).collect()
     }
 }
 
 macro_rules! message {
     ($name:ident = $wire:ident { $($field:ident),* $(,)? }) => {
-        impl Spoken for admin::$name {
+        impl WireFormat for admin::$name {
             type Wire = wire::$wire;
 
-            fn say(self) -> wire::$wire {
+            fn encode(self) -> wire::$wire {
                 let Self { $($field),* } = self;
-                wire::$wire { $($field: $field.say()),* }
+                wire::$wire { $($field: $field.encode()),* }
             }
 
-            fn hear(message: wire::$wire) -> Self {
+            fn decode(message: wire::$wire) -> Self {
                 let wire::$wire { $($field),* } = message;
-                Self { $($field: Spoken::hear($field)),* }
+                Self { $($field: WireFormat::decode($field)),* }
             }
         }
     };
@@ -80,17 +80,17 @@ macro_rules! message {
 /// The first variant is the fallback for values from a newer release.
 macro_rules! choice {
     ($name:ident { $unknown:ident, $($variant:ident),* $(,)? }) => {
-        impl Spoken for admin::$name {
+        impl WireFormat for admin::$name {
             type Wire = i32;
 
-            fn say(self) -> i32 {
+            fn encode(self) -> i32 {
                 match self {
                     Self::$unknown => wire::$name::$unknown.into(),
                     $(Self::$variant => wire::$name::$variant.into(),)*
                 }
             }
 
-            fn hear(number: i32) -> Self {
+            fn decode(number: i32) -> Self {
                 match wire::$name::try_from(number) {
                     $(Ok(wire::$name::$variant) => Self::$variant,)*
                     Ok(wire::$name::$unknown) | Err(_) => Self::$unknown,

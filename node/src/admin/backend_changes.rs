@@ -17,7 +17,7 @@ use crate::attachment::open::enter_backend;
 use crate::lifecycle::chain;
 
 /// Timeout for checking whether a supposedly failed backend responds. The admin's request waits for it.
-const LAST_WORD: Duration = Duration::from_secs(5);
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The backend that an admin has named.
 struct Named {
@@ -51,7 +51,7 @@ impl AdminService {
     }
 
     async fn find_backend(&self, name: String) -> Result<Named, Error> {
-        self.ask(move |tables| {
+        self.query(move |tables| {
             require(tables, Feature::Drains)?;
             let (id, row) = backend_named(tables, &name)?;
             let holds = queries::backend_counters(tables, id).map_err(fault)?;
@@ -123,14 +123,14 @@ impl AdminService {
 
     async fn drain(&self, backend: &Named, goal: DrainGoal) -> Result<(), Error> {
         if backend.row.state == BackendState::Active {
-            self.check_room(backend)?;
+            self.check_capacity(backend)?;
         }
         self.begin_drain(backend, goal, self.backends.policy().replication.factor)
             .await
     }
 
     /// Refuses a drain if the quotas of the active backends cannot absorb it together with the other drains.
-    fn check_room(&self, backend: &Named) -> Result<(), Error> {
+    fn check_capacity(&self, backend: &Named) -> Result<(), Error> {
         let view = self.metadata.local();
         let factor = u64::from(self.backends.policy().replication.factor);
         let (mut needed, mut all, mut staying) = (0_u64, 0_u64, Vec::new());
@@ -222,7 +222,7 @@ impl AdminService {
 
     async fn check_dead(&self, backend: &Named) -> Result<(), Error> {
         if let Some(attached) = self.backends.get(backend.id) {
-            return match timeout(LAST_WORD, attached.confirm_identity()).await {
+            return match timeout(LIVENESS_TIMEOUT, attached.confirm_identity()).await {
                 Ok(Ok(())) => Err(backend.refuse(
                     "is still responding: use `backends drain --remove` to remove it without data loss",
                 )),
@@ -230,9 +230,9 @@ impl AdminService {
             };
         }
         // This node has never reached it, and may merely lack its mount or its access key.
-        let heard = self.heard().await?;
-        let mut others = heard.iter().filter(|(_, heard)| is_recent(heard.age));
-        let Some((user, _)) = others.find(|(_, heard)| heard.report.can_use(backend.id)) else {
+        let received = self.latest_reports().await?;
+        let mut others = received.iter().filter(|(_, received)| is_recent(received.age));
+        let Some((user, _)) = others.find(|(_, received)| received.report.can_use(backend.id)) else {
             return Ok(());
         };
         let user = name_of(&self.metadata.local(), *user)?;

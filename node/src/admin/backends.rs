@@ -13,12 +13,12 @@ use crate::replicas::Quotas;
 
 impl AdminService {
     pub(super) async fn backends(&self) -> Result<Vec<Backend>, Error> {
-        let heard = self.heard().await?;
+        let received = self.latest_reports().await?;
         let quotas = self.backends.quotas().clone();
-        self.ask(move |tables| {
+        self.query(move |tables| {
             let rows = queries::backends(tables).map_err(fault)?;
             rows.into_iter()
-                .map(|(id, row)| describe(tables, id, row, &heard, &quotas))
+                .map(|(id, row)| describe(tables, id, row, &received, &quotas))
                 .collect()
         })
         .await
@@ -29,7 +29,7 @@ fn describe(
     tables: &impl ReadTables,
     id: BackendId,
     row: BackendRecord,
-    heard: &BTreeMap<NodeId, ReceivedReport>,
+    received: &BTreeMap<NodeId, ReceivedReport>,
     quotas: &Quotas,
 ) -> Result<Backend, Error> {
     let counters = queries::backend_counters(tables, id).map_err(fault)?;
@@ -52,8 +52,8 @@ fn describe(
         backend.reserved_bytes = 0;
         return Ok(backend);
     }
-    for (node, heard) in heard.iter().filter(|(_, heard)| is_recent(heard.age)) {
-        let list = if heard.report.can_use(id) {
+    for (node, received) in received.iter().filter(|(_, received)| is_recent(received.age)) {
+        let list = if received.report.can_use(id) {
             &mut backend.usable_from
         } else {
             &mut backend.unusable_from

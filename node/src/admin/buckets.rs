@@ -21,7 +21,10 @@ impl Buckets for Administrator {
         request: Request<ListBucketsRequest>,
     ) -> Result<Response<ListBucketsResponse>, Status> {
         let request = request.into_inner();
-        let page = self.office()?.ask(move |tables| list(tables, &request)).await?;
+        let page = self
+            .service()?
+            .query(move |tables| list(tables, &request))
+            .await?;
         Ok(Response::new(page))
     }
 }

@@ -12,7 +12,7 @@ impl AdminService {
     pub(super) async fn drains(&self) -> Result<Vec<Drain>, Error> {
         let moving = self.held_by(&[JobId::Replicate]).await?;
         let ending = self.held_by(&[JobId::Drain, JobId::Collect]).await?;
-        self.ask(move |tables| drains(tables, &moving, &ending).map_err(fault))
+        self.query(move |tables| drains(tables, &moving, &ending).map_err(fault))
             .await
     }
 }

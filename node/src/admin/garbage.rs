@@ -20,13 +20,13 @@ impl AdminService {
         let held = self
             .held_by(&[JobId::Collect, JobId::Release, JobId::Sweep])
             .await?;
-        let heard = self.heard().await?;
-        self.ask(move |tables| {
+        let received = self.latest_reports().await?;
+        self.query(move |tables| {
             let releases = queries::release(tables, u64::MAX, RELEASES_COUNTED).map_err(fault)?;
             Ok(Garbage {
                 backends: backends(tables).map_err(fault)?,
                 releases: releases.len() as u64,
-                sessions: sessions(tables, &heard)?,
+                sessions: sessions(tables, &received)?,
                 held,
             })
         })
@@ -58,13 +58,13 @@ fn backends(tables: &impl ReadTables) -> Result<Vec<BackendGarbage>, Fault> {
 
 fn sessions(
     tables: &impl ReadTables,
-    heard: &BTreeMap<NodeId, ReceivedReport>,
+    received: &BTreeMap<NodeId, ReceivedReport>,
 ) -> Result<Vec<Session>, Error> {
     let mut found = BTreeMap::new();
     for (id, row) in queries::sessions(tables).map_err(fault)? {
-        let horizon = heard
+        let horizon = received
             .get(&row.node)
-            .map_or(row.opened_index, |heard| heard.report.horizon);
+            .map_or(row.opened_index, |received| received.report.horizon);
         let session = Session {
             id: id.0,
             node: name_of(tables, row.node)?,

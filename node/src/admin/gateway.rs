@@ -20,13 +20,13 @@ pub(crate) struct Administrator(Arc<OnceLock<AdminService>>);
 
 impl Administrator {
     /// Starts serving requests.
-    pub(crate) fn open(&self, office: AdminService) {
+    pub(crate) fn open(&self, service: AdminService) {
         // A node starts once.
-        let _ = self.0.set(office);
+        let _ = self.0.set(service);
     }
 
     /// The started node, or `Unavailable` while it is starting.
-    pub(super) fn office(&self) -> Result<&AdminService, Error> {
+    pub(super) fn service(&self) -> Result<&AdminService, Error> {
         self.0.get().ok_or_else(|| {
             let why =
                 "this node is starting: metadata is unavailable until a majority of the nodes is reachable";
@@ -39,126 +39,126 @@ impl AdminGateway for Administrator {
     type BackupContent = BoxStream<'static, Result<Bytes, Error>>;
 
     async fn backup(&self, admin: Admin) -> Result<Backup<Self::BackupContent>, Error> {
-        self.office()?.back_up(&admin).await
+        self.service()?.back_up(&admin).await
     }
 
     async fn confirm_backup(&self, admin: Admin, index: u64) -> Result<(), Error> {
-        self.office()?.confirm_backup(&admin, index).await
+        self.service()?.confirm_backup(&admin, index).await
     }
 
     async fn status(&self) -> Result<ClusterStatus, Error> {
-        self.office()?.status().await
+        self.service()?.status().await
     }
 
     async fn set_vote(&self, admin: Admin, request: SetVote) -> Result<(), Error> {
-        self.office()?.set_vote(&admin, request).await
+        self.service()?.set_vote(&admin, request).await
     }
 
     async fn remove_node(&self, admin: Admin, request: RemoveNode) -> Result<(), Error> {
-        self.office()?.remove_node(&admin, request).await
+        self.service()?.remove_node(&admin, request).await
     }
 
     async fn replace_node(&self, admin: Admin, request: ReplaceNode) -> Result<(), Error> {
-        self.office()?.replace_node(&admin, request).await
+        self.service()?.replace_node(&admin, request).await
     }
 
     async fn transfer_leadership(&self, admin: Admin, request: TransferLeadership) -> Result<String, Error> {
-        self.office()?.transfer_leadership(&admin, request).await
+        self.service()?.transfer_leadership(&admin, request).await
     }
 
     async fn issue_token(&self, admin: Admin, request: IssueToken) -> Result<IssuedToken, Error> {
-        self.office()?.issue_token(&admin, request).await
+        self.service()?.issue_token(&admin, request).await
     }
 
     async fn tokens(&self) -> Result<Vec<Token>, Error> {
-        self.office()?.tokens().await
+        self.service()?.tokens().await
     }
 
     async fn revoke_token(&self, admin: Admin, id: String) -> Result<(), Error> {
-        self.office()?.revoke_token(&admin, &id).await
+        self.service()?.revoke_token(&admin, &id).await
     }
 
     async fn backends(&self) -> Result<Vec<Backend>, Error> {
-        self.office()?.backends().await
+        self.service()?.backends().await
     }
 
     async fn change_backend(&self, admin: Admin, request: ChangeBackend) -> Result<(), Error> {
-        self.office()?.change_backend(&admin, request).await
+        self.service()?.change_backend(&admin, request).await
     }
 
     async fn drains(&self) -> Result<Vec<Drain>, Error> {
-        self.office()?.drains().await
+        self.service()?.drains().await
     }
 
     async fn losses(&self, request: ListLosses) -> Result<LossPage, Error> {
-        self.office()?.losses(request).await
+        self.service()?.losses(request).await
     }
 
     async fn probe_backend(&self, admin: Admin, backend: String) -> Result<Probe, Error> {
-        self.office()?.probe_backend(&admin, &backend).await
+        self.service()?.probe_backend(&admin, &backend).await
     }
 
     async fn jobs(&self) -> Result<Vec<Job>, Error> {
-        self.office()?.jobs().await
+        self.service()?.jobs().await
     }
 
     async fn control_job(&self, admin: Admin, request: ControlJob) -> Result<(), Error> {
-        self.office()?.control_job(&admin, request).await
+        self.service()?.control_job(&admin, request).await
     }
 
     async fn garbage(&self) -> Result<Garbage, Error> {
-        self.office()?.garbage().await
+        self.service()?.garbage().await
     }
 
     async fn settings(&self) -> Result<Settings, Error> {
-        self.office()?.settings().await
+        self.service()?.settings().await
     }
 
     async fn apply_settings(&self, admin: Admin, request: ApplySettings) -> Result<SettingsApplied, Error> {
-        self.office()?.apply_settings(&admin, request).await
+        self.service()?.apply_settings(&admin, request).await
     }
 
     async fn upgrade(&self) -> Result<Upgrade, Error> {
-        self.office()?.upgrade().await
+        self.service()?.upgrade().await
     }
 
     async fn finalize_upgrade(&self, admin: Admin) -> Result<Upgrade, Error> {
-        self.office()?.finalize_upgrade(&admin).await
+        self.service()?.finalize_upgrade(&admin).await
     }
 
     async fn quarantines(&self) -> Result<Vec<Quarantine>, Error> {
-        self.office()?.quarantines().await
+        self.service()?.quarantines().await
     }
 
     async fn end_quarantine(&self, admin: Admin, incarnation: u32) -> Result<Quarantine, Error> {
-        self.office()?.end_quarantine(&admin, incarnation).await
+        self.service()?.end_quarantine(&admin, incarnation).await
     }
 
     async fn rebuild(&self) -> Result<Rebuild, Error> {
-        self.office()?.rebuild().await
+        self.service()?.rebuild().await
     }
 
     async fn findings(&self, request: ListFindings) -> Result<Vec<Finding>, Error> {
-        self.office()?.findings(request).await
+        self.service()?.findings(request).await
     }
 
     async fn accept_rebuild(&self, admin: Admin) -> Result<Rebuild, Error> {
-        self.office()?.accept_rebuild(&admin).await
+        self.service()?.accept_rebuild(&admin).await
     }
 
     async fn forget_rebuild(&self, admin: Admin) -> Result<Rebuild, Error> {
-        self.office()?.forget_rebuild(&admin).await
+        self.service()?.forget_rebuild(&admin).await
     }
 
     async fn incidents(&self) -> Result<Vec<Incident>, Error> {
-        self.office()?.incidents().await
+        self.service()?.incidents().await
     }
 
     async fn dismiss_incident(&self, admin: Admin, id: String) -> Result<Incident, Error> {
-        self.office()?.dismiss_incident(&admin, id).await
+        self.service()?.dismiss_incident(&admin, id).await
     }
 
     async fn stat_object(&self, request: StatObject) -> Result<ObjectStat, Error> {
-        self.office()?.stat_object(request).await
+        self.service()?.stat_object(request).await
     }
 }

@@ -9,12 +9,12 @@ use super::service::{AdminService, fault, no_outcome};
 
 impl AdminService {
     pub(super) async fn incidents(&self) -> Result<Vec<Incident>, Error> {
-        let known = self.ask(recorded).await?;
-        Ok(known.into_iter().map(told).collect())
+        let known = self.query(recorded).await?;
+        Ok(known.into_iter().map(to_incident).collect())
     }
 
     pub(super) async fn dismiss_incident(&self, admin: &Admin, id: String) -> Result<Incident, Error> {
-        let known = self.ask(recorded).await?;
+        let known = self.query(recorded).await?;
         let Some((row, record)) = known.into_iter().find(|(row, _)| row.to_string() == id) else {
             return Err(not_recorded(&id));
         };
@@ -35,7 +35,7 @@ impl AdminService {
             }
         }
         tracing::warn!(%admin, incident = id, detail = record.detail, "admin dismissed an incident");
-        Ok(told((row, record)))
+        Ok(to_incident((row, record)))
     }
 }
 
@@ -43,7 +43,7 @@ fn recorded(tables: &impl ReadTables) -> Result<Vec<(RowId, IncidentRecord)>, Er
     queries::incidents(tables, None, limits::INCIDENTS as usize).map_err(fault)
 }
 
-fn told((row, record): (RowId, IncidentRecord)) -> Incident {
+fn to_incident((row, record): (RowId, IncidentRecord)) -> Incident {
     Incident {
         id: row.to_string(),
         kind: format!("{:?}", record.kind),

@@ -35,13 +35,15 @@ impl AdminService {
         let overview = self.overview().await?;
         let leader = overview.leader;
         let reports = if leader == self.agreement.node {
-            self.itself.board.reports()
+            self.local_status.job_status.reports()
         } else {
             let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
-            let heard = by_node(&nodes, &overview.reports).remove(&leader);
-            heard.map(|heard| heard.report.about.jobs).unwrap_or_default()
+            let received = by_node(&nodes, &overview.reports).remove(&leader);
+            received
+                .map(|received| received.report.about.jobs)
+                .unwrap_or_default()
         };
-        self.ask(move |tables| {
+        self.query(move |tables| {
             jobs.iter()
                 .map(|job| describe(tables, *job, leader, &reports))
                 .collect()
@@ -58,7 +60,7 @@ impl AdminService {
                 let known = JobId::ALL.map(JobId::name).join(", ");
                 Error::NotFound(format!("unknown job {name}; valid jobs are {known}"))
             })?;
-        let record = self.ask(move |tables| {
+        let record = self.query(move |tables| {
             require(tables, Feature::JobControl)?;
             queries::job(tables, job.name()).map_err(fault)
         });

@@ -9,13 +9,13 @@ use raft_types::records::{BackendRecord, BackendState, WorkKind};
 use super::service::{AdminService, backend_named, fault};
 
 /// Rows read per response. An object takes two, so a response stays below 4 MiB even with the longest keys.
-const ROWS_PER_ANSWER: usize = 5_000;
+const ROWS_PER_RESPONSE: usize = 5_000;
 /// Work rows to scan: about a millisecond of reading, and more than the uploads in flight on a busy cluster.
 const WORK_LOOKED_AT: usize = 1_000;
 
 impl AdminService {
     pub(super) async fn losses(&self, request: ListLosses) -> Result<LossPage, Error> {
-        self.ask(move |tables| page(tables, &request)).await
+        self.query(move |tables| page(tables, &request)).await
     }
 }
 
@@ -77,7 +77,7 @@ fn page(tables: &impl ReadTables, request: &ListLosses) -> Result<LossPage, Erro
     if gone.is_empty() && !has_work(tables, WorkKind::Lost)? && !has_work(tables, WorkKind::Suspect)? {
         return Ok(LossPage::default());
     }
-    let page = queries::losses(tables, &gone, &from, ROWS_PER_ANSWER).map_err(fault)?;
+    let page = queries::losses(tables, &gone, &from, ROWS_PER_RESPONSE).map_err(fault)?;
     let mut losses = Vec::new();
     for loss in page.losses {
         // Skip uploads of deleted buckets.

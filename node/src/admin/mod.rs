@@ -1,9 +1,9 @@
 //! Admin service: the implementation of [`api::port::admin::AdminGateway`] and its listeners.
 //!
 //! ```text
-//!  cluster.admin_addr ──▶ peers::AdminDoor ──┐
-//!                                            ├─▶ api::admin::serve ──▶ Administrator ──▶ AdminService
-//!  DATA_DIR/admin.sock ──▶ LocalSocket ──────┘
+//!  cluster.admin_addr ──▶ peers::AdminCertPolicy ──┐
+//!                                                  ├─▶ api::admin::serve ──▶ Administrator ──▶ AdminService
+//!  DATA_DIR/admin.sock ──▶ LocalSocket ────────────┘
 //! ```
 //!
 //! `Administrator` is empty until the node has started; then it holds the `AdminService`.

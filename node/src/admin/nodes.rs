@@ -140,7 +140,7 @@ impl AdminService {
     }
 
     pub(super) async fn tokens(&self) -> Result<Vec<Token>, Error> {
-        self.ask(|_| Ok(())).await?;
+        self.query(|_| Ok(())).await?;
         self.tokens_here()
     }
 
@@ -200,7 +200,7 @@ impl AdminService {
     /// The node of a name.
     async fn named(&self, name: &str) -> Result<NodeId, Error> {
         let name = NodeName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
-        self.ask(move |tables| {
+        self.query(move |tables| {
             let found = queries::node_by_name(tables, &name).map_err(fault)?;
             let found = found.ok_or_else(|| Error::NotFound(format!("there is no node {name}")))?;
             Ok(found.0)

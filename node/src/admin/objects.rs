@@ -9,12 +9,12 @@ use raft_types::{BlobId, BucketId, BucketName, ClusterId, Incarnation, ObjectKey
 use super::service::{AdminService, fault};
 
 /// Blobs per response: far below the message size limit. Most objects have one.
-const BLOBS_PER_ANSWER: usize = 500;
+const BLOBS_PER_RESPONSE: usize = 500;
 
 impl AdminService {
     pub(super) async fn stat_object(&self, request: StatObject) -> Result<ObjectStat, Error> {
         let cluster = self.identity.cluster;
-        self.ask(move |tables| stat(tables, cluster, &request)).await
+        self.query(move |tables| stat(tables, cluster, &request)).await
     }
 }
 
@@ -33,7 +33,7 @@ fn stat(tables: &impl ReadTables, cluster: ClusterId, request: &StatObject) -> R
     let current = queries::current(tables, id, &key).map_err(fault)?;
     let range = request.from..object.size;
     let spans =
-        queries::resolve(tables, &object.content, object.size, range, BLOBS_PER_ANSWER).map_err(fault)?;
+        queries::resolve(tables, &object.content, object.size, range, BLOBS_PER_RESPONSE).map_err(fault)?;
     let end = spans.last().map(PieceSpan::end);
     let blobs = spans.iter().map(|span| blob(tables, cluster, span));
     Ok(ObjectStat {
@@ -126,14 +126,14 @@ pub(super) fn physical_key(
     blob: BlobId,
     replica: &Replica,
 ) -> Result<PhysicalKey, Error> {
-    let life = queries::incarnation(tables, replica.incarnation).map_err(fault)?;
-    let life =
-        life.ok_or_else(|| Error::Internal(format!("incarnation {} has no row", replica.incarnation)))?;
+    let incarnation = queries::incarnation(tables, replica.incarnation).map_err(fault)?;
+    let incarnation = incarnation
+        .ok_or_else(|| Error::Internal(format!("incarnation {} has no row", replica.incarnation)))?;
     Ok(PhysicalKey {
         cluster,
         incarnation: Incarnation {
             counter: replica.incarnation,
-            tag: life.tag,
+            tag: incarnation.tag,
         },
         epoch: replica.epoch,
         blob,

@@ -9,16 +9,16 @@ use super::service::{AdminService, fault, no_outcome};
 
 impl AdminService {
     pub(super) async fn quarantines(&self) -> Result<Vec<Quarantine>, Error> {
-        let mut lives = self.ask(earlier_lives).await?;
-        lives.retain(|life| life.ended_ms.is_none() || life.epochs > 0);
-        Ok(lives)
+        let mut incarnations = self.query(earlier_incarnations).await?;
+        incarnations.retain(|incarnation| incarnation.ended_ms.is_none() || incarnation.epochs > 0);
+        Ok(incarnations)
     }
 
-    pub(super) async fn end_quarantine(&self, admin: &Admin, life: u32) -> Result<Quarantine, Error> {
+    pub(super) async fn end_quarantine(&self, admin: &Admin, incarnation: u32) -> Result<Quarantine, Error> {
         self.refuse_before_accept().await?;
-        self.ask(move |tables| may_end(tables, life)).await?;
+        self.query(move |tables| may_end(tables, incarnation)).await?;
         let end = Command::EndQuarantine(commands::EndQuarantine {
-            incarnation: IncarnationCounter(life),
+            incarnation: IncarnationCounter(incarnation),
         });
         match self
             .metadata
@@ -35,16 +35,17 @@ impl AdminService {
         }
         tracing::warn!(
             %admin,
-            life,
+            life = incarnation,
             "admin ended a quarantine; unreferenced data of that incarnation will be deleted"
         );
-        self.ask(move |tables| earlier_life(tables, life)).await
+        self.query(move |tables| earlier_incarnation(tables, incarnation))
+            .await
     }
 }
 
 /// Refuses a request that would delete nothing, or only part of the data.
-fn may_end(tables: &impl ReadTables, life: u32) -> Result<(), Error> {
-    earlier_life(tables, life)?;
+fn may_end(tables: &impl ReadTables, incarnation: u32) -> Result<(), Error> {
+    earlier_incarnation(tables, incarnation)?;
     let identity = queries::identity(tables).map_err(fault)?;
     let level = identity
         .map(|identity| identity.feature_level)
@@ -59,29 +60,34 @@ fn may_end(tables: &impl ReadTables, life: u32) -> Result<(), Error> {
     )))
 }
 
-fn earlier_life(tables: &impl ReadTables, life: u32) -> Result<Quarantine, Error> {
-    let mut lives = earlier_lives(tables)?.into_iter();
-    lives.find(|known| known.incarnation == life).ok_or_else(|| {
+fn earlier_incarnation(tables: &impl ReadTables, incarnation: u32) -> Result<Quarantine, Error> {
+    let mut incarnations = earlier_incarnations(tables)?.into_iter();
+    incarnations.find(|known| known.incarnation == incarnation).ok_or_else(|| {
         Error::NotFound(format!(
-            "{life} is not an earlier incarnation of this cluster; `quarantine` lists those with retained data"
+            "{incarnation} is not an earlier incarnation of this cluster; `quarantine` lists those with retained data"
         ))
     })
 }
 
-fn earlier_lives(tables: &impl ReadTables) -> Result<Vec<Quarantine>, Error> {
-    let lives = queries::incarnations(tables).map_err(fault)?;
+fn earlier_incarnations(tables: &impl ReadTables) -> Result<Vec<Quarantine>, Error> {
+    let incarnations = queries::incarnations(tables).map_err(fault)?;
     let epochs = queries::epochs(tables).map_err(fault)?;
-    let next = lives.iter().skip(1);
-    let earlier = lives.iter().zip(next).map(|((life, record), (next, follower))| {
-        let of_life = epochs.iter().filter(|(_, epoch)| epoch.incarnation == *life);
-        Quarantine {
-            incarnation: life.0,
-            followed_by: next.0,
-            // Cluster time does not advance while an incarnation is being started.
-            known_until_ms: follower.began.0,
-            epochs: of_life.count() as u64,
-            ended_ms: record.quarantine_ended.map(|ended| ended.0),
-        }
-    });
+    let next = incarnations.iter().skip(1);
+    let earlier = incarnations
+        .iter()
+        .zip(next)
+        .map(|((incarnation, record), (next, follower))| {
+            let of_incarnation = epochs
+                .iter()
+                .filter(|(_, epoch)| epoch.incarnation == *incarnation);
+            Quarantine {
+                incarnation: incarnation.0,
+                followed_by: next.0,
+                // Cluster time does not advance while an incarnation is being started.
+                known_until_ms: follower.began.0,
+                epochs: of_incarnation.count() as u64,
+                ended_ms: record.quarantine_ended.map(|ended| ended.0),
+            }
+        });
     Ok(earlier.collect())
 }

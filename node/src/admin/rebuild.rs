@@ -17,7 +17,7 @@ pub(super) const PENDING: &str =
 
 impl AdminService {
     pub(super) async fn rebuild(&self) -> Result<Rebuild, Error> {
-        self.ask(last_rebuild).await
+        self.query(last_rebuild).await
     }
 
     pub(super) async fn findings(&self, request: ListFindings) -> Result<Vec<Finding>, Error> {
@@ -28,7 +28,7 @@ impl AdminService {
             )));
         };
         let page =
-            self.ask(move |tables| queries::findings(tables, kind, request.after, PAGE).map_err(fault));
+            self.query(move |tables| queries::findings(tables, kind, request.after, PAGE).map_err(fault));
         let findings = page.await?.into_iter().map(|(number, record)| Finding {
             kind: kind.name().to_owned(),
             number,
@@ -89,7 +89,7 @@ impl AdminService {
     /// Refuses with a readable message what the state machine would reject anyway.
     pub(super) async fn refuse_before_accept(&self) -> Result<(), Error> {
         if self
-            .ask(|tables| queries::rebuild_pending(tables).map_err(fault))
+            .query(|tables| queries::rebuild_pending(tables).map_err(fault))
             .await?
         {
             return Err(Error::Refused(PENDING.to_owned()));

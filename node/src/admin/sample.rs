@@ -45,7 +45,7 @@ impl Sample {
 impl AdminService {
     pub(super) async fn sample(&self, attached: &AttachedBackend) -> Result<Sample, Error> {
         let (cluster, backend) = (self.identity.cluster, attached.id);
-        let copies = self.ask(move |tables| draw(tables, cluster, backend)).await?;
+        let copies = self.query(move |tables| draw(tables, cluster, backend)).await?;
         timeout(LONGEST_LOOK, look_for(attached, &copies))
             .await
             .map_err(|_| {

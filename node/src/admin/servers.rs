@@ -16,7 +16,7 @@ use tonic::service::Routes;
 use super::gateway::Administrator;
 use super::local::LocalSocket;
 use crate::http::Listener;
-use crate::peers::{AdminDoor, ListenerLimits, PeerTls, ProvenListener};
+use crate::peers::{AdminCertPolicy, ListenerLimits, PeerTls, ProvenListener};
 
 /// Grace period for in-flight requests at shutdown.
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
@@ -32,7 +32,7 @@ pub(crate) struct AdminServers {
     administrator: Administrator,
     stopping: watch::Sender<bool>,
     serving: JoinSet<()>,
-    port: Option<ProvenListener<AdminDoor>>,
+    port: Option<ProvenListener<AdminCertPolicy>>,
     socket: Option<LocalSocket>,
 }
 

@@ -31,7 +31,7 @@ pub(crate) struct AdminService {
     pub(crate) agreement: Arc<Agreement>,
     pub(crate) keys: Arc<BucketKeys>,
     pub(crate) backends: Arc<Backends>,
-    pub(crate) itself: Arc<LocalNodeStatus>,
+    pub(crate) local_status: Arc<LocalNodeStatus>,
     pub(crate) backup: Backup,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct ReceivedReport {
 
 impl AdminService {
     /// Runs a query after a read barrier, so that it sees every acknowledged write.
-    pub(super) async fn ask<R: Send + 'static>(
+    pub(super) async fn query<R: Send + 'static>(
         &self,
         question: impl FnOnce(&View) -> Result<R, Error> + Send + 'static,
     ) -> Result<R, Error> {
@@ -68,7 +68,7 @@ impl AdminService {
     }
 
     /// The latest report of each node; empty if no leader responds.
-    pub(super) async fn heard(&self) -> Result<BTreeMap<NodeId, ReceivedReport>, Error> {
+    pub(super) async fn latest_reports(&self) -> Result<BTreeMap<NodeId, ReceivedReport>, Error> {
         let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
         let overview = self.overview().await;
         Ok(overview.map_or_else(|_| BTreeMap::new(), |overview| by_node(&nodes, &overview.reports)))
@@ -84,12 +84,12 @@ pub(super) fn by_node(
     reports
         .iter()
         .filter_map(|report| {
-            let heard = ReceivedReport {
+            let received = ReceivedReport {
                 age: report.age,
                 report: NodeReport::decode(report.content.clone()),
                 leader_applied: report.leader_applied,
             };
-            Some((node_of(report.session)?.0, heard))
+            Some((node_of(report.session)?.0, received))
         })
         .collect()
 }

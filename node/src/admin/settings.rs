@@ -46,7 +46,7 @@ impl AdminService {
             )));
         }
         raft::failpoint::reach(&["cp_b4"]).await;
-        self.agreement.judge(&new).map_err(|error| match error {
+        self.agreement.validate(&new).map_err(|error| match error {
             SettingsError::Unfit(unfit @ InvalidSettings::Reserved(_)) => Error::Invalid(unfit.to_string()),
             SettingsError::Unfit(unfit) => Error::Refused(unfit.to_string()),
             early @ SettingsError::NotRemoved(_) => Error::Refused(early.to_string()),
@@ -85,7 +85,7 @@ impl AdminService {
 
     /// The current settings and the node that proposed them.
     async fn present(&self) -> Result<(SettingsRecord, String), Error> {
-        self.ask(|tables| {
+        self.query(|tables| {
             let present = queries::settings(tables).map_err(fault)?;
             let present =
                 present.ok_or_else(|| Error::NotFound("the cluster has no settings yet".to_owned()))?;
@@ -118,15 +118,15 @@ impl AdminService {
     /// Waits until every reachable node has applied this revision. Returns the nodes that have not.
     async fn until_adopted(&self, revision: u64, deadline: Instant) -> Result<Vec<String>, Error> {
         loop {
-            let heard = self.heard().await?;
+            let received = self.latest_reports().await?;
             let view = self.metadata.local();
             let (mut waiting, mut may_come) = (Vec::new(), false);
             for (node, record) in queries::nodes(&view).map_err(fault)? {
-                let heard = heard.get(&node);
-                if heard.is_some_and(|heard| heard.report.about.settings_revision >= revision) {
+                let received = received.get(&node);
+                if received.is_some_and(|received| received.report.about.settings_revision >= revision) {
                     continue;
                 }
-                may_come |= heard.is_some_and(|heard| is_recent(heard.age));
+                may_come |= received.is_some_and(|received| is_recent(received.age));
                 waiting.push(record.name.to_string());
             }
             if !may_come || Instant::now() >= deadline {

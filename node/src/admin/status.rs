@@ -28,7 +28,7 @@ impl AdminService {
         let overview = self.overview().await.ok();
         let view = self.metadata.local();
         let own = self
-            .itself
+            .local_status
             .describe(self.metadata.applied_index(), self.keys.locked());
         let nodes = queries::nodes(&view).map_err(fault)?;
         let identity = queries::identity(&view).map_err(fault)?;
@@ -38,7 +38,7 @@ impl AdminService {
             identity: identity.as_ref().unwrap_or(&self.identity),
             leadership,
             own: (self.agreement.node, own),
-            heard: by_node(&nodes, reports),
+            received: by_node(&nodes, reports),
             overview,
             nodes,
             backends: queries::backends(&view).map_err(fault)?,
@@ -66,7 +66,7 @@ pub(super) struct Facts<'a> {
     /// `None` where no leader answers.
     pub(super) overview: Option<Overview>,
     /// What the nodes have said to the leader.
-    pub(super) heard: BTreeMap<NodeId, ReceivedReport>,
+    pub(super) received: BTreeMap<NodeId, ReceivedReport>,
     pub(super) nodes: Vec<(NodeId, NodeRecord)>,
     pub(super) backends: Vec<(BackendId, BackendRecord)>,
     pub(super) incidents: u32,
@@ -111,11 +111,11 @@ impl Facts<'_> {
     }
 
     fn node(&self, id: NodeId, record: &NodeRecord) -> NodeStatus {
-        let report = match self.heard.get(&id) {
-            Some(heard) => {
-                let about = &heard.report.about;
-                let lag = self.lag(id, about.applied, heard.leader_applied);
-                Some(self.report(heard.age, about, lag))
+        let report = match self.received.get(&id) {
+            Some(received) => {
+                let about = &received.report.about;
+                let lag = self.lag(id, about.applied, received.leader_applied);
+                Some(self.report(received.age, about, lag))
             }
             // The responding node knows its own status without a report.
             None if id == self.own.0 => {
@@ -273,7 +273,7 @@ impl Facts<'_> {
     }
 
     fn unusable_from(&self, node: NodeId) -> Vec<String> {
-        let Some(heard) = self.heard.get(&node) else {
+        let Some(received) = self.received.get(&node) else {
             return Vec::new();
         };
         let in_use = self
@@ -281,7 +281,7 @@ impl Facts<'_> {
             .iter()
             .filter(|(_, row)| row.state != BackendState::Removed);
         in_use
-            .filter(|(id, _)| !heard.report.can_use(*id))
+            .filter(|(id, _)| !received.report.can_use(*id))
             .map(|(_, row)| row.name.to_string())
             .collect()
     }

@@ -74,20 +74,20 @@ impl AdminService {
             age: Duration::ZERO,
             leader_applied: applied,
             report: NodeReport {
-                about: self.itself.describe(applied, self.keys.locked()),
+                about: self.local_status.describe(applied, self.keys.locked()),
                 ..NodeReport::default()
             },
         };
         let node = self.agreement.node;
-        self.ask(move |tables| {
+        self.query(move |tables| {
             let identity = queries::identity(tables).map_err(fault)?;
             let nodes = queries::nodes(tables).map_err(fault)?;
-            let mut heard = by_node(&nodes, &reports);
-            heard.entry(node).or_insert(own);
+            let mut received = by_node(&nodes, &reports);
+            received.entry(node).or_insert(own);
             Ok(Levels {
                 present: identity.map_or(FeatureLevel::OLDEST, |identity| identity.feature_level),
                 nodes,
-                heard,
+                received,
             })
         })
         .await
@@ -100,13 +100,13 @@ pub(super) struct Levels {
     pub(super) present: FeatureLevel,
     pub(super) nodes: Vec<(NodeId, NodeRecord)>,
     /// What the nodes have said to the leader.
-    pub(super) heard: BTreeMap<NodeId, ReceivedReport>,
+    pub(super) received: BTreeMap<NodeId, ReceivedReport>,
 }
 
 impl Levels {
     /// The newest level that any node knows.
     pub(super) fn newest(&self) -> FeatureLevel {
-        let known = self.heard.values().map(known_level);
+        let known = self.received.values().map(known_level);
         known.max().unwrap_or_default().max(self.present)
     }
 
@@ -116,7 +116,9 @@ impl Levels {
     }
 
     fn recent(&self, node: NodeId) -> Option<&ReceivedReport> {
-        self.heard.get(&node).filter(|heard| is_recent(heard.age))
+        self.received
+            .get(&node)
+            .filter(|received| is_recent(received.age))
     }
 
     /// The present sessions of all nodes.
@@ -129,7 +131,7 @@ impl Levels {
 
     pub(super) fn upgrade(&self) -> Upgrade {
         let nodes = self.nodes.iter().map(|(id, record)| {
-            let about = self.heard.get(id).map(|heard| &heard.report.about);
+            let about = self.received.get(id).map(|received| &received.report.about);
             NodeLevels {
                 name: record.name.to_string(),
                 version: about.map(|about| about.version.clone()).unwrap_or_default(),
@@ -157,10 +159,10 @@ impl Levels {
         if self.newest() <= self.present {
             return None;
         }
-        let Some(heard) = self.recent(node) else {
+        let Some(received) = self.recent(node) else {
             return Some("unreachable from the leader; start it, or remove it from the cluster".to_owned());
         };
-        match known_level(heard) {
+        match known_level(received) {
             known if known >= self.newest() => None,
             FeatureLevel(0) => {
                 Some("its release does not report its supported levels; upgrade it".to_owned())
@@ -170,6 +172,6 @@ impl Levels {
     }
 }
 
-fn known_level(heard: &ReceivedReport) -> FeatureLevel {
-    FeatureLevel(heard.report.about.newest_level)
+fn known_level(received: &ReceivedReport) -> FeatureLevel {
+    FeatureLevel(received.report.about.newest_level)
 }

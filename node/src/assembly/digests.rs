@@ -11,7 +11,7 @@ pub(super) struct Digests(Arc<Mutex<()>>);
 
 impl Digests {
     /// Hashes the whole view in the background and logs the digest. The view stays open until the thread finishes.
-    pub(super) fn tell(&self, view: View) {
+    pub(super) fn log(&self, view: View) {
         let busy = Arc::clone(&self.0);
         tokio::task::spawn_blocking(move || {
             let Some(_one) = busy.try_lock() else {

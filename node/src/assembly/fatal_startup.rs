@@ -19,7 +19,7 @@ pub(super) fn failure(cause: &FatalCause) -> Failure {
 }
 
 /// Converts a startup error into a [`Failure`] if a restart would fail in the same way.
-pub(super) fn judged(error: AssembleError) -> AssembleError {
+pub(super) fn classify(error: AssembleError) -> AssembleError {
     if is_final(&*error) {
         Failure::ForOperator(chain(&*error)).into()
     } else {
@@ -49,8 +49,8 @@ mod tests {
     use super::*;
 
     fn is_for_operator(error: impl Into<AssembleError>) -> bool {
-        let judged = judged(error.into());
-        matches!(judged.downcast_ref::<Failure>(), Some(Failure::ForOperator(_)))
+        let error = classify(error.into());
+        matches!(error.downcast_ref::<Failure>(), Some(Failure::ForOperator(_)))
     }
 
     #[test]
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn the_words_stay_as_they_were() {
         let error = || raft::Error::Formation("the token is used up".to_owned());
-        assert_eq!(judged(error().into()).to_string(), error().to_string());
+        assert_eq!(classify(error().into()).to_string(), error().to_string());
     }
 
     #[test]

@@ -99,8 +99,8 @@ fn references(view: &View, rows: &World, backend: BackendId) -> Result<Vec<Value
                 continue;
             }
             let counter = replica.incarnation;
-            let life = queries::incarnation(view, counter)?;
-            let tag = life
+            let incarnation = queries::incarnation(view, counter)?;
+            let tag = incarnation
                 .ok_or_else(|| format!("incarnation {counter} has no row"))?
                 .tag;
             let key = PhysicalKey {

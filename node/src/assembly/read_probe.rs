@@ -31,7 +31,7 @@ impl ReadProbe {
         let (answers, answered) = watch::channel(true);
         let asking = tokio::spawn(async move {
             loop {
-                let answered = metadata.answers_reads(LIMIT).await;
+                let answered = metadata.can_serve_reads(LIMIT).await;
                 let changed =
                     answers.send_if_modified(|before| std::mem::replace(before, answered) != answered);
                 match (changed, answered) {

@@ -100,7 +100,7 @@ impl RunningNode {
         jobs.stop().await;
         drop(gauges);
         drop(inventory);
-        let has_majority = || self.metadata.answers_reads(MAJORITY_LIMIT);
+        let has_majority = || self.metadata.can_serve_reads(MAJORITY_LIMIT);
         match timeout(
             CLOSING_LIMIT,
             as_long_as(has_majority, self.end_session().boxed()),
@@ -175,7 +175,7 @@ async fn failure(mut cause: watch::Receiver<Option<Failure>>) -> Failure {
 
 impl Lifecycle for RunningNode {
     fn readiness(&self) -> Readiness {
-        if self.metadata.session().is_sealed() {
+        if self.metadata.session().is_fenced() {
             return Readiness::NotReady("this node's session is fenced");
         }
         if self.keys.locked() > 0 {
@@ -218,7 +218,7 @@ impl Lifecycle for RunningNode {
     }
 
     fn tell_digest(&self) {
-        self.digests.tell(self.metadata.local());
+        self.digests.log(self.metadata.local());
     }
 
     fn prepare_stop(&self) -> BoxFuture<'_, ()> {

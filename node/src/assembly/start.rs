@@ -43,7 +43,7 @@ use crate::keys::{BucketKeys, Master, Sealing};
 use crate::lifecycle::{Assemble, AssembleError, Assembled, Failure};
 use crate::metadata::Metadata;
 use crate::metadata::Reads;
-use crate::objects::{Access, BodyRoom, Gateway, GatewayParts, Granted, ObjectLimits};
+use crate::objects::{Access, BodyBudget, Gateway, GatewayParts, Granted, ObjectLimits};
 use crate::peering::Peers;
 use crate::replicas::{Backends, BlobReader, BlobWriter, Discards, EpochLimits, Epochs};
 use crate::secret;
@@ -71,7 +71,7 @@ impl Assemble for NodeAssembly {
     type S3 = S3Service<Gateway>;
 
     async fn assemble(self, config: Config) -> Result<Assembled<Self::S3>, AssembleError> {
-        let (s3, lifecycle) = self.start(config).await.map_err(fatal_startup::judged)?;
+        let (s3, lifecycle) = self.start(config).await.map_err(fatal_startup::classify)?;
         Ok(Assembled { s3, lifecycle })
     }
 }
@@ -295,18 +295,18 @@ impl Started<'_> {
             policy: Arc::new(Grants::of(settings)),
         };
         let access = Arc::new(Access::new(Arc::<Agreement>::clone(&agreement), granted));
-        let standing = SharedSettingsStatus::default();
-        let itself = Arc::new(LocalNodeStatus::new(
+        let settings_status = SharedSettingsStatus::default();
+        let local_status = Arc::new(LocalNodeStatus::new(
             local.data_dir.clone(),
             s3_address(local),
             began,
-            Arc::clone(&standing),
+            Arc::clone(&settings_status),
         ));
         let adopted = Adopted::new(
             Arc::clone(&agreement),
             Arc::clone(&access),
             Arc::clone(&backends),
-            standing,
+            settings_status,
             admission,
             own,
             settings,
@@ -323,7 +323,7 @@ impl Started<'_> {
             writer: BlobWriter::new(Arc::clone(&epochs), chunk),
             reader: Arc::new(reader),
             keys: Arc::clone(&keys),
-            room: BodyRoom::new(memory.clone()),
+            budget: BodyBudget::new(memory.clone()),
             bodies: bodies.clone(),
             cluster: identity.cluster,
             incarnation: identity.incarnation.counter,
@@ -339,7 +339,7 @@ impl Started<'_> {
             backends: Arc::clone(&backends),
             epochs: Arc::clone(&epochs),
             keys: Arc::clone(&keys),
-            itself: Arc::clone(&itself),
+            local_status: Arc::clone(&local_status),
             cluster: identity.cluster,
             incarnation: identity.incarnation,
             discards: discarded,
@@ -383,7 +383,7 @@ impl Started<'_> {
             agreement,
             keys: Arc::clone(&keys),
             backends: Arc::clone(&attach.backends),
-            itself,
+            local_status,
         });
         Ok((
             s3,
@@ -499,7 +499,7 @@ async fn enter_cluster(
     peers: Option<Peering>,
 ) -> Result<raft::Node, AssembleError> {
     let local = &config.node;
-    let traces = ExistingClusterCheck::on_backends_of(config);
+    let cluster_check = ExistingClusterCheck::on_backends_of(config);
     let running = NodeOptions {
         compaction: compaction(&local.metadata),
         leader_wait: local
@@ -520,10 +520,10 @@ async fn enter_cluster(
                     .ok(),
                 _ => None,
             };
-            peering.witness = Some(Arc::new(traces));
+            peering.witness = Some(Arc::new(cluster_check));
             store.join_peers(peering, running).await?
         }
-        (None, Condition::Pristine) => match traces.objection().await {
+        (None, Condition::Pristine) => match cluster_check.objection().await {
             Some(why) => return Err(Failure::ForOperator(why).into()),
             None => store.bootstrap(running).await?,
         },
@@ -630,8 +630,8 @@ fn load_master(source: &MasterKeySource, identity: &Identity) -> Result<Master, 
 
 fn incarnations(metadata: &Metadata) -> Result<Vec<Incarnation>, AssembleError> {
     let view = metadata.local();
-    let lives = queries::incarnations(&view)?.into_iter();
-    Ok(lives
+    let incarnations = queries::incarnations(&view)?.into_iter();
+    Ok(incarnations
         .map(|(counter, row)| Incarnation {
             counter,
             tag: row.tag,
@@ -644,7 +644,7 @@ fn epoch_limits(settings: &ClusterSettings) -> EpochLimits {
     EpochLimits {
         attempts: u32::try_from(sessions.epoch_max_attempts).unwrap_or(u32::MAX),
         in_use: sessions.epoch_max_age,
-        force_seal_after: sessions.epoch_close_timeout,
+        force_fence_after: sessions.epoch_close_timeout,
     }
 }
 

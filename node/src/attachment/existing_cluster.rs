@@ -56,7 +56,7 @@ impl ExistingClusterCheck {
         let asked = self
             .backends
             .iter()
-            .map(|backend| ask(backend, &self.secrets, self.limit));
+            .map(|backend| check_owner(backend, &self.secrets, self.limit));
         let mut words: FuturesUnordered<_> = asked.collect();
         let mut patience = pin!(sleep(PATIENCE));
         let mut is_one_free = false;
@@ -87,7 +87,7 @@ impl Witness for ExistingClusterCheck {
     }
 }
 
-async fn ask(backend: &BackendSettings, secrets: &BackendSecrets, limit: Duration) -> BackendOwner {
+async fn check_owner(backend: &BackendSettings, secrets: &BackendSecrets, limit: Duration) -> BackendOwner {
     let name = &backend.name;
     let Ok(found) = timeout(limit, found_on(backend, secrets)).await else {
         return BackendOwner::Silence(format!("backend {name} is not responding"));
@@ -106,7 +106,7 @@ async fn ask(backend: &BackendSettings, secrets: &BackendSecrets, limit: Duratio
         )),
         Err(error) => {
             let why = chain(&error);
-            if is_of_what_lies_there(&error) {
+            if is_identity_unreadable(&error) {
                 return BackendOwner::Objection(format!(
                     "{why}; the backend may belong to an existing cluster, so no new cluster is created \
                      until that is known"
@@ -118,7 +118,7 @@ async fn ask(backend: &BackendSettings, secrets: &BackendSecrets, limit: Duratio
 }
 
 /// Whether the backend is reachable but its identity is unreadable. Waiting does not fix that.
-fn is_of_what_lies_there(error: &AttachError) -> bool {
+fn is_identity_unreadable(error: &AttachError) -> bool {
     let AttachError::Backend { source, .. } = error else {
         return false;
     };

@@ -141,7 +141,7 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
             adapter = Adapter::Current;
             continue;
         };
-        if matches!(settings.kind, BackendKind::S3(_)) && error.is_an_answer() {
+        if matches!(settings.kind, BackendKind::S3(_)) && error.is_persistent() {
             pause = (waited * 2).min(LONGEST_INTERVAL);
         }
         // Log each error once, until it changes.

@@ -220,7 +220,7 @@ pub(crate) async fn found_on(
 }
 
 /// The incarnation of `cluster` that currently owns a backend, or `None` if this node cannot determine it.
-pub(crate) async fn life_on(
+pub(crate) async fn incarnation_on(
     settings: &BackendSettings,
     secrets: &BackendSecrets,
     cluster: ClusterId,

@@ -34,7 +34,7 @@ use demo::nodes::{self, NodesError};
 use demo::{Demo, DemoArgs, DemoError, DemoNodeArgs};
 use pki::PkiCommand;
 use rebuild::RebuildArgs;
-use recover::{LifeError, RecoverArgs, RestoreArgs};
+use recover::{IncarnationError, RecoverArgs, RestoreArgs};
 use serve::StartError;
 
 const REFUSED: u8 = 1;
@@ -140,7 +140,7 @@ enum CommandError {
     #[error(transparent)]
     Pki(#[from] PkiError),
     #[error(transparent)]
-    Life(#[from] LifeError),
+    Incarnation(#[from] IncarnationError),
     #[error(transparent)]
     DemoNodes(#[from] NodesError),
     #[error(transparent)]
@@ -170,7 +170,7 @@ pub fn run() -> ExitCode {
     match execute(arguments.command) {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("{}", told(&error));
+            eprintln!("{}", format_error(&error));
             exit_at_once(error.exit_code())
         }
     }
@@ -194,22 +194,22 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
         }
         Command::Config(ConfigCommand::Check(looked_at)) => {
             load(looked_at)?;
-            say("ok")?;
+            print_line("ok")?;
         }
         Command::Config(ConfigCommand::Print(looked_at)) => {
-            say(load(looked_at)?.effective.to_string().trim_end())?;
+            print_line(load(looked_at)?.effective.to_string().trim_end())?;
         }
         Command::Pki(command) => pki::pki(command)?,
         Command::Recover(arguments) => recover::recover(&arguments)?,
         Command::Restore(arguments) => recover::restore(&arguments)?,
         Command::Rebuild(arguments) => rebuild::rebuild(arguments)?,
-        Command::Version => say(&format!("holdfast {}", env!("CARGO_PKG_VERSION")))?,
+        Command::Version => print_line(&format!("holdfast {}", env!("CARGO_PKG_VERSION")))?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// One line per problem, each with the name of the program in front.
-fn told(error: &CommandError) -> String {
+fn format_error(error: &CommandError) -> String {
     let lines: Vec<_> = error
         .to_string()
         .lines()
@@ -263,7 +263,7 @@ fn demo(arguments: &DemoArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn say(text: &str) -> Result<(), CommandError> {
+fn print_line(text: &str) -> Result<(), CommandError> {
     write_line(text).map_err(CommandError::Output)
 }
 
@@ -308,8 +308,8 @@ mod tests {
             (RunError::Assemble(failed().into()), REFUSED),
             (RunError::Assemble("a disk is full".into()), REFUSED),
         ] {
-            let told = error.to_string();
-            assert_eq!(code(error), expected, "{told}");
+            let message = error.to_string();
+            assert_eq!(code(error), expected, "{message}");
         }
     }
 
@@ -368,12 +368,12 @@ mod tests {
     fn every_command_and_flag_has_a_sentence() {
         fn look(command: &clap::Command, path: &str) {
             let path = format!("{path} {}", command.get_name());
-            let told = |help: Option<&clap::builder::StyledStr>| {
+            let is_documented = |help: Option<&clap::builder::StyledStr>| {
                 help.is_some_and(|help| help.to_string().trim().len() > 10)
             };
-            assert!(told(command.get_about()), "{path}");
+            assert!(is_documented(command.get_about()), "{path}");
             for argument in command.get_arguments() {
-                assert!(told(argument.get_help()), "{path} {}", argument.get_id());
+                assert!(is_documented(argument.get_help()), "{path} {}", argument.get_id());
             }
             for below in command.get_subcommands() {
                 look(below, &path);

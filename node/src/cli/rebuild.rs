@@ -7,8 +7,8 @@ use indicatif::{HumanBytes, ProgressBar};
 use raft_types::records::FindingKind;
 use raft_types::{BackendName, BlobId, BucketName, InvalidName, NodeName, PrincipalName};
 
-use super::recover::{LifeError, load, runtime, tell};
-use super::{CommandError, say};
+use super::recover::{IncarnationError, load, report, runtime};
+use super::{CommandError, print_line};
 use crate::rebuild::{Choices, Progress, Summary, Unencrypted};
 
 #[derive(Args)]
@@ -79,15 +79,15 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         &show,
     ));
     spinner.finish_and_clear();
-    let rebuilt = rebuilt.map_err(|error| LifeError::Rebuild(Box::new(error)))?;
+    let rebuilt = rebuilt.map_err(|error| IncarnationError::Rebuild(Box::new(error)))?;
     if let Some(summary) = &rebuilt.summary {
-        say(&format!(
+        print_line(&format!(
             "cluster       {}\n{}",
-            rebuilt.life.cluster,
+            rebuilt.incarnation.cluster,
             found(summary)
         ))?;
     }
-    tell(&config.node, &rebuilt.life);
+    report(&config.node, &rebuilt.incarnation);
     eprintln!(
         "holdfast: the cluster is read-only and deletes nothing until `holdfast admin rebuild accept`; review the \
          report with `holdfast admin rebuild` first"

@@ -7,7 +7,7 @@ use clap::Args;
 use raft::{CopyAbout, NewLife, Survey};
 use raft_types::NodeName;
 
-use super::{CommandError, say};
+use super::{CommandError, print_line};
 use crate::assembly::{LifeSign, Others, Recovery, Restore};
 use crate::config::{Config, Loader, NodeConfig, Problems};
 use crate::rebuild::RebuildError;
@@ -15,7 +15,7 @@ use crate::recovery::incarnation::NewLifeError;
 
 /// Failure to start a new incarnation.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum LifeError {
+pub(super) enum IncarnationError {
     #[error(transparent)]
     Config(#[from] Problems),
     #[error("cannot start threads: {0}")]
@@ -52,13 +52,13 @@ pub(super) struct RestoreArgs {
     dead: Vec<NodeName>,
 }
 
-pub(super) fn load(config: &Path) -> Result<Config, LifeError> {
+pub(super) fn load(config: &Path) -> Result<Config, IncarnationError> {
     Ok(Loader::new().file(config).load()?.config)
 }
 
-pub(super) fn runtime() -> Result<tokio::runtime::Runtime, LifeError> {
+pub(super) fn runtime() -> Result<tokio::runtime::Runtime, IncarnationError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    runtime.map_err(LifeError::Runtime)
+    runtime.map_err(IncarnationError::Runtime)
 }
 
 /// Shows the state of a surviving node and, with `--yes`, makes it the only member.
@@ -67,9 +67,9 @@ pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
     let local = &config.node;
     let recovery = runtime()?
         .block_on(Recovery::prepare(&config, &arguments.dead))
-        .map_err(LifeError::from)?;
-    say(&known(local, &recovery.survey, &recovery.others))?;
-    recovery.check_others().map_err(LifeError::from)?;
+        .map_err(IncarnationError::from)?;
+    print_line(&known(local, &recovery.survey, &recovery.others))?;
+    recovery.check_others().map_err(IncarnationError::from)?;
     if !arguments.yes {
         eprintln!(
             "holdfast: nothing was changed. --yes starts a new incarnation of the cluster with {} as its only \
@@ -80,24 +80,24 @@ pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
         );
         return Ok(());
     }
-    let begun = recovery.begin().map_err(LifeError::from)?;
-    tell(local, &begun);
+    let begun = recovery.begin().map_err(IncarnationError::from)?;
+    report(local, &begun);
     Ok(())
 }
 
 /// Starts a new incarnation from a backup.
 pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
     let config = load(&arguments.config)?;
-    let backup = Restore::check(&config.node, &arguments.backup).map_err(LifeError::from)?;
-    say(&held(&backup.about))?;
+    let backup = Restore::check(&config.node, &arguments.backup).map_err(IncarnationError::from)?;
+    print_line(&held(&backup.about))?;
     let begun = runtime()?
         .block_on(backup.begin(&config, &arguments.dead))
-        .map_err(LifeError::from)?;
-    tell(&config.node, &begun);
+        .map_err(IncarnationError::from)?;
+    report(&config.node, &begun);
     Ok(())
 }
 
-pub(super) fn tell(local: &NodeConfig, begun: &NewLife) {
+pub(super) fn report(local: &NodeConfig, begun: &NewLife) {
     eprintln!(
         "holdfast: started incarnation {} with {} as its only member; run `holdfast serve` next. Other nodes must \
          rejoin with empty data directories, using `cluster.join` and a new token instead of `cluster.peers`",
@@ -128,8 +128,11 @@ fn known(local: &NodeConfig, survey: &Survey, others: &Others) -> String {
     ];
     lines.extend(others.nodes.iter().map(|other| {
         let said = match &other.sign {
-            LifeSign::Member(cluster, life) => {
-                format!("is running in cluster {cluster}, incarnation {}", life.counter)
+            LifeSign::Member(cluster, incarnation) => {
+                format!(
+                    "is running in cluster {cluster}, incarnation {}",
+                    incarnation.counter
+                )
             }
             LifeSign::Free => "is running but belongs to no cluster".to_owned(),
             LifeSign::Unclear { address, why } => {

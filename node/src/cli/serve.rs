@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::demo::nodes::live_no_longer_than;
 use super::demo::{Demo, Place};
-use super::say;
+use super::print_line;
 use crate::assembly::NodeAssembly;
 use crate::config::{Loaded, Loader, NodeConfig, Problem, Problems};
 use crate::http::{BindError, try_bind};
@@ -16,7 +16,7 @@ use crate::supervisor::{Process, Reload, RunError, raise_descriptor_limit, run};
 use crate::telemetry::{LogError, Logs, Metrics, MetricsError, RequestLog, report_panics};
 
 /// How long process exit waits for blocked threads.
-const LAST_BREATH: Duration = Duration::from_secs(1);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of threads blocked on the metadata disk. It cannot serve more queries at once, so further ones would
 /// only queue in the kernel. Each backend has its own threads, so a hung backend disk blocks neither metadata queries
@@ -78,7 +78,7 @@ pub(super) fn demo(demo: Demo) -> Result<(), StartError> {
         if let Some(welcome) = welcome {
             eprintln!("{}", welcome.at(&[Place { address, pid: None }]));
         }
-        if let Err(error) = say("ready") {
+        if let Err(error) = print_line("ready") {
             tracing::error!(%error, "cannot report that the demo is ready");
         }
     });
@@ -96,7 +96,7 @@ pub(super) fn demo_node(demo: Demo, number: u32, parent: i32) -> Result<(), Star
     let loaded = demo.loader(number).load_here(|_| Vec::new())?;
     let reload: Reload = Arc::new(move || demo.loader(number).load());
     start(loaded, reload, |address| {
-        if let Err(error) = say(&address.to_string()) {
+        if let Err(error) = print_line(&address.to_string()) {
             tracing::error!(%error, "cannot report this node's address to the demo");
         }
     })
@@ -134,6 +134,6 @@ fn start(loaded: Loaded, reload: Reload, ready: impl FnOnce(SocketAddr) + Send) 
     };
     let ended = runtime.block_on(run(process));
     // A thread that is still blocked at this point is waiting for a hung disk.
-    runtime.shutdown_timeout(LAST_BREATH);
+    runtime.shutdown_timeout(EXIT_TIMEOUT);
     Ok(ended?)
 }

@@ -19,7 +19,7 @@ use super::{RebuildError, Remains};
 pub(super) struct Backup {
     view: View,
     /// Incarnation of the backup; 0 without a backup.
-    pub(super) life: IncarnationCounter,
+    pub(super) incarnation: IncarnationCounter,
 }
 
 /// What the backup says of an attempt.
@@ -44,16 +44,16 @@ pub(super) struct Rival {
 
 impl Backup {
     pub(super) fn new(view: View) -> Result<Self, Fault> {
-        let life = queries::identity(&view)?.map(|identity| identity.incarnation.counter);
+        let incarnation = queries::identity(&view)?.map(|identity| identity.incarnation.counter);
         Ok(Self {
             view,
-            life: life.unwrap_or_default(),
+            incarnation: incarnation.unwrap_or_default(),
         })
     }
 
     pub(super) fn is_older_than(&self, keyring: &KeyringContents) -> Result<bool, Fault> {
         let known = (
-            u64::from(self.life.0),
+            u64::from(self.incarnation.0),
             queries::revision(&self.view, Table::Keys)?,
         );
         Ok(known < (keyring.incarnation, keyring.revision))
@@ -61,7 +61,7 @@ impl Backup {
 
     /// The incarnation and log index at which the backup was taken.
     pub(super) fn position(&self) -> (u64, u64) {
-        (u64::from(self.life.0), self.view.applied_index())
+        (u64::from(self.incarnation.0), self.view.applied_index())
     }
 
     pub(super) fn has_bucket(&self, bucket: BucketId) -> Result<bool, Fault> {
@@ -83,7 +83,7 @@ impl Backup {
                 None => {}
             }
         }
-        if (address.incarnation, address.epoch) > (self.life, queries::counters(&self.view)?.epoch) {
+        if (address.incarnation, address.epoch) > (self.incarnation, queries::counters(&self.view)?.epoch) {
             return Ok(AttemptInBackup::Unknown);
         }
         let epoch = queries::epoch(&self.view, address.epoch)?;
@@ -112,7 +112,7 @@ impl Backup {
             };
             let blobs = || part.pieces.iter().map(|piece| piece.blob);
             // A part has no version.
-            let wins = order.unix_ms < part.modified.0 && have_copies(now, blobs(), anywhere)?;
+            let wins = order.unix_ms < part.modified.0 && have_replicas(now, blobs(), anywhere)?;
             return Ok(wins.then(|| Rival {
                 write: blobs().next(),
             }));
@@ -201,7 +201,7 @@ pub(super) fn is_readable(
     object: &ObjectRecord,
     counts: impl Fn(BackendId) -> bool,
 ) -> Result<bool, Fault> {
-    have_copies(tables, blobs_of(tables, object)?, counts)
+    have_replicas(tables, blobs_of(tables, object)?, counts)
 }
 
 fn blobs_of(tables: &impl ReadTables, object: &ObjectRecord) -> Result<Vec<BlobId>, Fault> {
@@ -214,7 +214,7 @@ fn blobs_of(tables: &impl ReadTables, object: &ObjectRecord) -> Result<Vec<BlobI
 }
 
 /// Whether each of `blobs` has a copy on a backend that `counts`.
-pub(super) fn have_copies(
+pub(super) fn have_replicas(
     tables: &impl ReadTables,
     blobs: impl IntoIterator<Item = BlobId>,
     counts: impl Fn(BackendId) -> bool,

@@ -68,19 +68,19 @@ impl Catalog {
     }
 
     pub(super) fn is_listed(&self, blob: BlobId, address: &AttemptAddress) -> Result<bool, RebuildError> {
-        Ok(self.0.get(LISTED, &copy_key(blob, address))?.is_some())
+        Ok(self.0.get(LISTED, &replica_key(blob, address))?.is_some())
     }
 
     pub(super) fn add_listed(&self, listed: &Listed) -> Result<(), RebuildError> {
         Ok(self
             .0
-            .put(LISTED, &copy_key(listed.key.blob, &listed.address()), &[])?)
+            .put(LISTED, &replica_key(listed.key.blob, &listed.address()), &[])?)
     }
 
-    pub(super) fn add_copy(&self, listed: &Listed, copy: &NewBlob) -> Result<(), RebuildError> {
+    pub(super) fn add_replica(&self, listed: &Listed, copy: &NewBlob) -> Result<(), RebuildError> {
         Ok(self.0.put(
             COPIES,
-            &copy_key(copy.blob, &listed.address()),
+            &replica_key(copy.blob, &listed.address()),
             &Record::encode(copy),
         )?)
     }
@@ -129,7 +129,7 @@ impl Catalog {
     }
 }
 
-fn copy_key(blob: BlobId, address: &AttemptAddress) -> Vec<u8> {
+fn replica_key(blob: BlobId, address: &AttemptAddress) -> Vec<u8> {
     [&blob.0[..], &Record::encode(address)[..]].concat()
 }
 

@@ -48,7 +48,7 @@ impl Draft {
     }
 
     /// Copies that only the backup knows of, on a backend that is left out, do not count.
-    pub(super) fn blobs_with_more_copies(&self, than: u32, remains: &Remains) -> Result<u64, RebuildError> {
+    pub(super) fn blobs_with_more_replicas(&self, than: u32, remains: &Remains) -> Result<u64, RebuildError> {
         let is_found =
             |replica: &&Replica| replica.state == ReplicaState::Present && remains.reads(replica.backend);
         let view = self.view();

@@ -85,7 +85,7 @@ pub(crate) struct Progress {
 /// A rebuild that is committed.
 #[derive(Debug)]
 pub(crate) struct Rebuilt {
-    pub(crate) life: NewLife,
+    pub(crate) incarnation: NewLife,
     /// `None` where only the end of an earlier run was left to do.
     pub(crate) summary: Option<Summary>,
 }
@@ -142,7 +142,7 @@ impl Rebuild<'_> {
         let summary = self.fill(&mut draft, catalog, Backup::new(before)?).await?;
         raft::failpoint::reach(&["rebuild_filled"]).await;
         Ok(Rebuilt {
-            life: draft.commit()?,
+            incarnation: draft.commit()?,
             summary: Some(summary),
         })
     }
@@ -154,10 +154,10 @@ impl Rebuild<'_> {
         catalog: Catalog,
         backup: Backup,
     ) -> Result<Summary, RebuildError> {
-        if let Some(life) = self.choices.keyring_of
-            && life < backup.life.0
+        if let Some(incarnation) = self.choices.keyring_of
+            && incarnation < backup.incarnation.0
         {
-            return Err(RebuildError::BackupAfterKeyring(life));
+            return Err(RebuildError::BackupAfterKeyring(incarnation));
         }
         self.remains.adopt_backends(draft, &self.choices.without)?;
         let settings = queries::settings(&draft.view())?;
@@ -180,7 +180,7 @@ impl Rebuild<'_> {
         backup.update_replicas(draft, &catalog, self.remains)?;
         writes::adopt_all(&scan, draft)?;
         survivors::note_all(&backup, draft, self.remains)?;
-        let surplus = draft.blobs_with_more_copies(factor, self.remains)?;
+        let surplus = draft.blobs_with_more_replicas(factor, self.remains)?;
         // The settings of a backup can be changed only in a cluster that runs.
         if surplus > 0 && !keeps_settings && !self.choices.drop_surplus {
             return Err(RebuildError::Surplus {

@@ -32,8 +32,11 @@ pub(crate) async fn rebuild(
     let Config { node: local, cluster } = config;
     let backup = backup.map(|file| Restore::check(local, file)).transpose()?;
     let store = incarnation::open(local).await?;
-    if let Some(life) = store.completed_life()? {
-        return Ok(Rebuilt { life, summary: None });
+    if let Some(incarnation) = store.completed_life()? {
+        return Ok(Rebuilt {
+            incarnation,
+            summary: None,
+        });
     }
     let master = |domain: DomainId| {
         let provider = local.master_key.as_ref().map(|source| source.provider());

@@ -13,21 +13,21 @@ use raft_types::{BackendId, BackendName, ClusterId, EncryptionDomain, Feature, F
 
 use super::draft::Draft;
 use super::{LoadMaster, RebuildError, Source};
-use crate::keys::{keyring_folder, keyring_life};
+use crate::keys::{keyring_folder, keyring_incarnation};
 
 /// Backends of one cluster.
 #[derive(Debug)]
 pub(crate) struct Remains {
     pub(crate) cluster: ClusterId,
     /// The newest life that has used any of them.
-    life: Incarnation,
+    incarnation: Incarnation,
     pub(super) sources: Vec<Source>,
     /// The newest keyring, for which the master key vouches; `None` where nothing was ever encrypted.
     pub(super) keyring: Option<KeyringContents>,
 }
 
 impl Remains {
-    /// Compares the identities and reads the newest keyring: of the life `keyring_of`, or of all.
+    /// Compares the identities and reads the newest keyring: of the incarnation `keyring_of`, or of all.
     ///
     /// # Errors
     /// The backends are not of one cluster, or the master key is not that one's.
@@ -37,14 +37,16 @@ impl Remains {
         master: LoadMaster<'_>,
     ) -> Result<Self, RebuildError> {
         let first = sources.first().ok_or(RebuildError::NoBackend)?.identity;
-        let mut life = first.incarnation;
+        let mut incarnation = first.incarnation;
         for source in &sources {
             same_cluster(
                 &format!("backend {}", source.name()),
                 source.identity.cluster,
                 first.cluster,
             )?;
-            life = std::cmp::max_by_key(life, source.identity.incarnation, |life| life.counter);
+            incarnation = std::cmp::max_by_key(incarnation, source.identity.incarnation, |incarnation| {
+                incarnation.counter
+            });
         }
         let keyring = newest_keyring(&sources, keyring_of, master).await?;
         if let (Some(wanted), None) = (keyring_of, &keyring) {
@@ -55,7 +57,7 @@ impl Remains {
         }
         Ok(Self {
             cluster: first.cluster,
-            life,
+            incarnation,
             sources,
             keyring,
         })
@@ -72,7 +74,7 @@ impl Remains {
         };
         Ok(BeginRebuild {
             cluster: self.cluster,
-            incarnation: self.life,
+            incarnation: self.incarnation,
             domain: EncryptionDomain(domain.0),
             feature_level: backup.map_or(FeatureLevel::NEWEST, |_| Feature::Rebuild.since()),
             backup_index: backup.map(|backup| backup.index),
@@ -113,7 +115,10 @@ impl Remains {
             }
         }
         // Register this incarnation before the scan can meet another one with the same number.
-        draft.adopt(Adopt::Life(self.life), format_args!("life {}", self.life))
+        draft.adopt(
+            Adopt::Life(self.incarnation),
+            format_args!("life {}", self.incarnation),
+        )
     }
 }
 
@@ -132,10 +137,11 @@ fn same_cluster(what: &str, found: ClusterId, expected: ClusterId) -> Result<(),
 /// that were destroyed.
 async fn newest_keyring(
     sources: &[Source],
-    of_life: Option<u32>,
+    of_incarnation: Option<u32>,
     master: LoadMaster<'_>,
 ) -> Result<Option<KeyringContents>, RebuildError> {
-    let is_wanted = move |life: u64| of_life.is_none_or(|wanted| u64::from(wanted) == life);
+    let is_wanted =
+        move |incarnation: u64| of_incarnation.is_none_or(|wanted| u64::from(wanted) == incarnation);
     let mut copies = Vec::new();
     for source in sources {
         let mut newest: Option<Entry> = None;
@@ -144,7 +150,7 @@ async fn newest_keyring(
         while let Some(page) = pages.next().await? {
             let keyrings = page
                 .into_iter()
-                .filter(|entry| keyring_life(&folder, &entry.key).is_some_and(is_wanted));
+                .filter(|entry| keyring_incarnation(&folder, &entry.key).is_some_and(is_wanted));
             newest = keyrings.chain(newest).max_by(|a, b| a.key.cmp(&b.key));
         }
         if let Some(entry) = newest {

@@ -85,7 +85,7 @@ impl Scan<'_> {
 
     /// Settles what the key of a copy and the backup tell alone.
     fn is_to_be_read(&self, draft: &mut Draft, seen: &Sighting<'_>) -> Result<bool, RebuildError> {
-        if !adopt_life(draft, seen.listed.key.incarnation)? {
+        if !adopt_incarnation(draft, seen.listed.key.incarnation)? {
             draft.note(
                 FindingKind::Skipped,
                 seen.finding(None, "it is of a rival life of the cluster"),
@@ -176,7 +176,7 @@ impl Scan<'_> {
             frame: frame_of(&footer),
             replicas: vec![replica],
         };
-        self.catalog.add_copy(&seen.listed, &copy)
+        self.catalog.add_replica(&seen.listed, &copy)
     }
 
     /// The bucket into which a blob goes; `None` where its footer is not believed.
@@ -219,9 +219,9 @@ fn ours<'a>(source: &'a Source, entry: &Entry) -> Option<Sighting<'a>> {
 
 /// Whether replicas can refer to this incarnation. They refer to it by number, so of two incarnations with the same
 /// number only one is accepted.
-fn adopt_life(draft: &mut Draft, life: Incarnation) -> Result<bool, RebuildError> {
-    match queries::incarnation(&draft.view(), life.counter)? {
-        Some(known) => Ok(known.tag == life.tag),
-        None => Ok(draft.offer(Adopt::Life(life))?.is_ok()),
+fn adopt_incarnation(draft: &mut Draft, incarnation: Incarnation) -> Result<bool, RebuildError> {
+    match queries::incarnation(&draft.view(), incarnation.counter)? {
+        Some(known) => Ok(known.tag == incarnation.tag),
+        None => Ok(draft.offer(Adopt::Life(incarnation))?.is_ok()),
     }
 }

@@ -9,7 +9,7 @@ use raft_machine::queries::{
 use raft_types::records::{FindingKind, FindingRecord, VersionEntry, VersionName};
 use raft_types::{BucketId, BucketName, ObjectKey, UploadId};
 
-use super::backup::{Backup, have_copies, is_readable};
+use super::backup::{Backup, have_replicas, is_readable};
 use super::draft::{Draft, PAGE};
 use super::{RebuildError, Remains};
 
@@ -63,7 +63,7 @@ impl Survivors<'_> {
                     entry: VersionEntry::Object(object),
                     is_latest,
                 } = entry
-                    && object.version.incarnation <= self.backup.life
+                    && object.version.incarnation <= self.backup.incarnation
                 {
                     let kind = if is_readable(self.view, &object, |backend| self.remains.reads(backend))? {
                         FindingKind::Restored
@@ -117,7 +117,7 @@ impl Survivors<'_> {
             if !self.backup.has_blob(first)? {
                 continue;
             }
-            let kind = if have_copies(self.view, blobs(), |backend| self.remains.reads(backend))? {
+            let kind = if have_replicas(self.view, blobs(), |backend| self.remains.reads(backend))? {
                 FindingKind::Part
             } else {
                 FindingKind::Missing

@@ -14,7 +14,7 @@ use node_crypto::keys::KeyFileError;
 use raft::{Beginning, CopyAbout, CopyError, Fatal, NewLife, OpenOptions, Store, Survey, check_copy};
 use raft_types::{BackendName, ClusterId, Incarnation, NodeName};
 
-use crate::attachment::open::life_on;
+use crate::attachment::open::incarnation_on;
 use crate::backup::SealedReader;
 use crate::config::{BackendSecrets, BackendSettings, ClusterConfig, Config, NodeConfig};
 use crate::lifecycle::AssembleError;
@@ -24,7 +24,7 @@ use crate::secret;
 /// Read from the backup at once.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// Why no new life began. Nothing was changed then.
+/// Why a new incarnation was not started. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NewLifeError {
@@ -140,11 +140,11 @@ impl Recovery {
         let store = open(local).await?;
         let survey = store.survey()?;
         let others = Others::find(&store, local, Vec::new(), dead).await?;
-        let newest = newest_life(&cluster.backends, &local.backend_secrets, survey.cluster).await;
+        let newest = newest_incarnation(&cluster.backends, &local.backend_secrets, survey.cluster).await;
         Ok(Self {
             store,
             beginning: beginning(local, newest.as_ref()),
-            later: newest.filter(|(_, life)| life.counter > survey.incarnation.counter),
+            later: newest.filter(|(_, incarnation)| incarnation.counter > survey.incarnation.counter),
             survey,
             others,
         })
@@ -186,7 +186,7 @@ impl Restore {
     /// # Errors
     /// The secret is missing, or the backup cannot be used.
     pub fn check(local: &NodeConfig, file: &Path) -> Result<Self, NewLifeError> {
-        let secret = secret::of_earlier_life(local).map_err(|source| NewLifeError::Secret {
+        let secret = secret::of_earlier_incarnation(local).map_err(|source| NewLifeError::Secret {
             path: secret::place(local),
             source,
         })?;
@@ -211,7 +211,7 @@ impl Restore {
         // Those of its time, whatever the file of this node says of them.
         let others = Others::find(&store, local, self.about.members, dead).await?;
         others.are_gone(self.about.cluster)?;
-        let newest = newest_life(&cluster.backends, &local.backend_secrets, self.about.cluster).await;
+        let newest = newest_incarnation(&cluster.backends, &local.backend_secrets, self.about.cluster).await;
         let beginning = beginning(local, newest.as_ref());
         let restored = tokio::task::spawn_blocking(move || {
             read(&self.file, &self.secret, |copy| {
@@ -277,20 +277,20 @@ fn require_roots_own(data_dir: &Path) -> Result<(), NewLifeError> {
     }
 }
 
-/// The newest life of the cluster that any backend tells of, and which one does.
-async fn newest_life(
+/// The newest incarnation in any backend's identity, and that backend's name.
+async fn newest_incarnation(
     backends: &[BackendSettings],
     secrets: &BackendSecrets,
     cluster: ClusterId,
 ) -> Option<(BackendName, Incarnation)> {
     let mut newest: Option<(BackendName, Incarnation)> = None;
     for settings in backends {
-        if let Some(life) = life_on(settings, secrets, cluster).await
+        if let Some(incarnation) = incarnation_on(settings, secrets, cluster).await
             && newest
                 .as_ref()
-                .is_none_or(|(_, known)| known.counter < life.counter)
+                .is_none_or(|(_, known)| known.counter < incarnation.counter)
         {
-            newest = Some((settings.name.clone(), life));
+            newest = Some((settings.name.clone(), incarnation));
         }
     }
     newest
@@ -300,7 +300,9 @@ pub(crate) fn beginning(local: &NodeConfig, newest: Option<&(BackendName, Incarn
     let advertised = |cluster: &ClusterConfig| cluster.advertise_addr.clone();
     Beginning {
         address: local.cluster.as_ref().map(advertised).unwrap_or_default(),
-        above: newest.map(|(_, life)| life.counter).unwrap_or_default(),
+        above: newest
+            .map(|(_, incarnation)| incarnation.counter)
+            .unwrap_or_default(),
     }
 }
 

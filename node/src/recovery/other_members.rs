@@ -126,7 +126,7 @@ impl Others {
 impl Other {
     async fn of(asked: OtherNode) -> Self {
         let sign = match asked.answer {
-            Ok(Some((cluster, life))) => LifeSign::Member(cluster, life),
+            Ok(Some((cluster, incarnation))) => LifeSign::Member(cluster, incarnation),
             Ok(None) => LifeSign::Free,
             Err(why) => match first_listening(asked.addresses).await {
                 Some(address) => LifeSign::Unclear { address, why },

@@ -47,7 +47,7 @@ pub(crate) struct Adopted {
     agreement: Arc<Agreement>,
     access: Arc<Access>,
     backends: Arc<Backends>,
-    standing: SharedSettingsStatus,
+    settings_status: SharedSettingsStatus,
     /// Whether the newest settings cannot be read here. Requests are refused then.
     unreadable: AtomicBool,
     /// Whether instances may join through this node.
@@ -70,7 +70,7 @@ impl Adopted {
         agreement: Arc<Agreement>,
         access: Arc<Access>,
         backends: Arc<Backends>,
-        standing: SharedSettingsStatus,
+        settings_status: SharedSettingsStatus,
         admission: watch::Sender<Admission>,
         file: &ClusterSettings,
         started_with: &ClusterSettings,
@@ -80,7 +80,7 @@ impl Adopted {
             agreement,
             access,
             backends,
-            standing,
+            settings_status,
             unreadable: AtomicBool::new(false),
             admission,
             texts: Mutex::new(Texts {
@@ -128,7 +128,7 @@ impl Adopted {
 
     /// Goes by the settings of the cluster if they are others than those in use.
     pub(crate) async fn follow(&self) -> Result<(), AdoptError> {
-        if self.agreement.revision().map_err(SettingsError::from)? == self.standing.load().revision {
+        if self.agreement.revision().map_err(SettingsError::from)? == self.settings_status.load().revision {
             return Ok(());
         }
         let texts = self.texts.lock().await;
@@ -153,7 +153,7 @@ impl Adopted {
         let drift = present.changes_to(&texts.file)?;
         let later = texts.started_with.changes_to(&present)?;
         let later = later.into_iter().filter(|change| change.at_restart);
-        self.standing.store(Arc::new(SettingsStatus {
+        self.settings_status.store(Arc::new(SettingsStatus {
             revision,
             drift: drift.into_iter().map(as_drift).collect(),
             awaiting_restart: later.map(|change| change.key).collect(),

@@ -21,7 +21,7 @@ use crate::metadata::Metadata;
 use crate::objects::{Granted, ReadGranted};
 use crate::settings::buckets::{self, BucketsError};
 use crate::settings::used_backends::{UnnamedBackends, dropped_early, unnamed};
-use crate::settings::validator::{InvalidSettings, SettingsValidator, judge_level};
+use crate::settings::validator::{InvalidSettings, SettingsValidator, validate_level};
 
 /// Why the settings are not known.
 #[derive(Debug, thiserror::Error)]
@@ -93,14 +93,14 @@ impl Agreement {
     /// ones hold.
     ///
     /// # Errors
-    /// Nothing is known of the settings that hold, or the cluster cannot go by them: see [`judge`](Self::judge).
+    /// Nothing is known of the settings that hold, or the cluster cannot go by them: see [`validate`](Self::validate).
     pub(crate) async fn reach(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
         let fingerprint = self.fingerprint(own);
         if !self.was_shown(fingerprint)? {
             self.check_secret()?;
             // Before the cluster hears of them: what is refused here must not hold for the others.
             if self.would_be_taken()? {
-                self.judge(own)?;
+                self.validate(own)?;
                 self.make_buckets(own).await?;
             }
             self.offer(own, fingerprint).await?;
@@ -159,10 +159,10 @@ impl Agreement {
     ///
     /// # Errors
     /// They leave out a backend that is in use, or the nodes that there are cannot use them.
-    pub(crate) fn judge(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
+    pub(crate) fn validate(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
         self.fits(new)?;
         if let Some(identity) = queries::identity(&self.metadata.local())? {
-            judge_level(new, identity.feature_level)?;
+            validate_level(new, identity.feature_level)?;
         }
         self.check_backends(new)?;
         // Settings that are missing or unreadable must not stand in the way of those that replace them.
@@ -190,7 +190,7 @@ impl Agreement {
     /// They cannot.
     pub(crate) fn fits(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
         let nodes = queries::nodes(&self.metadata.local())?.len();
-        Ok(self.rules.judge(new, nodes)?)
+        Ok(self.rules.validate(new, nodes)?)
     }
 
     fn check_backends(&self, settings: &ClusterSettings) -> Result<(), SettingsError> {

@@ -47,7 +47,7 @@ impl SettingsValidator {
     ///
     /// # Errors
     /// It cannot.
-    pub(crate) fn judge(&self, new: &ClusterSettings, nodes: usize) -> Result<(), InvalidSettings> {
+    pub(crate) fn validate(&self, new: &ClusterSettings, nodes: usize) -> Result<(), InvalidSettings> {
         let is_reserved = |name: &str| self.reserved_buckets.iter().any(|reserved| reserved == name);
         if let Some(bucket) = new
             .buckets
@@ -70,7 +70,7 @@ impl SettingsValidator {
 }
 
 /// Whether every release that may run at `level` can read these settings.
-pub(crate) fn judge_level(new: &ClusterSettings, level: FeatureLevel) -> Result<(), InvalidSettings> {
+pub(crate) fn validate_level(new: &ClusterSettings, level: FeatureLevel) -> Result<(), InvalidSettings> {
     let missing = new.features().into_iter().find(|feature| !level.has(*feature));
     missing.map_or(Ok(()), |feature| Err(InvalidSettings::Level(feature)))
 }

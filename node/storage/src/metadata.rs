@@ -131,7 +131,7 @@ impl Metadata {
     }
 
     /// Whether a linearizable read is answered within `limit`.
-    pub async fn answers_reads(&self, limit: Duration) -> bool {
+    pub async fn can_serve_reads(&self, limit: Duration) -> bool {
         matches!(timeout(limit, self.handle.read()).await, Ok(Ok(_)))
     }
 
@@ -248,7 +248,7 @@ impl Metadata {
     }
 
     /// Sessions that have reported to this node within `limit`, its own included.
-    pub(crate) fn heard_within(&self, limit: Duration) -> BTreeSet<SessionId> {
+    pub(crate) fn reported_within(&self, limit: Duration) -> BTreeSet<SessionId> {
         let reports = self.handle.reports().into_iter();
         let heard = reports.filter(|report| report.age < limit);
         let mut heard: BTreeSet<_> = heard.map(|report| report.session).collect();

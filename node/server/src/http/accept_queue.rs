@@ -27,7 +27,7 @@ const NO_BEGINNINGS: [SockFilter; 5] = [
 ];
 
 /// Closes the port and returns the connections that were waiting, `most` at most.
-pub(super) async fn last_call(listener: TcpListener, most: usize) -> Vec<TcpStream> {
+pub(super) async fn drain_and_close(listener: TcpListener, most: usize) -> Vec<TcpStream> {
     if let Err(error) = SockRef::from(&listener).attach_filter(&NO_BEGINNINGS) {
         // Then a connection may come between the last look and the end, a moment of microseconds.
         tracing::debug!(%error, "cannot block new connections before closing the listener");

@@ -13,7 +13,7 @@ use tokio::sync::{SetOnce, watch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::accept_queue::last_call;
+use super::accept_queue::drain_and_close;
 use super::activity::IdleTimeouts;
 use super::back_off::{BackOff, is_of_one_connection};
 use super::bind::Listener;
@@ -215,7 +215,7 @@ impl<S: S3Surface> Accepting<S> {
             }
         }
         let room = most.saturating_sub(connections.len());
-        for stream in last_call(listener.socket, room).await {
+        for stream in drain_and_close(listener.socket, room).await {
             self.begin(stream, &mut connections);
         }
         while let Some(ended) = connections.join_next().await {

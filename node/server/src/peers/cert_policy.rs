@@ -13,31 +13,31 @@ use tokio_rustls::server::TlsStream;
 use super::accepted::Accepted;
 use crate::telemetry::names;
 
-/// Lets one kind of certificate in, and nobody else who has one of the same CA.
-pub trait Door: Send + 'static {
-    /// A stream whose other end has proven who it is.
+/// Accepts client certificates of one role and rejects all others, even from the same CA.
+pub trait CertPolicy: Send + 'static {
+    /// An authenticated stream.
     type Stream: Send + 'static;
 
-    /// What the port is called in the log.
+    /// The port's name in logs.
     const PORT: &'static str;
     /// The metric that counts refusals.
     const REFUSALS: &'static str;
 
-    /// What the next connection is judged by.
+    /// The TLS configuration for the next connection.
     fn server(credentials: &Credentials) -> Arc<ServerConfig>;
 
-    /// What becomes of a connection whose handshake succeeded.
+    /// Identifies the client after a successful handshake.
     ///
     /// # Errors
-    /// It is for somebody else, which the handshake should have found.
+    /// The certificate has the wrong role, which the handshake should already have rejected.
     fn enter(stream: TlsStream<Accepted>) -> Result<Self::Stream, IdentityError>;
 }
 
-/// For the nodes of the cluster.
+/// Accepts node certificates.
 #[derive(Debug)]
-pub struct PeerDoor;
+pub struct PeerCertPolicy;
 
-impl Door for PeerDoor {
+impl CertPolicy for PeerCertPolicy {
     type Stream = PeerStream;
 
     const PORT: &'static str = "peers";
@@ -54,11 +54,11 @@ impl Door for PeerDoor {
     }
 }
 
-/// For those who administer it.
+/// Accepts admin certificates.
 #[derive(Debug)]
-pub struct AdminDoor;
+pub struct AdminCertPolicy;
 
-impl Door for AdminDoor {
+impl CertPolicy for AdminCertPolicy {
     type Stream = AdminStream<TlsStream<Accepted>>;
 
     const PORT: &'static str = "admins";

@@ -164,7 +164,7 @@ impl Dialling {
                 Ok(stream) => return Ok(stream),
                 Err(error) => {
                     kind = error.kind();
-                    failures.push(said(address, candidate, &error));
+                    failures.push(describe_error(address, candidate, &error));
                 }
             }
         }
@@ -199,7 +199,7 @@ fn cannot_reach(address: &str, error: &io::Error) -> io::Error {
 }
 
 /// Names the address where the name alone does not.
-fn said(address: &str, candidate: SocketAddr, error: &io::Error) -> String {
+fn describe_error(address: &str, candidate: SocketAddr, error: &io::Error) -> String {
     if candidate.to_string() == address {
         error.to_string()
     } else {

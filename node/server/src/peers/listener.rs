@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::accepted::Accepted;
-use super::cert_policy::{Door, PeerDoor};
+use super::cert_policy::{CertPolicy, PeerCertPolicy};
 use super::socket;
 use crate::http::{BackOff, Listener, is_of_one_connection};
 use crate::telemetry::names;
@@ -57,13 +57,13 @@ impl Default for ListenerLimits {
 pub struct ProvenListener<D> {
     address: SocketAddr,
     accepting: JoinHandle<()>,
-    door: PhantomData<fn() -> D>,
+    policy: PhantomData<fn() -> D>,
 }
 
 /// The port of the peers.
-pub type PeerListener = ProvenListener<PeerDoor>;
+pub type PeerListener = ProvenListener<PeerCertPolicy>;
 
-impl<D: Door> ProvenListener<D> {
+impl<D: CertPolicy> ProvenListener<D> {
     /// Accepts on `listener`, and yields those who prove that they may come in. Ends when nobody takes
     /// streams any more. Must be called within a tokio runtime.
     #[must_use]
@@ -86,7 +86,7 @@ impl<D: Door> ProvenListener<D> {
         let listener = Self {
             address,
             accepting,
-            door: PhantomData,
+            policy: PhantomData,
         };
         (listener, taken)
     }
@@ -105,7 +105,7 @@ impl<D> Drop for ProvenListener<D> {
 }
 
 /// Owns the handshakes.
-struct Accepting<D: Door> {
+struct Accepting<D: CertPolicy> {
     tls: Arc<PeerTls>,
     limits: ListenerLimits,
     streams: mpsc::Sender<D::Stream>,
@@ -154,7 +154,7 @@ impl Reason {
     }
 }
 
-impl<D: Door> Accepting<D> {
+impl<D: CertPolicy> Accepting<D> {
     async fn run(mut self, socket: TcpListener) {
         let mut back_off = BackOff::default();
         loop {
@@ -261,7 +261,7 @@ async fn timely(
 }
 
 /// Finds out who is there, and hands the stream over.
-async fn shake<D: Door>(
+async fn shake<D: CertPolicy>(
     stream: TcpStream,
     from: SocketAddr,
     tls: Arc<PeerTls>,

@@ -3,16 +3,16 @@
 //! ```text
 //!  CA file, certificate, key ──▶ Credentials (checked as a whole) ──▶ PeerTls (read again at a reload)
 //!                                                                       │
-//!              Dialer: resolve, connect, handshake ◀──── client ────────┤
-//!   ProvenListener<Door>: accept, handshake, bounds ◀── server ─────────┘
+//!                    Dialer: resolve, connect, handshake ◀── client ────┤
+//!  ProvenListener<CertPolicy>: accept, handshake, bounds ◀── server ────┘
 //!                    │
-//!                    ├▶ PeerDoor:  raft::PeerStream { name, io }
-//!                    └▶ AdminDoor: api::admin::AdminStream { admin, io }
+//!                    ├▶ PeerCertPolicy:  raft::PeerStream { name, io }
+//!                    └▶ AdminCertPolicy: api::admin::AdminStream { admin, io }
 //! ```
 //!
 //! This module handles sockets and handshakes. `node_config::tls` loads and checks the certificates, and `raft` owns
 //! the protocol and cluster membership. Every handshake requires a certificate from the cluster CA with the role that
-//! the port accepts (its `Door`). TLS sessions are never resumed.
+//! the port accepts (its `CertPolicy`). TLS sessions are never resumed.
 //!
 //! [`PeerTls`] holds the certificates, [`Dialer`] opens streams and [`ProvenListener`] accepts them.
 
@@ -30,7 +30,9 @@ mod tests;
 
 pub use accepted::Accepted;
 pub use admin::{AdminCredentials, AdminFiles};
-pub use cert_policy::{AdminDoor, Door, PeerDoor};
+pub use cert_policy::{AdminCertPolicy, CertPolicy, PeerCertPolicy};
+// Former names, kept for compatibility.
+pub use cert_policy::{AdminCertPolicy as AdminDoor, CertPolicy as Door, PeerCertPolicy as PeerDoor};
 pub use dial::{Dialer, dial_as_admin, is_listening};
 pub use expiry_watch::ExpiryWatch;
 pub use listener::{ListenerLimits, PeerListener, ProvenListener};

@@ -19,21 +19,21 @@ pub(super) struct Announcer;
 impl Announcer {
     /// Requests are served.
     pub(super) fn ready(self) {
-        say(&[NotifyState::Ready]);
+        notify_systemd(&[NotifyState::Ready]);
     }
 
     /// The configuration is read again; [`ready`](Self::ready) follows.
     pub(super) fn reloading(self) {
         // The service manager pairs this with the signal that it sent by the time.
         match NotifyState::monotonic_usec_now() {
-            Ok(now) => say(&[NotifyState::Reloading, now]),
+            Ok(now) => notify_systemd(&[NotifyState::Reloading, now]),
             Err(error) => unheard(&error),
         }
     }
 
     /// The process ends, which may take so long.
     pub(super) fn stopping(self, at_most: Duration) {
-        say(&[NotifyState::Stopping, longer(at_most)]);
+        notify_systemd(&[NotifyState::Stopping, longer(at_most)]);
     }
 }
 
@@ -44,23 +44,25 @@ pub(super) struct Repeated(JoinHandle<()>);
 impl Repeated {
     /// The process still starts.
     pub(super) fn starting() -> Self {
-        Self::every(STARTING_EVERY, || say(&[longer(STARTING_FOR)]))
+        Self::every(STARTING_EVERY, || notify_systemd(&[longer(STARTING_FOR)]))
     }
 
     /// The process lives, if the service manager has asked to hear that: said from a task, so that a
     /// runtime whose threads all hang says it no more and is started anew.
     pub(super) fn alive() -> Option<Self> {
         let limit = sd_notify::watchdog_enabled().filter(|limit| !limit.is_zero())?;
-        Some(Self::every(limit / 2, || say(&[NotifyState::Watchdog])))
+        Some(Self::every(limit / 2, || {
+            notify_systemd(&[NotifyState::Watchdog]);
+        }))
     }
 
-    fn every(period: Duration, mut say: impl FnMut() + Send + 'static) -> Self {
+    fn every(period: Duration, mut action: impl FnMut() + Send + 'static) -> Self {
         Self(tokio::spawn(async move {
             let mut ticks = interval(period);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 ticks.tick().await;
-                say();
+                action();
             }
         }))
     }
@@ -76,7 +78,7 @@ fn longer(by: Duration) -> NotifyState<'static> {
     NotifyState::ExtendTimeoutUsec(u32::try_from(by.as_micros()).unwrap_or(u32::MAX))
 }
 
-fn say(states: &[NotifyState<'_>]) {
+fn notify_systemd(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         unheard(&error);
     }

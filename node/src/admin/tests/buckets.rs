@@ -11,13 +11,13 @@ use api::port::{BucketName, CreateBucket, ObjectGateway, Versioning};
 use futures_util::{StreamExt, stream};
 use tonic::{Code, Request, Response, Status};
 
-use super::office;
+use super::admin_service;
 use crate::admin::Administrator;
 use crate::testing::{World, bytes};
 
 async fn list(world: &World, after: Option<&str>, limit: u32) -> Result<ListBucketsResponse, Status> {
     let service = Administrator::default();
-    service.open(office(world));
+    service.open(admin_service(world));
     let after = after.map(str::to_owned);
     let request = Request::new(ListBucketsRequest { after, limit });
     service.list_buckets(request).await.map(Response::into_inner)

@@ -11,7 +11,7 @@ use raft_types::commands::{MarkSuspect, RemoveReplica};
 use raft_types::records::BackendState;
 use raft_types::{Command, Outcome};
 
-use super::office;
+use super::admin_service;
 use crate::testing::{Fate, Options, TestBody, World, bytes, until};
 
 const IDENTITY: &str = ".holdfast/identity";
@@ -35,7 +35,7 @@ async fn change(world: &World, action: BackendAction) -> Result<(), Error> {
         backend: "memory-1".to_owned(),
         action,
     };
-    office(world)
+    admin_service(world)
         .change_backend(&Admin::Local { user: None }, request)
         .await
 }
@@ -56,7 +56,7 @@ fn state(world: &World) -> BackendState {
 }
 
 async fn progress(world: &World) -> Drain {
-    office(world).drains().await.unwrap().remove(0)
+    admin_service(world).drains().await.unwrap().remove(0)
 }
 
 async fn assert_waits_for(world: &World, words: &str) {
@@ -90,7 +90,7 @@ async fn assert_removed_without_a_trace(world: World) {
         state(&world),
         BackendState::Removed,
         "{:?}",
-        office(&world).drains().await
+        admin_service(&world).drains().await
     );
     let all = ListRequest::first(Listing::Versions, KeyPrefix::root());
     assert_eq!(world.backends[0].memory.list(&all).await.unwrap().entries, []);
@@ -104,7 +104,7 @@ async fn lost(world: &World, without: Option<&str>) -> Vec<String> {
         without: without.map(str::to_owned),
         from: String::new(),
     };
-    let page = office(world).losses(request).await.unwrap();
+    let page = admin_service(world).losses(request).await.unwrap();
     page.losses.into_iter().map(|loss| loss.key).collect()
 }
 
@@ -317,7 +317,7 @@ async fn c7_a_dead_backend_is_given_up_with_a_list_of_what_is_lost() {
     assert_eq!(state(&world), BackendState::Removed);
     assert_eq!(world.attempts_on(0).len(), 3, "nothing is deleted there");
     assert_eq!(lost(&world, None).await, ["b"]);
-    let problems = office(&world).status().await.unwrap().problems;
+    let problems = admin_service(&world).status().await.unwrap().problems;
     assert!(problems.iter().any(|problem| problem.what.contains("lost")));
     assert!(world.get("a").await.unwrap() == bytes(1, 100));
     let unreadable = world.get("b").await;
@@ -394,7 +394,7 @@ async fn attach_bears_a_single_missing_copy_and_suspects_it() {
 }
 
 async fn is_told(world: &World, words: &str) -> bool {
-    let problems = office(world).status().await.unwrap().problems;
+    let problems = admin_service(world).status().await.unwrap().problems;
     problems.iter().any(|problem| problem.what.contains(words))
 }
 

@@ -2,20 +2,20 @@
 
 use api::port::admin::{Admin, Error};
 
-use super::office;
+use super::admin_service;
 use crate::testing::{Fate, World, bytes};
 
 #[tokio::test]
 async fn an_incident_is_told_until_it_is_dismissed() {
     let mut world = World::new().await;
-    let office = office(&world);
-    assert_eq!(office.incidents().await.unwrap(), []);
+    let admin_service = admin_service(&world);
+    assert_eq!(admin_service.incidents().await.unwrap(), []);
     // A broken promise: the log has taken what it says it has not, and the attempt of a live object is given up.
     world.wire.next("CommitObject", Fate::Denied);
     world.put("live", &bytes(1, 500)).await.unwrap_err();
     world.quiet().await;
 
-    let known = office.incidents().await.unwrap();
+    let known = admin_service.incidents().await.unwrap();
     assert!(!known.is_empty());
     assert!(
         known.iter().all(|incident| incident.kind == "LiveAttemptGivenUp"),
@@ -25,17 +25,17 @@ async fn an_incident_is_told_until_it_is_dismissed() {
         let mut problems = status.problems.into_iter();
         problems.any(|problem| problem.what.contains("invariant violations"))
     };
-    assert!(told(office.status().await.unwrap()));
+    assert!(told(admin_service.status().await.unwrap()));
 
     let ann = Admin::Certified("ann".to_owned());
-    let unknown = office.dismiss_incident(&ann, "1.2.3".to_owned()).await;
+    let unknown = admin_service.dismiss_incident(&ann, "1.2.3".to_owned()).await;
     assert!(matches!(unknown, Err(Error::NotFound(_))), "{unknown:?}");
     for incident in known {
-        let dismissed = office.dismiss_incident(&ann, incident.id.clone()).await;
+        let dismissed = admin_service.dismiss_incident(&ann, incident.id.clone()).await;
         assert_eq!(dismissed.unwrap(), incident);
     }
-    assert_eq!(office.incidents().await.unwrap(), []);
-    assert!(!told(office.status().await.unwrap()));
-    drop(office);
+    assert_eq!(admin_service.incidents().await.unwrap(), []);
+    assert!(!told(admin_service.status().await.unwrap()));
+    drop(admin_service);
     world.finish().await;
 }

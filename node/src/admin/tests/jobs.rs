@@ -6,7 +6,7 @@ use api::port::admin::{Admin, ControlJob, Error, Job, JobAction};
 use node_backend::fault::{Fault, When};
 use node_backend::{ErrorKind, Operation};
 
-use super::office;
+use super::admin_service;
 use crate::jobs::{JobTimes, Jobs};
 use crate::testing::{Options, World, bytes, until};
 
@@ -17,13 +17,13 @@ async fn control(world: &World, job: &str, action: JobAction) -> Result<(), Erro
         job: job.to_owned(),
         action,
     };
-    office(world)
+    admin_service(world)
         .control_job(&Admin::Certified("ann".to_owned()), request)
         .await
 }
 
 async fn job(world: &World, name: &str) -> Job {
-    let jobs = office(world).jobs().await.unwrap();
+    let jobs = admin_service(world).jobs().await.unwrap();
     jobs.into_iter().find(|job| job.name == name).unwrap()
 }
 
@@ -36,7 +36,7 @@ async fn with_garbage() -> World {
 
 async fn assert_held(world: &World, reason: &str) {
     world.jobs.collect().await;
-    let garbage = office(world).garbage().await.unwrap();
+    let garbage = admin_service(world).garbage().await.unwrap();
     assert_eq!(garbage.backends[0].attempts, 1);
     assert!(
         matches!(&garbage.held[..], [hold] if hold.reason.contains(reason)),
@@ -62,7 +62,7 @@ async fn garbage_says_at_each_step_why_it_waits() {
 
     control(&world, "collect", JobAction::Pause).await.unwrap();
     assert_held(&world, "collect: paused, asked for by ann").await;
-    let problems = office(&world).status().await.unwrap().problems;
+    let problems = admin_service(&world).status().await.unwrap().problems;
     assert!(
         problems
             .iter()
@@ -96,7 +96,7 @@ async fn garbage_says_at_each_step_why_it_waits() {
 async fn an_epoch_is_shown_from_its_opening_to_its_second_sweep() {
     let world = with_garbage().await;
     let shown = || async {
-        let garbage = office(&world).garbage().await.unwrap();
+        let garbage = admin_service(&world).garbage().await.unwrap();
         let (session, backend) = (&garbage.sessions[0], &garbage.backends[0]);
         [
             session.open_epochs,

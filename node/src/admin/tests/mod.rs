@@ -21,8 +21,8 @@ use crate::settings::agreement::Agreement;
 use crate::settings::validator::SettingsValidator;
 use crate::testing::{World, bytes};
 
-/// What admins ask of a world.
-fn office(world: &World) -> AdminService {
+/// The admin service of a test node.
+fn admin_service(world: &World) -> AdminService {
     let secret = bytes(1, 32);
     let secret = Arc::new(ClusterSecret::new(secret.as_ref().try_into().unwrap()).unwrap());
     AdminService {
@@ -39,7 +39,7 @@ fn office(world: &World) -> AdminService {
         }),
         keys: Arc::clone(&world.keys),
         backends: Arc::clone(&world.attached),
-        itself: Arc::clone(&world.itself),
+        local_status: Arc::clone(&world.local_status),
         backup: Backup::new(world.metadata.clone(), Arc::clone(&secret)),
     }
 }

@@ -2,7 +2,7 @@
 
 use api::port::admin::{BackendState, Error, ReplicaState, Role, StatObject};
 
-use super::office;
+use super::admin_service;
 use crate::testing::{Options, World, bytes};
 
 fn of(world: &World, key: &str) -> StatObject {
@@ -25,8 +25,8 @@ async fn an_object_is_found_where_its_stat_says() {
     .await;
     let body = bytes(1, 25_000);
     let stored = world.put("a/key", &body).await.unwrap();
-    let office = office(&world);
-    let stat = office.stat_object(of(&world, "a/key")).await.unwrap();
+    let admin_service = admin_service(&world);
+    let stat = admin_service.stat_object(of(&world, "a/key")).await.unwrap();
     assert_eq!((stat.size, stat.is_current, stat.next), (25_000, true, None));
     assert_eq!(stat.etag, format!("\"{}\"", stored.etag));
     let pieces: Vec<_> = stat.blobs.iter().map(|blob| (blob.offset, blob.length)).collect();
@@ -50,22 +50,28 @@ async fn an_object_is_found_where_its_stat_says() {
         from: 10_000,
         ..of(&world, "a/key")
     };
-    assert_eq!(office.stat_object(rest).await.unwrap().blobs, stat.blobs[1..]);
-    drop(office);
+    assert_eq!(
+        admin_service.stat_object(rest).await.unwrap().blobs,
+        stat.blobs[1..]
+    );
+    drop(admin_service);
     world.finish().await;
 }
 
 #[tokio::test]
 async fn what_does_not_exist_is_told_apart_from_what_makes_no_sense() {
     let world = World::new().await;
-    let office = office(&world);
-    let missing = office.stat_object(of(&world, "nothing")).await.unwrap_err();
+    let admin_service = admin_service(&world);
+    let missing = admin_service
+        .stat_object(of(&world, "nothing"))
+        .await
+        .unwrap_err();
     assert!(matches!(missing, Error::NotFound(_)), "{missing:?}");
     let elsewhere = StatObject {
         bucket: "no-such-bucket".to_owned(),
         ..of(&world, "nothing")
     };
-    let missing = office.stat_object(elsewhere).await.unwrap_err();
+    let missing = admin_service.stat_object(elsewhere).await.unwrap_err();
     assert!(
         matches!(&missing, Error::NotFound(why) if why.contains("no-such-bucket")),
         "{missing:?}"
@@ -74,9 +80,9 @@ async fn what_does_not_exist_is_told_apart_from_what_makes_no_sense() {
         bucket: "/".to_owned(),
         ..of(&world, "nothing")
     };
-    let invalid = office.stat_object(nonsense).await.unwrap_err();
+    let invalid = admin_service.stat_object(nonsense).await.unwrap_err();
     assert!(matches!(invalid, Error::Invalid(_)), "{invalid:?}");
-    drop(office);
+    drop(admin_service);
     world.finish().await;
 }
 
@@ -84,14 +90,14 @@ async fn what_does_not_exist_is_told_apart_from_what_makes_no_sense() {
 async fn backends_are_listed_with_what_lies_there_and_who_can_use_them() {
     let world = World::new().await;
     world.put("k", &bytes(1, 1000)).await.unwrap();
-    let office = office(&world);
-    let before = office.backends().await.unwrap();
+    let admin_service = admin_service(&world);
+    let before = admin_service.backends().await.unwrap();
     assert_eq!(
         (before[0].usable_from.len(), before[0].unusable_from.len()),
         (0, 0)
     );
-    world.jobs.tell().await;
-    let [backend] = office.backends().await.unwrap().try_into().unwrap();
+    world.jobs.send_report().await;
+    let [backend] = admin_service.backends().await.unwrap().try_into().unwrap();
     assert_eq!(
         (backend.name.as_str(), backend.kind.as_str()),
         ("memory-1", "memory")
@@ -102,21 +108,21 @@ async fn backends_are_listed_with_what_lies_there_and_who_can_use_them() {
     );
     assert!(backend.stored_bytes > 1000);
     assert_eq!(backend.usable_from, ["node-1"]);
-    drop(office);
+    drop(admin_service);
     world.finish().await;
 }
 
 #[tokio::test]
 async fn a_node_of_one_leads_and_is_well() {
     let world = World::new().await;
-    let office = office(&world);
-    world.jobs.tell().await;
-    let status = office.status().await.unwrap();
+    let admin_service = admin_service(&world);
+    world.jobs.send_report().await;
+    let status = admin_service.status().await.unwrap();
     assert_eq!(status.leader.as_deref(), Some("node-1"));
     assert_eq!(status.problems, []);
     let [node] = status.nodes.try_into().unwrap();
     assert_eq!((node.role, node.reachable), (Role::Leader, true));
     assert_eq!(node.report.unwrap().version, env!("CARGO_PKG_VERSION"));
-    drop(office);
+    drop(admin_service);
     world.finish().await;
 }

@@ -3,7 +3,7 @@
 use api::port::admin::{Admin, ApplyMode, ApplySettings, Error};
 
 use super::super::AdminService;
-use super::{file, office};
+use super::{admin_service, file};
 use crate::config::ClusterSettings;
 use crate::testing::{Options, World, bytes};
 
@@ -22,7 +22,7 @@ fn bob() -> ClusterSettings {
 }
 
 async fn apply(
-    office: &AdminService,
+    admin_service: &AdminService,
     new: &ClusterSettings,
     seen: u64,
     mode: ApplyMode,
@@ -33,15 +33,17 @@ async fn apply(
         mode,
         wait_ms: 0,
     };
-    office.apply_settings(&Admin::Local { user: None }, request).await
+    admin_service
+        .apply_settings(&Admin::Local { user: None }, request)
+        .await
 }
 
 #[tokio::test]
 async fn settings_are_replaced_where_they_are_those_that_the_admin_has_seen() {
     let world = World::new().await;
-    let office = office(&world);
-    office.agreement.reach(&ann()).await.unwrap();
-    let shown = office.settings().await.unwrap();
+    let admin_service = admin_service(&world);
+    admin_service.agreement.reach(&ann()).await.unwrap();
+    let shown = admin_service.settings().await.unwrap();
     assert_eq!(shown.taken_by, "node-1");
     assert!(
         shown.yaml.contains("ann") && !shown.yaml.contains("canary"),
@@ -49,42 +51,42 @@ async fn settings_are_replaced_where_they_are_those_that_the_admin_has_seen() {
         shown.yaml
     );
 
-    let looked = apply(&office, &bob(), shown.revision, ApplyMode::Preview)
+    let looked = apply(&admin_service, &bob(), shown.revision, ApplyMode::Preview)
         .await
         .unwrap();
     let keys: Vec<_> = looked.changes.iter().map(|change| change.key.as_str()).collect();
     assert_eq!(keys, ["users[ann]", "users[bob]"]);
     assert!(!format!("{looked:?}").contains("canary"), "{looked:?}");
-    assert_eq!(office.settings().await.unwrap(), shown);
+    assert_eq!(admin_service.settings().await.unwrap(), shown);
 
-    let applied = apply(&office, &bob(), shown.revision, ApplyMode::Replace)
+    let applied = apply(&admin_service, &bob(), shown.revision, ApplyMode::Replace)
         .await
         .unwrap();
     assert!(applied.revision > shown.revision);
     assert_eq!((applied.changes, applied.at_restart.len()), (looked.changes, 0));
     // Nobody says that it goes by them.
     assert_eq!(applied.waiting_for, ["node-1"]);
-    assert!(office.settings().await.unwrap().yaml.contains("bob"));
+    assert!(admin_service.settings().await.unwrap().yaml.contains("bob"));
 
-    let late = apply(&office, &ann(), shown.revision, ApplyMode::Replace).await;
+    let late = apply(&admin_service, &ann(), shown.revision, ApplyMode::Replace).await;
     assert!(matches!(late, Err(Error::Changed(_))), "{late:?}");
     // What the node's file says has not changed: it does not win at the next start.
-    office.agreement.reach(&ann()).await.unwrap();
-    assert!(office.settings().await.unwrap().yaml.contains("bob"));
+    admin_service.agreement.reach(&ann()).await.unwrap();
+    assert!(admin_service.settings().await.unwrap().yaml.contains("bob"));
     // A file that says the same as the admin is no drift.
-    let own = office.agreement.reach(&bob()).await.unwrap();
+    let own = admin_service.agreement.reach(&bob()).await.unwrap();
     assert!(matches!(own, crate::settings::agreement::Agreed::Own), "{own:?}");
-    drop(office);
+    drop(admin_service);
     world.finish().await;
 }
 
 #[tokio::test]
 async fn settings_that_would_do_harm_are_refused_and_change_nothing() {
     let world = World::new().await;
-    let office = office(&world);
-    office.agreement.reach(&ann()).await.unwrap();
+    let admin_service = admin_service(&world);
+    admin_service.agreement.reach(&ann()).await.unwrap();
     world.put("k", &bytes(1, 100)).await.unwrap();
-    let before = office.settings().await.unwrap();
+    let before = admin_service.settings().await.unwrap();
     let other = file("backends: [{name: other, type: memory}]\n");
     let reserved = file(&format!("backends: [{USED}]\n")).document().to_vec();
     let reserved = format!(
@@ -99,7 +101,7 @@ async fn settings_that_would_do_harm_are_refused_and_change_nothing() {
         (reserved, "the bucket name metrics is reserved"),
         (sealed, "this node has no master key"),
     ] {
-        let refused = apply(&office, &new, before.revision, ApplyMode::Replace)
+        let refused = apply(&admin_service, &new, before.revision, ApplyMode::Replace)
             .await
             .unwrap_err();
         assert!(refused.to_string().contains(expected), "{refused:?}");
@@ -110,39 +112,39 @@ async fn settings_that_would_do_harm_are_refused_and_change_nothing() {
         mode: ApplyMode::Replace,
         wait_ms: 0,
     };
-    let invalid = office
+    let invalid = admin_service
         .apply_settings(&Admin::Local { user: None }, nonsense)
         .await;
     assert!(matches!(invalid, Err(Error::Invalid(_))), "{invalid:?}");
-    assert_eq!(office.settings().await.unwrap(), before);
-    drop(office);
+    assert_eq!(admin_service.settings().await.unwrap(), before);
+    drop(admin_service);
     world.finish().await;
 }
 
 #[tokio::test]
 async fn an_empty_backend_stays_in_the_settings_unless_it_never_became_active() {
     let world = World::with(Options::two_copies()).await;
-    let office = office(&world);
+    let admin_service = admin_service(&world);
     let both = format!("{USED}, {{name: memory-2, type: memory}}");
     let all = file(&format!("backends: [{both}, {{name: mistyped, type: memory}}]\n"));
     // What the settings lack already holds up no change.
-    office.agreement.reach(&ann()).await.unwrap();
-    office.agreement.judge(&bob()).unwrap();
+    admin_service.agreement.reach(&ann()).await.unwrap();
+    admin_service.agreement.validate(&bob()).unwrap();
 
-    office.agreement.reach(&all).await.unwrap();
+    admin_service.agreement.reach(&all).await.unwrap();
     crate::attachment::open::enter_backend(&world.metadata, &all.backends[2])
         .await
         .unwrap();
-    office
+    admin_service
         .agreement
-        .judge(&file(&format!("backends: [{both}]\n")))
+        .validate(&file(&format!("backends: [{both}]\n")))
         .unwrap();
-    let seen = office.agreement.revision().unwrap();
-    let refused = apply(&office, &ann(), seen, ApplyMode::Replace).await;
+    let seen = admin_service.agreement.revision().unwrap();
+    let refused = apply(&admin_service, &ann(), seen, ApplyMode::Replace).await;
     assert!(
         matches!(&refused, Err(Error::Refused(why)) if why.contains("backends remove memory-2")),
         "{refused:?}"
     );
-    drop(office);
+    drop(admin_service);
     world.shutdown().await;
 }

@@ -39,7 +39,7 @@ fn about() -> About {
     }
 }
 
-pub(super) fn heard(about: About) -> ReceivedReport {
+pub(super) fn received(about: About) -> ReceivedReport {
     ReceivedReport {
         age: Duration::ZERO,
         report: NodeReport {
@@ -110,7 +110,7 @@ fn status(change: impl FnOnce(&mut Facts<'_>)) -> ClusterStatus {
             members: (1..=3).map(member).collect(),
             reports: Vec::new(),
         }),
-        heard: (1..=3).map(|id| (NodeId(id), heard(about()))).collect(),
+        received: (1..=3).map(|id| (NodeId(id), received(about()))).collect(),
         nodes: (1..=3).map(node).collect(),
         backends: vec![(BackendId(1), backend)],
         incidents: 0,
@@ -121,7 +121,7 @@ fn status(change: impl FnOnce(&mut Facts<'_>)) -> ClusterStatus {
 }
 
 fn of<'a>(facts: &'a mut Facts<'_>, id: u64) -> &'a mut ReceivedReport {
-    facts.heard.get_mut(&NodeId(id)).unwrap()
+    facts.received.get_mut(&NodeId(id)).unwrap()
 }
 
 fn seat<'a>(facts: &'a mut Facts<'_>, id: usize) -> &'a mut Member {
@@ -183,7 +183,7 @@ fn each_trouble_is_told_once_and_by_the_node_that_has_it() {
 fn a_node_that_was_never_heard_of_is_away_and_one_that_says_nothing_of_itself_is_told_of() {
     let told = problems(|facts| {
         seat(facts, 3).heard = None;
-        facts.heard.remove(&NodeId(1));
+        facts.received.remove(&NodeId(1));
     });
     assert_eq!(
         told,
@@ -240,7 +240,7 @@ fn without_a_leader_that_is_the_only_trouble_and_the_node_that_was_asked_tells_o
     let alone = |facts: &mut Facts<'_>| {
         // As a follower sees it whose leader has died.
         facts.overview = None;
-        facts.heard.clear();
+        facts.received.clear();
     };
     assert_eq!(
         problems(alone),

@@ -8,8 +8,8 @@ use raft_types::{FeatureLevel, NodeId, SessionId};
 
 use super::super::service::ReceivedReport;
 use super::super::upgrade::Levels;
-use super::office;
-use super::status::{heard, node};
+use super::admin_service;
+use super::status::{node, received};
 use crate::node_report::About;
 use crate::testing::World;
 
@@ -22,15 +22,15 @@ fn knows(id: u64, newest_level: u32) -> ((NodeId, NodeRecord), (NodeId, Received
         oldest_level: newest_level.min(1),
         ..About::default()
     };
-    ((id, record), (id, heard(about)))
+    ((id, record), (id, received(about)))
 }
 
 fn levels(present: u32, known: [u32; 3]) -> Levels {
-    let (nodes, heard) = (1..).zip(known).map(|(id, level)| knows(id, level)).unzip();
+    let (nodes, received) = (1..).zip(known).map(|(id, level)| knows(id, level)).unzip();
     Levels {
         present: FeatureLevel(present),
         nodes,
-        heard,
+        received,
     }
 }
 
@@ -50,8 +50,8 @@ fn whoever_knows_less_than_another_or_is_not_heard_of_holds_the_next_level_back(
     assert!(silent.unwrap().contains("does not report"));
 
     let mut levels = levels(2, [3, 3, 3]);
-    levels.heard.remove(&NodeId(2));
-    levels.heard.get_mut(&NodeId(3)).unwrap().age = Duration::from_secs(60);
+    levels.received.remove(&NodeId(2));
+    levels.received.get_mut(&NodeId(3)).unwrap().age = Duration::from_secs(60);
     let [upgraded, unknown, gone] = held(&levels).try_into().unwrap();
     assert_eq!(upgraded, None);
     for why in [unknown, gone] {
@@ -62,10 +62,10 @@ fn whoever_knows_less_than_another_or_is_not_heard_of_holds_the_next_level_back(
 #[tokio::test]
 async fn a_new_cluster_is_at_the_newest_level_and_has_nothing_to_raise() {
     let world = World::new().await;
-    let office = office(&world);
-    world.jobs.tell().await;
+    let admin_service = admin_service(&world);
+    world.jobs.send_report().await;
     let admin = Admin::Certified("ann".to_owned());
-    let upgrade = office.upgrade().await.unwrap();
+    let upgrade = admin_service.upgrade().await.unwrap();
     let newest = FeatureLevel::NEWEST.0;
     assert_eq!((upgrade.feature_level, upgrade.newest_level), (newest, newest));
     assert_eq!(upgrade.features, []);
@@ -73,22 +73,25 @@ async fn a_new_cluster_is_at_the_newest_level_and_has_nothing_to_raise() {
         panic!("{upgrade:?}")
     };
     assert_eq!((node.oldest_level, node.newest_level), (1, newest));
-    assert_eq!(office.finalize_upgrade(&admin).await.unwrap(), upgrade);
-    assert_eq!(office.status().await.unwrap().feature_level, newest);
-    drop(office);
+    assert_eq!(admin_service.finalize_upgrade(&admin).await.unwrap(), upgrade);
+    assert_eq!(admin_service.status().await.unwrap().feature_level, newest);
+    drop(admin_service);
     world.finish().await;
 }
 
 #[tokio::test]
 async fn only_what_an_earlier_life_has_left_is_given_up() {
     let world = World::new().await;
-    let office = office(&world);
+    let admin_service = admin_service(&world);
     let admin = Admin::Certified("ann".to_owned());
-    assert_eq!(office.quarantines().await.unwrap(), []);
-    for life in [0, 1, 2] {
-        let refused = office.end_quarantine(&admin, life).await.unwrap_err();
+    assert_eq!(admin_service.quarantines().await.unwrap(), []);
+    for incarnation in [0, 1, 2] {
+        let refused = admin_service
+            .end_quarantine(&admin, incarnation)
+            .await
+            .unwrap_err();
         assert!(matches!(refused, Error::NotFound(_)), "{refused:?}");
     }
-    drop(office);
+    drop(admin_service);
     world.finish().await;
 }

@@ -11,7 +11,7 @@ use raft_types::{Command, DiskId, FeatureLevel, NodeId, NodeName, Outcome};
 use crate::assembly::gauges::drifted;
 use crate::config::{ClusterSettings, Loader};
 use crate::settings::agreement::{Agreed, Agreement, SettingsError};
-use crate::settings::validator::{InvalidSettings, SettingsValidator, judge_level};
+use crate::settings::validator::{InvalidSettings, SettingsValidator, validate_level};
 use crate::testing::{Fate, World, bytes};
 
 fn file(users: &str) -> ClusterSettings {
@@ -101,13 +101,13 @@ async fn the_file_of_the_founder_enters_the_settings_and_its_secrets_are_sealed(
 #[test]
 fn several_copies_wait_for_their_feature_level() {
     let copies = ClusterSettings::read("backends: [{name: a, path: /a}]\nreplication: {factor: 2}").unwrap();
-    let refused = judge_level(&copies, FeatureLevel(3)).unwrap_err().to_string();
+    let refused = validate_level(&copies, FeatureLevel(3)).unwrap_err().to_string();
     assert!(
         refused.contains("level 4") && refused.contains("upgrade finalize"),
         "{refused}"
     );
-    assert_eq!(judge_level(&copies, FeatureLevel(4)), Ok(()));
-    assert_eq!(judge_level(&ann(), FeatureLevel::OLDEST), Ok(()));
+    assert_eq!(validate_level(&copies, FeatureLevel(4)), Ok(()));
+    assert_eq!(validate_level(&ann(), FeatureLevel::OLDEST), Ok(()));
 }
 
 #[tokio::test]

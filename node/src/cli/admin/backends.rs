@@ -105,7 +105,7 @@ impl BackendsCommand {
             Self::Remove { backend, yes, .. } => {
                 if yes {
                     change(node, &backend.name, BackendAction::Fence).await?;
-                    backend.tell_losses(node, form).await?;
+                    backend.report_losses(node, form).await?;
                 } else {
                     backend.fence_with_consent(node, form).await?;
                 }
@@ -120,7 +120,11 @@ impl BackendsCommand {
 }
 
 impl Leaving {
-    async fn tell_losses(&self, node: &mut AdminClient, form: OutputFormat) -> Result<Vec<Loss>, AdminError> {
+    async fn report_losses(
+        &self,
+        node: &mut AdminClient,
+        form: OutputFormat,
+    ) -> Result<Vec<Loss>, AdminError> {
         let losses = all_losses(node, Some(self.name.clone())).await?;
         form.write(&losses, |losses| show_losses(losses))?;
         eprintln!(
@@ -134,7 +138,7 @@ impl Leaving {
     /// Declining must change nothing, so losses are listed before fencing and checked again afterwards.
     async fn fence_with_consent(&self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let name = &self.name;
-        let listed = self.tell_losses(node, form).await?;
+        let listed = self.report_losses(node, form).await?;
         consent::obtain("abandon the backend").await?;
         change(node, name, BackendAction::Fence).await?;
         let more = count_unlisted(&listed, &all_losses(node, Some(name.clone())).await?);

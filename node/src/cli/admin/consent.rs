@@ -9,7 +9,7 @@ const CONSENT: &str = "yes";
 
 /// Prompts for confirmation of `deed`. Reads on a blocking thread, so the connection to the node stays alive.
 pub(super) async fn obtain(deed: &'static str) -> Result<(), AdminError> {
-    let answered = tokio::task::spawn_blocking(move || ask(deed)).await;
+    let answered = tokio::task::spawn_blocking(move || prompt(deed)).await;
     let consents = answered
         .map_err(io::Error::other)
         .flatten()
@@ -17,7 +17,7 @@ pub(super) async fn obtain(deed: &'static str) -> Result<(), AdminError> {
     consents.then_some(()).ok_or(AdminError::Declined)
 }
 
-fn ask(deed: &str) -> io::Result<bool> {
+fn prompt(deed: &str) -> io::Result<bool> {
     eprint!("Type `{CONSENT}` to {deed}: ");
     io::stderr().flush()?;
     let mut answer = String::new();

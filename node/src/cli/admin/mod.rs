@@ -204,7 +204,7 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
         AdminCommand::Status => {
             let status = way.open().await?.status().await?;
             form.write(&status, show::status)?;
-            return Ok(ExitCode::from(judge(&status)));
+            return Ok(ExitCode::from(status_exit_code(&status)));
         }
         AdminCommand::Nodes(command) => {
             command
@@ -244,7 +244,7 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
     Ok(ExitCode::SUCCESS)
 }
 
-fn judge(status: &ClusterStatus) -> u8 {
+fn status_exit_code(status: &ClusterStatus) -> u8 {
     match (&status.leader, status.problems.is_empty()) {
         (None, _) => UNAVAILABLE,
         (Some(_), false) => FAILED,

@@ -25,7 +25,7 @@ enum QuarantineCommand {
 struct EndArgs {
     /// Incarnation number, as shown by `quarantine`.
     #[arg(value_name = "INCARNATION")]
-    life: u32,
+    incarnation: u32,
     /// Skip the confirmation prompt.
     #[arg(long)]
     yes: bool,
@@ -34,11 +34,11 @@ struct EndArgs {
 impl QuarantineArgs {
     pub(super) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let known = node.quarantines().await?;
-        let Some(QuarantineCommand::End(EndArgs { life, yes })) = self.command else {
+        let Some(QuarantineCommand::End(EndArgs { incarnation, yes })) = self.command else {
             return form.write(&known, |known| show(known));
         };
         // The node itself rejects an unknown incarnation.
-        if let Some(quarantine) = known.iter().find(|known| known.incarnation == life)
+        if let Some(quarantine) = known.iter().find(|known| known.incarnation == incarnation)
             && quarantine.ended_ms.is_none()
         {
             eprintln!("holdfast: {}", warning(quarantine));
@@ -46,10 +46,10 @@ impl QuarantineArgs {
                 consent::obtain("end the quarantine").await?;
             }
         }
-        let ended = node.end_quarantine(life).await?;
+        let ended = node.end_quarantine(incarnation).await?;
         form.write(&[ended], |ended| show(ended))?;
         eprintln!(
-            "holdfast: the quarantine of incarnation {life} has ended; its unreferenced data is being deleted"
+            "holdfast: the quarantine of incarnation {incarnation} has ended; its unreferenced data is being deleted"
         );
         Ok(())
     }

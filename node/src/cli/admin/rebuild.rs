@@ -83,7 +83,7 @@ async fn list(node: &mut AdminClient, kind: String, form: OutputFormat) -> Resul
                 .map(serde_json::to_string)
                 .collect::<Result<Vec<_>, _>>()?
                 .join("\n"),
-            OutputFormat::Tables => show_findings(&page),
+            OutputFormat::Tables => show_entries(&page),
         };
         write_line(lines.trim_end()).map_err(AdminError::Output)?;
     }
@@ -109,7 +109,7 @@ fn show(rebuild: &Rebuild) -> String {
     )
 }
 
-fn show_findings(findings: &[Finding]) -> String {
+fn show_entries(findings: &[Finding]) -> String {
     let mut table = table(&[
         "KIND", "BUCKET", "KEY", "UPLOAD", ">PART", ">SIZE", "WRITTEN", "WRITE", "DETAIL",
     ]);

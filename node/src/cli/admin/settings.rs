@@ -16,7 +16,7 @@ use crate::config::{ClusterSettings, Problems};
 pub(super) enum SettingsCommand {
     /// Show the cluster settings that differ from the defaults. Secrets are never shown.
     Show,
-    /// Replace the cluster settings with those in a configuration file. Node-local keys in the file are ignored. If the
+    /// Replace the cluster settings with those in a configuration file. Node-local keys are not applied. If the
     /// settings are modified concurrently, or after the revision given with --seen, the command fails and changes
     /// nothing.
     Apply(ApplyArgs),
@@ -72,12 +72,12 @@ impl Apply {
         let mode = request.mode;
         let applied = node.apply_settings(request).await?;
         form.write(&applied, changes)?;
-        eprintln!("holdfast: {}", told(mode, &applied));
+        eprintln!("holdfast: {}", summary(mode, &applied));
         Ok(())
     }
 }
 
-fn told(mode: ApplyMode, applied: &SettingsApplied) -> String {
+fn summary(mode: ApplyMode, applied: &SettingsApplied) -> String {
     if applied.changes.is_empty() {
         return format!(
             "the cluster already has these settings (revision {})",

@@ -29,12 +29,12 @@ impl UpgradeArgs {
         let before = node.upgrade().await?.feature_level;
         let upgrade = node.finalize_upgrade().await?;
         form.write(&upgrade, show)?;
-        eprintln!("holdfast: {}", told(before, &upgrade));
+        eprintln!("holdfast: {}", summary(before, &upgrade));
         Ok(())
     }
 }
 
-fn told(before: u32, upgrade: &Upgrade) -> String {
+fn summary(before: u32, upgrade: &Upgrade) -> String {
     let now = upgrade.feature_level;
     if now == before {
         return format!("the cluster is already at feature level {now}, the newest that its nodes support");

@@ -185,7 +185,7 @@ impl DemoFolder {
                 }
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let credentials = draw_credentials()?;
+                let credentials = generate_credentials()?;
                 let lines = format!(
                     "{}\n{}\n",
                     credentials.access_key,
@@ -204,7 +204,7 @@ pub(super) fn name(number: u32) -> String {
     format!("node-{number}")
 }
 
-fn draw_credentials() -> Result<Credentials, DemoError> {
+fn generate_credentials() -> Result<Credentials, DemoError> {
     /// Letters and digits that an access key of AWS consists of.
     const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
     let mut drawn = [0; ACCESS_KEY_LENGTH];

@@ -21,7 +21,7 @@ use tokio::time::sleep;
 
 use super::folder::{io_error, name};
 use super::{Demo, DemoError, Place, Welcome};
-use crate::cli::say;
+use crate::cli::print_line;
 use crate::config::{Places, Problems};
 use crate::http::{BindError, bind};
 use crate::supervisor::{Signal, Signals};
@@ -252,7 +252,7 @@ impl Nodes<'_> {
                 let places: Vec<_> = self.places.values().copied().collect();
                 eprintln!("{}", welcome.at(&places));
             }
-            if let Err(error) = say("ready") {
+            if let Err(error) = print_line("ready") {
                 eprintln!("holdfast: cannot report that the demo is ready: {error}");
             }
         }

@@ -3,15 +3,18 @@
 use raft_types::IncarnationCounter;
 
 use super::*;
-use crate::keys::{keyring_folder, keyring_life};
+use crate::keys::{keyring_folder, keyring_incarnation};
 
 /// The life of each keyring on the first backend.
 fn keyring_lives(world: &World) -> Vec<u64> {
     let folder = keyring_folder(&KeyPrefix::root()).unwrap();
     let keys = world.backends[0].memory.keys();
-    let mut lives: Vec<_> = keys.iter().filter_map(|key| keyring_life(&folder, key)).collect();
-    lives.sort_unstable();
-    lives
+    let mut incarnations: Vec<_> = keys
+        .iter()
+        .filter_map(|key| keyring_incarnation(&folder, key))
+        .collect();
+    incarnations.sort_unstable();
+    incarnations
 }
 
 /// Destroys the key of the bucket, and leaves the bytes of its only object.

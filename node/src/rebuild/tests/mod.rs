@@ -193,8 +193,8 @@ async fn accept(world: &World) {
 /// Accepts and ends all quarantines: then the backends hold what the rows say, checksums included, and no more.
 async fn finish(world: World) {
     accept(&world).await;
-    let lives = queries::incarnations(&world.metadata.local()).unwrap();
-    for (incarnation, _) in lives.into_iter().rev().skip(1) {
+    let incarnations = queries::incarnations(&world.metadata.local()).unwrap();
+    for (incarnation, _) in incarnations.into_iter().rev().skip(1) {
         let ended = world
             .metadata
             .execute(Command::EndQuarantine(EndQuarantine { incarnation }))

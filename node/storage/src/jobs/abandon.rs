@@ -22,7 +22,7 @@ impl Shared {
             let left = queries::backend_counters(&self.metadata.local(), backend)?;
             pass.set_remaining(left.replicas + left.garbage);
             let goes_on = if left.replicas > 0 {
-                after = self.forget_copies(backend, after, pass).await?;
+                after = self.forget_replicas(backend, after, pass).await?;
                 after.is_some()
             } else {
                 self.forget_garbage(backend, pass).await?
@@ -37,7 +37,7 @@ impl Shared {
     }
 
     /// One step of the walk; says where the next begins.
-    async fn forget_copies(
+    async fn forget_replicas(
         &self,
         backend: BackendId,
         after: Option<BlobId>,

@@ -36,7 +36,7 @@ impl Job for Reclaim {
 
     async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
         if shared.may_go_by_clock(JobId::Release, None) {
-            shared.release_due(stopped).await;
+            shared.reclaim_due(stopped).await;
             shared.expire_due(stopped).await;
         }
         Ok(())
@@ -81,10 +81,10 @@ impl Shared {
     }
 
     /// Every release that is due, in steps; ends early when the node stops.
-    pub(super) async fn release_due(&self, stopped: &watch::Receiver<bool>) {
+    pub(super) async fn reclaim_due(&self, stopped: &watch::Receiver<bool>) {
         let pass = self.begin_pass(JobId::Release, None);
         while !*stopped.borrow() && self.may_run(JobId::Release) {
-            match self.release_one(&pass).await {
+            match self.reclaim_one(&pass).await {
                 Ok(Step::Done) => pass.advance(1, 0),
                 Ok(Step::Idle) => return,
                 Err(error) => return pass.fail(&error),
@@ -93,7 +93,7 @@ impl Shared {
     }
 
     /// One step of a release.
-    async fn release_one(&self, pass: &Pass) -> Result<Step, JobError> {
+    async fn reclaim_one(&self, pass: &Pass) -> Result<Step, JobError> {
         let sightings = self.sightings();
         let horizon = self.deletion_horizon(&sightings)?;
         let stuck = self.stuck.releases();
@@ -124,7 +124,7 @@ impl Shared {
                     return Err(error);
                 }
                 error.report("release");
-                self.stuck.add_release(step.row);
+                self.stuck.add_reclaim(step.row);
                 Ok(Step::Done)
             }
         }

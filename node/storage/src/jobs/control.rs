@@ -84,8 +84,11 @@ impl Shared {
     /// Whether an operator has asked the job to run since this was called last.
     pub(super) fn take_run_request(&self, job: JobId) -> bool {
         // A row that cannot be read is reported by `may_run`.
-        self.job_record(job)
-            .is_ok_and(|record| self.itself.board.follow_runs(job, record.runs_requested))
+        self.job_record(job).is_ok_and(|record| {
+            self.local_status
+                .job_status
+                .follow_runs(job, record.runs_requested)
+        })
     }
 
     /// Moves a job's cursor; `false` where another leader has. Keeps nothing while the feature level has no cursors.
@@ -121,7 +124,7 @@ impl Shared {
     }
 
     pub(super) fn begin_pass(&self, job: JobId, backend: Option<BackendId>) -> Pass {
-        self.itself.board.begin(job, backend)
+        self.local_status.job_status.begin(job, backend)
     }
 
     /// Whether a job may rely on this node's clock. If not, the job status shows the reason.

@@ -28,14 +28,14 @@ impl Job for Discard {
     }
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
-        turn.shared.give_up(&self.batch).await?;
+        turn.shared.discard_attempts(&self.batch).await?;
         self.batch.clear();
         Ok(())
     }
 }
 
 impl Shared {
-    pub(super) async fn give_up(&self, batch: &[Discarded]) -> Result<(), JobError> {
+    pub(super) async fn discard_attempts(&self, batch: &[Discarded]) -> Result<(), JobError> {
         let session = self.metadata.session();
         let attempts: Vec<BlobAttempt> = batch
             .iter()

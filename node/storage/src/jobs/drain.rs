@@ -152,18 +152,18 @@ impl Shared {
         attached: &AttachedBackend,
         stopped: &watch::Receiver<bool>,
     ) -> Result<bool, JobError> {
-        let life = self.incarnation.counter;
-        let present = SweepTask::ended_epochs(life);
+        let incarnation = self.incarnation.counter;
+        let present = SweepTask::ended_epochs(incarnation);
         let mut sweeps = vec![present];
         // None of them is in quarantine: that is an obstacle.
-        let lives = queries::incarnations(&self.metadata.local())?;
+        let incarnations = queries::incarnations(&self.metadata.local())?;
         sweeps.extend(
-            lives
+            incarnations
                 .first()
-                .filter(|(first, _)| *first < life)
+                .filter(|(first, _)| *first < incarnation)
                 .map(|(first, _)| SweepTask {
                     incarnation: *first,
-                    reach: SweepReach::Lives { until: life },
+                    reach: SweepReach::Lives { until: incarnation },
                     ..present
                 }),
         );

@@ -41,14 +41,14 @@ impl Job for FenceSilent {
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         self.0 = LeaderTenure::next(self.0, turn.shared.metadata.leading_term(), Instant::now());
         match self.0 {
-            Some(tenure) => turn.shared.seal_silent(tenure, Instant::now()).await,
+            Some(tenure) => turn.shared.fence_silent(tenure, Instant::now()).await,
             None => Ok(()),
         }
     }
 }
 
 impl Shared {
-    pub(super) async fn seal_silent(&self, reign: LeaderTenure, now: Instant) -> Result<(), JobError> {
+    pub(super) async fn fence_silent(&self, reign: LeaderTenure, now: Instant) -> Result<(), JobError> {
         let sessions = queries::sessions(&self.metadata.local())?;
         let own = self.metadata.session().id();
         let others = sessions

@@ -16,7 +16,7 @@ pub(super) enum SessionLost {
     Refused(OpenSessionError),
     /// The cluster was restored meanwhile: what this process knows is of an earlier life.
     #[error("the session was fenced and the cluster has a new incarnation")]
-    OtherLife,
+    OtherIncarnation,
     /// The state could not be read.
     #[error(transparent)]
     Fault(#[from] raft_machine::Fault),
@@ -69,7 +69,7 @@ impl Shared {
         loop {
             let identity = queries::identity(&self.metadata.local())?;
             if identity.is_none_or(|identity| identity.incarnation != self.incarnation) {
-                return Err(SessionLost::OtherLife);
+                return Err(SessionLost::OtherIncarnation);
             }
             match self.metadata.open_another_session().await {
                 Ok(()) => break,

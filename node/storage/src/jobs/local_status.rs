@@ -14,7 +14,7 @@ use crate::jobs::JobStatusRegistry;
 use crate::node_report::{About, Drift};
 
 /// Maximum number of differences and keys per report: enough to act on, small enough to send twice a second.
-const KEYS_TOLD: usize = 32;
+const MAX_REPORTED_KEYS: usize = 32;
 
 /// This node's state relative to the cluster settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub struct LocalNodeStatus {
     settings: SharedSettingsStatus,
     disk: Arc<Disk>,
     /// What its jobs do.
-    pub board: Arc<JobStatusRegistry>,
+    pub job_status: Arc<JobStatusRegistry>,
 }
 
 /// Most recently measured capacity of a file system.
@@ -64,7 +64,7 @@ impl LocalNodeStatus {
             began,
             settings,
             disk: Arc::default(),
-            board: Arc::default(),
+            job_status: Arc::default(),
         }
     }
 
@@ -83,17 +83,17 @@ impl LocalNodeStatus {
             clock_ms: SystemClock.now().0,
             s3_address: self.s3_address.clone(),
             settings_revision: settings.revision,
-            drift: settings.drift.iter().take(KEYS_TOLD).cloned().collect(),
+            drift: settings.drift.iter().take(MAX_REPORTED_KEYS).cloned().collect(),
             awaiting_restart: settings
                 .awaiting_restart
                 .iter()
-                .take(KEYS_TOLD)
+                .take(MAX_REPORTED_KEYS)
                 .cloned()
                 .collect(),
             keys_locked: keys_locked as u64,
             oldest_level: FeatureLevel::OLDEST.0,
             newest_level: FeatureLevel::NEWEST.0,
-            jobs: self.board.reports(),
+            jobs: self.job_status.reports(),
         }
     }
 

@@ -23,7 +23,7 @@ impl Job for SendReports {
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         if !shared.metadata.leads() {
-            shared.itself.board.clear();
+            shared.local_status.job_status.clear();
         }
         let failure = shared.metadata.report(&shared.own_report()).await.err();
         // Log once per cause, because every node fails to report while there is no leader.
@@ -44,7 +44,7 @@ impl Shared {
             identified: ours.map(|attached| attached.id).collect(),
             failing: self.backends.failing(),
             about: self
-                .itself
+                .local_status
                 .describe(self.metadata.applied_index(), self.keys.locked()),
         }
     }

@@ -71,7 +71,7 @@ impl Turn {
     ) where
         F: Future<Output = ()> + Send + 'static,
     {
-        if self.shared.itself.board.take_turn(job, backend) {
+        if self.shared.local_status.job_status.take_turn(job, backend) {
             self.backends
                 .start(backend, work(self.shared.clone(), self.stopped.clone()));
         }

@@ -36,7 +36,7 @@ impl Job for SkipUnreachable {
         if self.leads_since.get_or_insert_with(Instant::now).elapsed() < SILENT_AFTER {
             return Ok(());
         }
-        let heard = turn.shared.metadata.heard_within(SILENT_AFTER);
+        let heard = turn.shared.metadata.reported_within(SILENT_AFTER);
         turn.shared.activate_without_silent(&heard).await
     }
 

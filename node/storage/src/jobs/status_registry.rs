@@ -71,7 +71,7 @@ impl Status {
 /// has ended.
 #[derive(Debug)]
 pub(super) struct Pass {
-    board: Arc<JobStatusRegistry>,
+    registry: Arc<JobStatusRegistry>,
     lane: Lane,
     number: u64,
 }
@@ -86,7 +86,7 @@ impl JobStatusRegistry {
         status.current = Some(number);
         status.alive += 1;
         Pass {
-            board: Arc::clone(self),
+            registry: Arc::clone(self),
             lane,
             number,
         }
@@ -165,14 +165,14 @@ impl Pass {
     }
 
     fn update(&self, change: impl FnOnce(&mut Status)) {
-        change(self.board.lanes.lock().entry(self.lane).or_default());
+        change(self.registry.lanes.lock().entry(self.lane).or_default());
     }
 }
 
 impl Drop for Pass {
     fn drop(&mut self) {
         self.update(|status| {
-            // The board may have been cleared meanwhile.
+            // The registry may have been cleared meanwhile.
             status.alive = status.alive.saturating_sub(1);
             if status.current == Some(self.number) {
                 status.end_current();
@@ -187,37 +187,37 @@ mod tests {
 
     #[test]
     fn failures_double_the_rest_until_a_success_or_a_request_to_run() {
-        let (board, backend) = (Arc::new(JobStatusRegistry::default()), BackendId(1));
+        let (registry, backend) = (Arc::new(JobStatusRegistry::default()), BackendId(1));
         let error = JobError::LevelTooLow(raft_types::Feature::Drains);
-        let fail = || board.begin(JobId::Sweep, Some(backend)).fail(&error);
+        let fail = || registry.begin(JobId::Sweep, Some(backend)).fail(&error);
         let rest = || {
             (0..100)
-                .take_while(|_| !board.take_turn(JobId::Sweep, backend))
+                .take_while(|_| !registry.take_turn(JobId::Sweep, backend))
                 .count()
         };
         for expected in [0, 1, 3, 7, 15, 31, 31] {
             fail();
-            assert!(board.take_turn(JobId::Sweep, BackendId(2)));
+            assert!(registry.take_turn(JobId::Sweep, BackendId(2)));
             assert_eq!(rest(), expected);
         }
         fail();
-        assert!(board.follow_runs(JobId::Sweep, 1));
+        assert!(registry.follow_runs(JobId::Sweep, 1));
         assert_eq!(rest(), 0);
-        drop(board.begin(JobId::Sweep, Some(backend)));
+        drop(registry.begin(JobId::Sweep, Some(backend)));
         fail();
         assert_eq!(rest(), 0);
     }
 
     #[test]
     fn work_that_outlasts_its_pass_neither_doubles_nor_wipes_the_reasons() {
-        let board = Arc::new(JobStatusRegistry::default());
+        let registry = Arc::new(JobStatusRegistry::default());
         let shown = || {
-            let report = board.reports().remove(0);
+            let report = registry.reports().remove(0);
             (report.running, report.held["full"])
         };
-        let earlier = board.begin(JobId::Repair, None);
+        let earlier = registry.begin(JobId::Repair, None);
         earlier.hold("full", 3);
-        board.begin(JobId::Repair, None).hold("full", 2);
+        registry.begin(JobId::Repair, None).hold("full", 2);
         assert_eq!(shown(), (true, 2));
         drop(earlier);
         assert_eq!(shown(), (false, 2));
@@ -225,15 +225,15 @@ mod tests {
 
     #[test]
     fn reasons_are_bounded_and_stay_until_a_whole_pass_has_not_met_them() {
-        let board = Arc::new(JobStatusRegistry::default());
-        let held = || board.reports().remove(0).held;
-        let pass = board.begin(JobId::Repair, None);
+        let registry = Arc::new(JobStatusRegistry::default());
+        let held = || registry.reports().remove(0).held;
+        let pass = registry.begin(JobId::Repair, None);
         for reason in (0..100).chain([0]) {
             pass.hold(reason, 2);
         }
         assert_eq!((held().len(), held()["0"]), (REASONS, 4));
         drop(pass);
-        let pass = board.begin(JobId::Repair, None);
+        let pass = registry.begin(JobId::Repair, None);
         assert_eq!(held().len(), REASONS);
         drop(pass);
         assert_eq!(held(), BTreeMap::new());

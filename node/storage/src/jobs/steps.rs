@@ -51,7 +51,7 @@ impl Steps {
         while !self.discards.is_empty() {
             let mut batch = Vec::new();
             handed += self.discards.recv_many(&mut batch, ATTEMPTS).await;
-            self.shared.give_up(&batch).await.unwrap();
+            self.shared.discard_attempts(&batch).await.unwrap();
         }
         handed
     }
@@ -74,7 +74,7 @@ impl Steps {
 
     /// Takes dead content apart.
     pub async fn release(&self) {
-        self.shared.release_due(&self.running).await;
+        self.shared.reclaim_due(&self.running).await;
     }
 
     /// Deletes what is due, on each backend in turn.
@@ -122,7 +122,7 @@ impl Steps {
 
     /// What operators are shown of a job that has run.
     pub(crate) fn shown(&self, job: JobId) -> JobReport {
-        let mut reports = self.shared.itself.board.reports().into_iter();
+        let mut reports = self.shared.local_status.job_status.reports().into_iter();
         reports.find(|report| report.job == job.name()).unwrap()
     }
 
@@ -153,8 +153,8 @@ impl Steps {
         self.stop.send_replace(false);
     }
 
-    /// Tells the leader how this node is.
-    pub async fn tell(&self) {
+    /// Sends this node's report to the leader.
+    pub async fn send_report(&self) {
         let report = self.shared.own_report();
         self.shared.metadata.report(&report).await.unwrap();
     }
@@ -168,7 +168,7 @@ impl Steps {
             backends,
             epochs,
             keys,
-            itself,
+            local_status,
             cluster,
             incarnation,
             times,
@@ -179,7 +179,7 @@ impl Steps {
             backends,
             epochs,
             keys,
-            itself,
+            local_status,
             cluster,
             incarnation,
             discards: std::mem::replace(&mut self.discards, no_discards),

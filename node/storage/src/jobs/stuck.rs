@@ -19,7 +19,7 @@ impl Stuck {
         self.releases.lock().clone()
     }
 
-    pub(super) fn add_release(&self, row: RowId) {
+    pub(super) fn add_reclaim(&self, row: RowId) {
         self.releases.lock().insert(row);
     }
 

@@ -5,7 +5,7 @@ use node_backend::{KeyError, KeyPrefix, Position};
 use node_planner::{SweepReach, SweepTask};
 use raft_types::{ClusterId, EpochId, Incarnation, IncarnationCounter, PhysicalKey};
 
-/// The keys of one epoch, or of whole lives.
+/// The keys of one epoch, or of whole incarnations.
 #[derive(Debug)]
 pub(super) struct SweepRange {
     cluster: ClusterId,
@@ -19,8 +19,8 @@ pub(super) struct SweepRange {
 #[derive(Debug)]
 enum Within {
     Epoch(Incarnation, EpochId),
-    Life(Incarnation),
-    Lives {
+    Incarnation(Incarnation),
+    Incarnations {
         /// The life of which the state knows, and those whose keys were met.
         met: Vec<Incarnation>,
         from: IncarnationCounter,
@@ -38,8 +38,8 @@ impl SweepRange {
     ) -> Self {
         let within = match task.reach {
             SweepReach::Epoch => Within::Epoch(incarnation, task.epoch),
-            SweepReach::EndedEpochs => Within::Life(incarnation),
-            SweepReach::Lives { until } => Within::Lives {
+            SweepReach::EndedEpochs => Within::Incarnation(incarnation),
+            SweepReach::Lives { until } => Within::Incarnations {
                 met: vec![incarnation],
                 from: incarnation.counter,
                 until,
@@ -60,20 +60,20 @@ impl SweepRange {
                 let below = PhysicalKey::epoch_prefix(self.cluster, *incarnation, *epoch);
                 KeyPrefix::parse(&format!("{}{below}", self.prefix))
             }
-            Within::Life(life) => {
-                let below = PhysicalKey::life_prefix(self.cluster, *life);
+            Within::Incarnation(incarnation) => {
+                let below = PhysicalKey::life_prefix(self.cluster, *incarnation);
                 KeyPrefix::parse(&format!("{}{below}", self.prefix))
             }
             // The tags of lives of which the state has never heard are not known.
-            Within::Lives { .. } => Ok(self.prefix.home()),
+            Within::Incarnations { .. } => Ok(self.prefix.home()),
         }
     }
 
     /// Where in it the listing begins.
     pub(super) fn begin(&self) -> Option<Position> {
         match &self.within {
-            Within::Epoch(..) | Within::Life(_) => None,
-            Within::Lives { from, .. } => (self.order == ListOrder::ByKey).then(|| Position {
+            Within::Epoch(..) | Within::Incarnation(_) => None,
+            Within::Incarnations { from, .. } => (self.order == ListOrder::ByKey).then(|| Position {
                 key: self.bound(*from),
                 id: None,
             }),
@@ -83,15 +83,19 @@ impl SweepRange {
     /// Whether nothing of the range comes after a position.
     pub(super) fn is_past(&self, position: &Position) -> bool {
         match &self.within {
-            Within::Epoch(..) | Within::Life(_) => false,
-            Within::Lives { until, .. } => {
+            Within::Epoch(..) | Within::Incarnation(_) => false,
+            Within::Incarnations { until, .. } => {
                 self.order == ListOrder::ByKey && position.key >= self.bound(*until)
             }
         }
     }
 
-    fn bound(&self, life: IncarnationCounter) -> String {
-        format!("{}{}", self.prefix, PhysicalKey::lives_from(self.cluster, life))
+    fn bound(&self, incarnation: IncarnationCounter) -> String {
+        format!(
+            "{}{}",
+            self.prefix,
+            PhysicalKey::lives_from(self.cluster, incarnation)
+        )
     }
 
     /// The attempt that lies under a key, where that is strictly one of the range.
@@ -100,18 +104,18 @@ impl SweepRange {
         if physical.cluster != self.cluster {
             return None;
         }
-        let life = physical.incarnation;
+        let actual = physical.incarnation;
         match &mut self.within {
             Within::Epoch(incarnation, epoch) => {
-                (life == *incarnation && physical.epoch == *epoch).then_some(physical)
+                (actual == *incarnation && physical.epoch == *epoch).then_some(physical)
             }
-            Within::Life(incarnation) => (life == *incarnation).then_some(physical),
-            Within::Lives { met, from, until } => {
-                if life.counter < *from || life.counter >= *until {
+            Within::Incarnation(incarnation) => (actual == *incarnation).then_some(physical),
+            Within::Incarnations { met, from, until } => {
+                if actual.counter < *from || actual.counter >= *until {
                     return None;
                 }
-                if !met.contains(&life) {
-                    met.push(life);
+                if !met.contains(&actual) {
+                    met.push(actual);
                 }
                 Some(physical)
             }
@@ -124,9 +128,9 @@ impl SweepRange {
             Within::Epoch(incarnation, epoch) => {
                 vec![PhysicalKey::epoch_prefix(self.cluster, *incarnation, *epoch)]
             }
-            Within::Life(life) => vec![PhysicalKey::life_prefix(self.cluster, *life)],
-            Within::Lives { met, .. } => {
-                let folder = |life: &Incarnation| PhysicalKey::life_prefix(self.cluster, *life);
+            Within::Incarnation(incarnation) => vec![PhysicalKey::life_prefix(self.cluster, *incarnation)],
+            Within::Incarnations { met, .. } => {
+                let folder = |incarnation: &Incarnation| PhysicalKey::life_prefix(self.cluster, *incarnation);
                 met.iter().map(folder).collect()
             }
         };
@@ -148,9 +152,9 @@ mod tests {
             reach: SweepReach::Lives { until },
             ..SweepTask::ended_epochs(counter)
         };
-        let life = Incarnation { counter, tag: 7 };
+        let incarnation = Incarnation { counter, tag: 7 };
         for (order, is_cut) in [(ListOrder::ByKey, true), (ListOrder::Unordered, false)] {
-            let range = SweepRange::new(ClusterId([1; 16]), life, &task, &KeyPrefix::root(), order);
+            let range = SweepRange::new(ClusterId([1; 16]), incarnation, &task, &KeyPrefix::root(), order);
             assert_eq!(range.begin().is_some(), is_cut);
             assert_eq!(range.is_past(&Position::after_key(range.bound(until))), is_cut);
         }

@@ -2,7 +2,7 @@
 
 use raft_machine::{Fault, ReadTables, queries};
 
-/// The earlier lives whose newest keyring stays: it may hold the only key of what lies in quarantine.
+/// Earlier incarnations whose newest keyring is kept, because it may hold the only key to quarantined data.
 #[derive(Debug)]
 pub(super) struct Spared {
     is_any_quarantined: bool,
@@ -14,7 +14,7 @@ impl Spared {
         let ended = queries::incarnations(tables)?
             .into_iter()
             .filter(|(_, record)| record.quarantine_ended.is_some())
-            .map(|(life, _)| u64::from(life.0));
+            .map(|(incarnation, _)| u64::from(incarnation.0));
         Ok(Self {
             is_any_quarantined: !queries::quarantined_lives(tables)?.is_empty(),
             ended: ended.collect(),
@@ -22,8 +22,8 @@ impl Spared {
     }
 
     /// A life that the state has never heard of has no quarantine to end, so its keyring goes with the last one.
-    pub(super) fn includes(&self, earlier_life: u64) -> bool {
-        self.is_any_quarantined && !self.ended.contains(&earlier_life)
+    pub(super) fn includes(&self, earlier_incarnation: u64) -> bool {
+        self.is_any_quarantined && !self.ended.contains(&earlier_incarnation)
     }
 
     /// How many quarantines have ended. It only grows, and nothing else changes what is spared.
@@ -38,8 +38,8 @@ impl Spared {
 /// The record names no incarnation, so this relies on cluster time never decreasing. If cluster time has not
 /// advanced, the result is `false`.
 pub(super) fn has_own_keyring(tables: &impl ReadTables) -> Result<bool, Fault> {
-    let lives = queries::incarnations(tables)?;
-    let [_, .., (_, present)] = lives.as_slice() else {
+    let incarnations = queries::incarnations(tables)?;
+    let [_, .., (_, present)] = incarnations.as_slice() else {
         // There was no other life.
         return Ok(true);
     };

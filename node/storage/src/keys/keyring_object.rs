@@ -77,7 +77,7 @@ async fn put_and_read(
 /// Removes what lies on a backend of keyrings before this one. A keyring holds the wrapped keys of buckets
 /// that may be gone by now, and so does what a node that died while it wrote one has left of it.
 pub(super) async fn remove_earlier(attached: &AttachedBackend, contents: &KeyringContents, spared: &Spared) {
-    let is_spared = |life: u64| life < contents.incarnation && spared.includes(life);
+    let is_spared = |incarnation: u64| incarnation < contents.incarnation && spared.includes(incarnation);
     remove(attached, contents, Ordering::is_lt, is_spared).await;
 }
 
@@ -115,15 +115,15 @@ async fn remove(
     }
 }
 
-/// Takes the newest keyring of each life that is spared out of `targets`.
+/// Takes the newest keyring of each incarnation that is spared out of `targets`.
 fn spare_newest(targets: &mut Vec<Target>, folder: &KeyPrefix, is_spared: impl Fn(u64) -> bool) {
     targets.sort_by(|a, b| a.key.as_str().cmp(b.key.as_str()));
     let mut newest = BTreeMap::new();
     for target in targets.iter() {
-        if let Some(life) = life_of(folder, target.key.as_str())
-            && is_spared(life)
+        if let Some(incarnation) = incarnation_of(folder, target.key.as_str())
+            && is_spared(incarnation)
         {
-            newest.insert(life, target.key.clone());
+            newest.insert(incarnation, target.key.clone());
         }
     }
     targets.retain(|target| newest.values().all(|key| *key != target.key));
@@ -141,16 +141,16 @@ fn key_of(prefix: &KeyPrefix, contents: &KeyringContents) -> Result<BackendKey, 
     BackendKey::system(prefix, &name)
 }
 
-/// The life that wrote a keyring; `None` unless its key has the form that [`key_of`] gives it.
-pub fn life_of(folder: &KeyPrefix, key: &str) -> Option<u64> {
+/// The incarnation that wrote a keyring; `None` unless its key has the form that [`key_of`] gives it.
+pub fn incarnation_of(folder: &KeyPrefix, key: &str) -> Option<u64> {
     let is_number = |text: &str, digits: usize| {
         text.len() == digits && text.bytes().all(|digit| digit.is_ascii_hexdigit())
     };
-    let (life, revision) = key.strip_prefix(folder.as_str())?.split_once('-')?;
-    if !is_number(life, 8) || !is_number(revision, 16) {
+    let (incarnation, revision) = key.strip_prefix(folder.as_str())?.split_once('-')?;
+    if !is_number(incarnation, 8) || !is_number(revision, 16) {
         return None;
     }
-    u64::from_str_radix(life, 16).ok()
+    u64::from_str_radix(incarnation, 16).ok()
 }
 
 async fn has_later(attached: &AttachedBackend, key: &BackendKey) -> bool {

@@ -15,7 +15,7 @@ mod table;
 mod tests;
 
 pub use contents::read as read_contents;
-pub use keyring_object::{folder as keyring_folder, life_of as keyring_life};
+pub use keyring_object::{folder as keyring_folder, incarnation_of as keyring_incarnation};
 pub use make::{BucketKeys, Master, Sealing};
 pub(crate) use make::{KeysError, Proved};
 pub use stored::WrappedBucketKey;

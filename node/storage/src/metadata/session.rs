@@ -22,10 +22,10 @@ pub trait SessionPort: fmt::Debug + Send + Sync + 'static {
     /// Waits for the outcome of a command that was unknown; see [`Session::settled`].
     fn settled(&self, number: u64) -> BoxFuture<'_, Option<Outcome>>;
 
-    /// Whether it is known to be sealed.
-    fn is_sealed(&self) -> bool;
+    /// Whether it is known to be fenced.
+    fn is_fenced(&self) -> bool;
 
-    /// Completes once it is known to be sealed.
+    /// Completes once it is known to be fenced.
     fn sealed(&self) -> BoxFuture<'_, ()>;
 
     /// Ends it in order.
@@ -45,7 +45,7 @@ impl SessionPort for Session {
         Session::settled(self, number).boxed()
     }
 
-    fn is_sealed(&self) -> bool {
+    fn is_fenced(&self) -> bool {
         Session::is_sealed(self)
     }
 

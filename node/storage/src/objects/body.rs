@@ -16,7 +16,7 @@ use raft_types::BlobId;
 use raft_types::records::{BlobRecord, Content};
 
 use super::errors::{read_failed, state_fault};
-use super::memory::{UserRoom, held_by};
+use super::memory::{UserBudget, held_by};
 use crate::keys::{BucketKeys, KeyTable};
 use crate::metadata::ReadGuard;
 use crate::metadata::{Metadata, RequestView};
@@ -37,7 +37,7 @@ pub struct ContentSource {
     pub metadata: Metadata,
     pub reader: Arc<BlobReader>,
     pub keys: Arc<BucketKeys>,
-    pub room: UserRoom,
+    pub budget: UserBudget,
     /// Keeps everything that the content refers to from being deleted.
     pub(crate) guard: Arc<ReadGuard>,
     pub content: Content,
@@ -89,7 +89,7 @@ impl ObjectBody {
             left: range,
         };
         reading.look_up(view).await?;
-        let memory = Some(reading.source.room.take(reading.memory_for(length)).await?);
+        let memory = Some(reading.source.budget.take(reading.memory_for(length)).await?);
         let first = reading.next().await?;
         reading.source.guard.note_first_bytes();
         if first.as_ref().is_some_and(|first| first.len() as u64 == length) {

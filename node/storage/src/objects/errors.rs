@@ -58,7 +58,7 @@ pub(crate) fn keys_failed(bucket: BucketId, error: &KeysError) -> Error {
 pub(crate) fn place_failed(error: PlaceError) -> Error {
     match error {
         PlaceError::Fault(fault) => state_fault(fault),
-        PlaceError::NoRoom { .. } => no_room(&error),
+        PlaceError::NoCapacity { .. } => no_capacity(&error),
         PlaceError::TooFew { .. } => {
             tracing::warn!(%error, "write rejected");
             unavailable()
@@ -66,7 +66,7 @@ pub(crate) fn place_failed(error: PlaceError) -> Error {
     }
 }
 
-fn no_room(error: &dyn std::error::Error) -> Error {
+fn no_capacity(error: &dyn std::error::Error) -> Error {
     metrics::counter!(names::EARLY_REJECTIONS).increment(1);
     tracing::info!(%error, "write rejected");
     Error::QuotaExceeded
@@ -76,7 +76,7 @@ fn no_room(error: &dyn std::error::Error) -> Error {
 pub(crate) fn write_failed(error: WriteError) -> Error {
     match error {
         WriteError::Body(error) => Error::Body(error),
-        WriteError::Begin(BeginError::Epoch(EpochsError::NoRoom { .. })) => no_room(&error),
+        WriteError::Begin(BeginError::Epoch(EpochsError::NoCapacity { .. })) => no_capacity(&error),
         WriteError::Begin(error) => {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,

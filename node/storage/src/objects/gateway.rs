@@ -17,7 +17,7 @@ use raft_types::IncarnationCounter;
 use super::access::AccessPolicy;
 use super::body::ObjectBody;
 use super::granted::Access;
-use super::memory::BodyRoom;
+use super::memory::BodyBudget;
 use super::read::ObjectHandle;
 use crate::keys::BucketKeys;
 use crate::metadata::{Barrier, Metadata, RequestView};
@@ -43,7 +43,7 @@ pub struct GatewayParts {
     pub writer: BlobWriter,
     pub reader: Arc<BlobReader>,
     pub keys: Arc<BucketKeys>,
-    pub room: BodyRoom,
+    pub budget: BodyBudget,
     /// Hashes the bytes of streamed copies.
     pub bodies: BodyResources,
     pub cluster: raft_types::ClusterId,

@@ -23,7 +23,7 @@ const UNCOUNTED: usize = 16 << 10;
 
 /// The memory of all bodies under way on this node, and how long one waits for some.
 #[derive(Debug, Clone)]
-pub struct BodyRoom {
+pub struct BodyBudget {
     memory: BodyMemory,
     /// What each user may have of it. There are no more than the configuration has named since the start.
     shares: Arc<Mutex<HashMap<Arc<str>, BodyMemory>>>,
@@ -32,7 +32,7 @@ pub struct BodyRoom {
 
 /// What one user may have of it.
 #[derive(Debug, Clone)]
-pub struct UserRoom {
+pub struct UserBudget {
     memory: BodyMemory,
     wait: Duration,
 }
@@ -43,7 +43,7 @@ struct Last {
     _taken: Taken,
 }
 
-impl BodyRoom {
+impl BodyBudget {
     pub fn new(memory: BodyMemory) -> Self {
         Self {
             memory,
@@ -59,7 +59,7 @@ impl BodyRoom {
     }
 
     /// What the caller's user may have of it.
-    pub(super) fn of(&self, caller: &Caller) -> UserRoom {
+    pub(super) fn of(&self, caller: &Caller) -> UserBudget {
         let mut shares = self.shares.lock();
         let memory = match shares.get(caller.user()) {
             Some(share) => share.clone(),
@@ -69,7 +69,7 @@ impl BodyRoom {
                 share
             }
         };
-        UserRoom {
+        UserBudget {
             memory,
             wait: self.wait,
         }
@@ -88,7 +88,7 @@ fn share_of(all: u64) -> u64 {
     all - all / 4
 }
 
-impl UserRoom {
+impl UserBudget {
     pub(super) fn unbounded() -> Self {
         Self {
             memory: BodyMemory::unbounded(),

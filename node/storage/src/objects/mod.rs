@@ -37,5 +37,5 @@ pub use access::{AccessPolicy, CreateBuckets, UsableBucket, owned_bucket, usable
 pub(crate) use body::ObjectBody;
 pub use gateway::{Gateway, GatewayParts, ObjectLimits};
 pub use granted::{Access, Granted, ReadGranted};
-pub use memory::BodyRoom;
+pub use memory::BodyBudget;
 pub use translate::{headers_of_footer, versioning_of_footer};

@@ -62,7 +62,7 @@ impl Gateway {
             .await?;
         let UsableBucket { id, record } = bucket;
         drop(view);
-        let upload = upload_id::draw(SystemTime::now()).map_err(|error| {
+        let upload = upload_id::generate(SystemTime::now()).map_err(|error| {
             tracing::error!(%error, "failed to generate a random upload id");
             Error::Internal
         })?;

@@ -166,7 +166,12 @@ impl Gateway {
         // Reserve the body's memory before reading any of it.
         let (writer, length) = (&self.parts.writer, body.length());
         let needed = writer.memory_for(length, route.width()) + writer.replay_memory(length, &route);
-        let memory = self.parts.room.of(caller).take(needed + of.source_memory).await?;
+        let memory = self
+            .parts
+            .budget
+            .of(caller)
+            .take(needed + of.source_memory)
+            .await?;
         let session = self.parts.metadata.session();
         let written = tokio::select! {
             biased;

@@ -11,7 +11,7 @@ use super::access::{UsableBucket, usable_bucket};
 use super::body::{ContentSource, ObjectBody};
 use super::errors::state_fault;
 use super::gateway::Gateway;
-use super::memory::UserRoom;
+use super::memory::UserBudget;
 use super::sealed::{self, Shown};
 use super::translate;
 use crate::metadata::RequestView;
@@ -27,7 +27,7 @@ pub struct ObjectHandle {
 impl ObjectHandle {
     /// For a read whose memory the caller has reserved already.
     pub(super) fn prepaid(mut self) -> Self {
-        self.source.room = UserRoom::unbounded();
+        self.source.budget = UserBudget::unbounded();
         self
     }
 
@@ -73,7 +73,7 @@ impl Gateway {
             metadata: self.parts.metadata.clone(),
             reader: Arc::clone(&self.parts.reader),
             keys: Arc::clone(&self.parts.keys),
-            room: self.parts.room.of(&caller),
+            budget: self.parts.budget.of(&caller),
             guard: view.guard(),
             content: record.content.clone(),
             known,

@@ -14,7 +14,7 @@ const TIME_BYTES: usize = 7;
 ///
 /// # Errors
 /// Without randomness.
-pub(super) fn draw(now: SystemTime) -> Result<UploadId, getrandom::Error> {
+pub(super) fn generate(now: SystemTime) -> Result<UploadId, getrandom::Error> {
     let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     let micros = u64::try_from(since.as_micros()).unwrap_or(u64::MAX);
     let mut id = [0; 16];
@@ -39,19 +39,19 @@ mod tests {
     fn ids_are_in_the_order_of_the_times_at_which_uploads_begin() {
         let start = SystemTime::now();
         let ids: Vec<_> = (0..1_000_u64)
-            .map(|step| draw(start + Duration::from_micros(step * step)).unwrap())
+            .map(|step| generate(start + Duration::from_micros(step * step)).unwrap())
             .collect();
         assert!(ids.windows(2).skip(1).all(|pair| pair[0] < pair[1]));
         // The first and the last of the bytes that hold the time.
         let year = Duration::from_secs(365 * 86_400);
-        assert!(draw(start).unwrap() < draw(start + 1_000 * year).unwrap());
-        assert!(draw(UNIX_EPOCH).unwrap() < draw(UNIX_EPOCH + Duration::from_micros(1)).unwrap());
+        assert!(generate(start).unwrap() < generate(start + 1_000 * year).unwrap());
+        assert!(generate(UNIX_EPOCH).unwrap() < generate(UNIX_EPOCH + Duration::from_micros(1)).unwrap());
     }
 
     #[test]
     fn ids_of_one_moment_are_unlike() {
         let now = SystemTime::now();
-        let ids: HashSet<_> = (0..10_000).map(|_| draw(now).unwrap()).collect();
+        let ids: HashSet<_> = (0..10_000).map(|_| generate(now).unwrap()).collect();
         assert_eq!(ids.len(), 10_000);
     }
 }

@@ -100,7 +100,7 @@ impl AttachError {
     }
 
     /// Whether the backend responded with an error that persists until an operator acts.
-    pub fn is_an_answer(&self) -> bool {
+    pub fn is_persistent(&self) -> bool {
         match self {
             Self::Backend { source, .. } => {
                 !matches!(source.kind(), ErrorKind::Unavailable) && source.operation() != Operation::Open

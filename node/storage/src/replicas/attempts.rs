@@ -19,12 +19,12 @@ use crate::telemetry::copies;
 pub struct Attempts {
     /// The tickets of the finished attempts.
     tickets: Vec<Ticket>,
-    short: Vec<ShortBlob>,
+    short: Vec<UnderReplicatedBlob>,
 }
 
 /// A blob that is under-replicated at commit.
 #[derive(Debug)]
-struct ShortBlob {
+struct UnderReplicatedBlob {
     blob: BlobId,
     verified: usize,
     wanted: usize,
@@ -52,7 +52,7 @@ impl Attempts {
             .extend(running.iter().map(|put| put.attempt.clone()));
         let (verified, wanted) = (blob.replicas.len(), written.wanted as usize);
         if verified < wanted {
-            self.short.push(ShortBlob {
+            self.short.push(UnderReplicatedBlob {
                 blob: blob.blob,
                 verified,
                 wanted,
@@ -75,11 +75,11 @@ impl Attempts {
     }
 }
 
-async fn conclude(short: Vec<ShortBlob>, metadata: Metadata) {
+async fn conclude(short: Vec<UnderReplicatedBlob>, metadata: Metadata) {
     join_all(short.into_iter().map(|blob| blob.conclude(&metadata))).await;
 }
 
-impl ShortBlob {
+impl UnderReplicatedBlob {
     async fn conclude(self, metadata: &Metadata) {
         let made = join_all(self.running.into_iter().map(|put| run_on(put, metadata))).await;
         let copies = self.verified + made.into_iter().filter(|made| *made).count();

@@ -31,7 +31,7 @@ impl BeginError {
     pub(crate) fn is_of_the_backend(&self) -> bool {
         matches!(
             self,
-            Self::Key(_) | Self::Epoch(EpochsError::NoRoom { .. } | EpochsError::Draining(_))
+            Self::Key(_) | Self::Epoch(EpochsError::NoCapacity { .. } | EpochsError::Draining(_))
         )
     }
 }
@@ -47,7 +47,7 @@ pub(crate) struct Destination {
 
 /// A verified replica that no row references yet. Dropping it discards the attempt.
 #[derive(Debug)]
-pub(crate) struct VerifiedCopy {
+pub(crate) struct VerifiedReplica {
     pub(crate) blob: BlobId,
     pub(crate) stored: u64,
     pub(crate) replica: NewReplica,
@@ -56,7 +56,7 @@ pub(crate) struct VerifiedCopy {
 
 /// A failed attempt, which may still have left data on the backend. Dropping it discards the attempt.
 #[derive(Debug)]
-pub(crate) struct FailedCopy {
+pub(crate) struct FailedReplica {
     /// `None` once the attempt is withdrawn.
     pub(crate) ticket: Option<Ticket>,
     pub(crate) cause: Error,
@@ -116,10 +116,10 @@ impl Destination {
     ///
     /// # Errors
     /// The put failed, or the stored data does not match.
-    pub(crate) async fn put(self, body: Body, checksum: Crc64) -> Result<VerifiedCopy, FailedCopy> {
+    pub(crate) async fn put(self, body: Body, checksum: Crc64) -> Result<VerifiedReplica, FailedReplica> {
         self.put_checked_by(body, &OnceLock::from(checksum))
             .await
-            .map_err(FailedCopy::withdraw_if_unsent)
+            .map_err(FailedReplica::withdraw_if_unsent)
     }
 
     /// Like [`put`](Self::put), but `checksum` only has to be set before the last byte of `body` is written. Never
@@ -128,7 +128,7 @@ impl Destination {
         mut self,
         body: Body,
         checksum: &OnceLock<Crc64>,
-    ) -> Result<VerifiedCopy, FailedCopy> {
+    ) -> Result<VerifiedReplica, FailedReplica> {
         let options = PutOptions {
             checksum: checksum.get().copied(),
             ..PutOptions::default()
@@ -138,7 +138,7 @@ impl Destination {
             Ok(stored) => stored,
             Err(cause) => {
                 let is_unsent = cause.is_unsent();
-                return Err(FailedCopy {
+                return Err(FailedReplica {
                     is_unsent,
                     ..self.failed(cause)
                 });
@@ -161,7 +161,7 @@ impl Destination {
             attempt: address.attempt,
             provider_version,
         };
-        Ok(VerifiedCopy {
+        Ok(VerifiedReplica {
             blob,
             stored,
             replica,
@@ -178,7 +178,7 @@ impl Destination {
             return Err(self.corrupt("the backend acknowledged the put before the last byte was sent"));
         };
         let verdict = match stored.confirms(self.attempt.stored, checksum) {
-            Confirmation::SizeOnly => self.ask().await?.confirms(self.attempt.stored, checksum),
+            Confirmation::SizeOnly => self.head_stored().await?.confirms(self.attempt.stored, checksum),
             verdict => verdict,
         };
         match verdict {
@@ -188,7 +188,7 @@ impl Destination {
     }
 
     /// Sends a HEAD request, for backends that return no checksum from a put.
-    async fn ask(&self) -> Result<Stored, Error> {
+    async fn head_stored(&self) -> Result<Stored, Error> {
         let head = self.backend.backend.head(&self.key).await?;
         Ok(Stored {
             size: head.size,
@@ -206,14 +206,14 @@ impl Destination {
         .with_key(&self.key)
     }
 
-    fn failed(self, cause: Error) -> FailedCopy {
+    fn failed(self, cause: Error) -> FailedReplica {
         // Do not count a failed client body, or a put above the backend's known size limit, against the backend.
         if !matches!(cause.kind(), ErrorKind::Body(_))
             && !self.backend.is_refusal_of_length(&cause, self.attempt.stored)
         {
             self.backend.circuit.write_failed();
         }
-        FailedCopy {
+        FailedReplica {
             ticket: Some(self.ticket),
             cause,
             is_unsent: false,
@@ -221,7 +221,7 @@ impl Destination {
     }
 }
 
-impl FailedCopy {
+impl FailedReplica {
     /// Releases the quota claim of a put that was never sent. Must not be used for an attempt that a commit lists as
     /// running, because repair waits until such an attempt is discarded.
     pub(super) fn withdraw_if_unsent(mut self) -> Self {
@@ -234,7 +234,7 @@ impl FailedCopy {
     }
 }
 
-impl VerifiedCopy {
+impl VerifiedReplica {
     /// Records the replica in its blob's row. If the command is rejected, the replica becomes garbage.
     ///
     /// # Errors

@@ -30,7 +30,7 @@ const MAX_ATTEMPTS: u32 = 100_000;
 /// Maximum time that an epoch accepts attempts, so that sweeps also run on nodes that never crash.
 const MAX_USE: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long a closing epoch waits for its attempts before it is fenced regardless.
-const FORCE_SEAL_AFTER: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+const FORCE_FENCE_AFTER: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// Why an attempt could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +49,7 @@ pub enum EpochsError {
     Ended,
     /// The backend's quota is exhausted. Another backend may have free capacity.
     #[error("not enough free quota on backend {backend}")]
-    NoRoom {
+    NoCapacity {
         /// The backend.
         backend: BackendId,
     },
@@ -119,7 +119,7 @@ pub struct EpochLimits {
     /// Maximum time that an epoch accepts attempts.
     pub in_use: Duration,
     /// How long a closing epoch waits for its attempts before it is fenced regardless.
-    pub force_seal_after: Duration,
+    pub force_fence_after: Duration,
 }
 
 impl Default for EpochLimits {
@@ -127,7 +127,7 @@ impl Default for EpochLimits {
         Self {
             attempts: MAX_ATTEMPTS,
             in_use: MAX_USE,
-            force_seal_after: FORCE_SEAL_AFTER,
+            force_fence_after: FORCE_FENCE_AFTER,
         }
     }
 }
@@ -145,7 +145,7 @@ pub(crate) struct EpochInUse {
     usage: Mutex<Usage>,
     /// The backends that were draining at the epoch's first attempt.
     draining: OnceLock<Vec<BackendId>>,
-    portions: QuotaReservations,
+    reservations: QuotaReservations,
     wake: Arc<Notify>,
 }
 
@@ -155,7 +155,7 @@ pub(crate) struct EpochInUse {
 struct Usage {
     backends: BTreeSet<BackendId>,
     closed: Option<Instant>,
-    told: bool,
+    reported: bool,
 }
 
 impl EpochInUse {
@@ -169,7 +169,7 @@ impl EpochInUse {
             unknown: AtomicU64::new(0),
             usage: Mutex::default(),
             draining: OnceLock::new(),
-            portions: QuotaReservations::new(id, quotas),
+            reservations: QuotaReservations::new(id, quotas),
             wake,
         }
     }
@@ -190,7 +190,7 @@ impl EpochInUse {
 
     /// Releases the bytes claimed for an attempt that sent nothing.
     pub(super) fn unclaim(&self, backend: BackendId, stored: u64) {
-        self.portions.unclaim(backend, stored);
+        self.reservations.unclaim(backend, stored);
         self.wake.notify_one();
     }
 
@@ -209,14 +209,14 @@ impl EpochInUse {
         *self.usage.lock().closed.get_or_insert_with(Instant::now)
     }
 
-    /// The used backends, or `None` once [`note_told`](Self::note_told) has been called.
-    fn untold(&self) -> Option<Vec<BackendId>> {
+    /// The used backends, or `None` once [`note_reported`](Self::note_reported) has been called.
+    fn unreported(&self) -> Option<Vec<BackendId>> {
         let usage = self.usage.lock();
-        (!usage.told).then(|| usage.backends.iter().copied().collect())
+        (!usage.reported).then(|| usage.backends.iter().copied().collect())
     }
 
-    fn note_told(&self) {
-        self.usage.lock().told = true;
+    fn note_reported(&self) {
+        self.usage.lock().reported = true;
     }
 
     pub(super) fn note_unknown(&self) {
@@ -278,7 +278,7 @@ impl Epochs {
                 Some(epoch) if !self.is_used_up(&epoch) => epoch,
                 _ => self.open().await?,
             };
-            if self.is_barred(&epoch, backend) {
+            if self.is_blocked_by_drain(&epoch, backend) {
                 return Err(EpochsError::Draining(backend));
             }
             // Count the attempt before checking whether the epoch is closed, so that the job that fences epochs never
@@ -286,12 +286,12 @@ impl Epochs {
             let in_flight = InFlight::of(epoch);
             let claimed = in_flight
                 .epoch()
-                .portions
+                .reservations
                 .claim(&self.metadata, backend, bytes)
                 .await;
             match claimed {
                 Ok(()) => return Ok(Claim::new(in_flight, backend, bytes)),
-                Err(ReserveError::Full) => return Err(EpochsError::NoRoom { backend }),
+                Err(ReserveError::Full) => return Err(EpochsError::NoCapacity { backend }),
                 Err(ReserveError::Outdated | ReserveError::Refused(_))
                     if !self.is_current(in_flight.epoch()) => {}
                 Err(source) => return Err(EpochsError::Reserve { backend, source }),
@@ -310,7 +310,7 @@ impl Epochs {
         let number = loop {
             // Stay in the same epoch if possible. While a claim moves to another epoch, another write could take its
             // capacity, which would fail this body partway through.
-            if claim.has_begun() && self.is_kept_unsealed(claim.epoch()) {
+            if claim.has_begun() && self.is_kept_unfenced(claim.epoch()) {
                 break claim.epoch().next_attempt.fetch_add(1, Ordering::Relaxed);
             }
             match claim.epoch().take_number(backend) {
@@ -334,19 +334,23 @@ impl Epochs {
     }
 
     /// Whether fencing the epoch still waits for its claims.
-    fn is_kept_unsealed(&self, epoch: &EpochInUse) -> bool {
+    fn is_kept_unfenced(&self, epoch: &EpochInUse) -> bool {
         let closed = epoch.usage.lock().closed;
         epoch.session == self.metadata.session().id()
-            && closed.is_none_or(|at| at.elapsed() < self.limits.force_seal_after)
+            && closed.is_none_or(|at| at.elapsed() < self.limits.force_fence_after)
     }
 
     /// Moves a claim from an ended epoch to the current one. Releases it first, because the quota may not fit it twice.
     async fn carry_over(self: &Arc<Self>, claim: &mut Claim) -> Result<(), EpochsError> {
         let (backend, bytes) = (claim.backend(), claim.left());
         claim.release();
-        let trimmed = claim.epoch().portions.trim(&self.metadata, Trim::Always).await;
+        let trimmed = claim
+            .epoch()
+            .reservations
+            .trim(&self.metadata, Trim::Always)
+            .await;
         trimmed.map_err(|source| EpochsError::Reserve { backend, source })?;
-        if claim.epoch().portions.is_held_on(backend) {
+        if claim.epoch().reservations.is_held_on(backend) {
             // The next claim checks free capacity in the local state, and a follower may not have applied the release
             // yet. Ignore a failed barrier: any command would then fail too.
             let _ = self.metadata.view(self.metadata.barrier()).await;
@@ -369,7 +373,7 @@ impl Epochs {
     /// Whether the state machine would reject a replica of this epoch on the backend. Lets a large body switch to
     /// another backend instead of failing at commit. Reads the metadata only once per epoch, and again for a backend
     /// that was draining at that time.
-    fn is_barred(&self, epoch: &EpochInUse, backend: BackendId) -> bool {
+    fn is_blocked_by_drain(&self, epoch: &EpochInUse, backend: BackendId) -> bool {
         let draining = || -> Vec<BackendId> {
             // If the rows cannot be read, leave the check to the state machine.
             let rows = queries::backends(&self.metadata.local())
@@ -385,7 +389,7 @@ impl Epochs {
         epoch.opened.elapsed() >= self.limits.in_use
             || epoch.next_attempt.load(Ordering::Relaxed) >= self.limits.attempts
             || epoch.session != self.metadata.session().id()
-            || epoch.portions.are_outdated()
+            || epoch.reservations.are_outdated()
     }
 
     fn is_current(&self, epoch: &EpochInUse) -> bool {
@@ -524,15 +528,15 @@ impl Epochs {
             return Ok(Advanced::Ended);
         }
         let EpochInUse { id, .. } = *epoch;
-        if let Some(used) = epoch.untold() {
+        if let Some(used) = epoch.unreported() {
             let close = Command::CloseEpoch(CloseEpoch { epoch: id, used });
             self.execute(&*session, id, "CloseEpoch", close).await?;
-            epoch.note_told();
+            epoch.note_reported();
         }
         // Check before trimming: the last attempt may release quota as it ends, and a fenced epoch cannot be trimmed.
         let is_settled = epoch.is_settled();
         self.trim(epoch, Trim::Always).await?;
-        if !is_settled && since.elapsed() < self.limits.force_seal_after {
+        if !is_settled && since.elapsed() < self.limits.force_fence_after {
             return Ok(Advanced::Waits);
         }
         let seal = Command::SealEpoch(SealEpoch { epoch: id });
@@ -541,7 +545,7 @@ impl Epochs {
     }
 
     async fn trim(&self, epoch: &EpochInUse, when: Trim) -> Result<(), AdvanceError> {
-        let trimmed = epoch.portions.trim(&self.metadata, when).await;
+        let trimmed = epoch.reservations.trim(&self.metadata, when).await;
         trimmed.map_err(|source| AdvanceError::Trim {
             epoch: epoch.id,
             source,

@@ -14,7 +14,7 @@ use raft_types::{BackendId, BlobId};
 use tokio::time::timeout;
 
 use super::attached::AttachedBackend;
-use super::destination::{BeginError, Destination, FailedCopy, VerifiedCopy};
+use super::destination::{BeginError, Destination, FailedReplica, VerifiedReplica};
 use super::epoch::Epochs;
 use super::put_task::{Ended, PutTask};
 use super::replay::Replay;
@@ -71,8 +71,8 @@ enum Intake {
 /// The state of a blob's attempts when the write quorum was reached.
 #[derive(Debug, Default)]
 pub(super) struct Finished {
-    pub(super) verified: Vec<VerifiedCopy>,
-    pub(super) failed: Vec<FailedCopy>,
+    pub(super) verified: Vec<VerifiedReplica>,
+    pub(super) failed: Vec<FailedReplica>,
     /// Puts that have received every byte and are waiting for the backend's response.
     pub(super) running: Vec<PutTask>,
 }

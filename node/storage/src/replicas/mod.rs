@@ -33,7 +33,7 @@ mod writer;
 pub use attach::{AttachError, Attachment, enter, was_removed};
 pub use attached::{AttachedBackend, Backends};
 pub use commit::commit;
-pub(crate) use destination::{BeginError, Destination, VerifiedCopy};
+pub(crate) use destination::{BeginError, Destination, VerifiedReplica};
 pub(crate) use epoch::{AdvanceError, EpochsError};
 pub use epoch::{EpochLimits, Epochs};
 pub(crate) use pieces::{KeyIds, PieceOpener, PieceRead};

@@ -9,10 +9,10 @@ use raft_types::BlobAttempt;
 use tokio::task::JoinHandle;
 
 use super::attached::AttachedBackend;
-use super::destination::{Destination, FailedCopy, VerifiedCopy};
+use super::destination::{Destination, FailedReplica, VerifiedReplica};
 
 /// The result of a put. `None` if the task panicked, which the panic hook logs, or the process is shutting down.
-pub(super) type Ended = Option<Result<VerifiedCopy, FailedCopy>>;
+pub(super) type Ended = Option<Result<VerifiedReplica, FailedReplica>>;
 
 /// The task of one put. It holds the attempt's ticket, so an abandoned put continues until the backend responds or
 /// times out, and only then is the attempt discarded. If it were discarded earlier, its data could arrive after the
@@ -21,7 +21,7 @@ pub(super) type Ended = Option<Result<VerifiedCopy, FailedCopy>>;
 pub(super) struct PutTask {
     pub(super) attempt: BlobAttempt,
     pub(super) backend: Arc<AttachedBackend>,
-    task: JoinHandle<Result<VerifiedCopy, FailedCopy>>,
+    task: JoinHandle<Result<VerifiedReplica, FailedReplica>>,
 }
 
 impl PutTask {
@@ -32,7 +32,7 @@ impl PutTask {
         put: impl FnOnce(Destination) -> F,
     ) -> Self
     where
-        F: Future<Output = Result<VerifiedCopy, FailedCopy>> + Send + 'static,
+        F: Future<Output = Result<VerifiedReplica, FailedReplica>> + Send + 'static,
     {
         let (attempt, backend) = (destination.attempt.clone(), Arc::clone(&destination.backend));
         let put = put(destination);
@@ -54,7 +54,7 @@ impl Future for PutTask {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ended> {
         let ended = ready!(Pin::new(&mut self.task).poll(cx)).ok();
         // Log here instead of in the task, so that the line carries the request id.
-        if let Some(Err(FailedCopy { cause, .. })) = &ended {
+        if let Some(Err(FailedReplica { cause, .. })) = &ended {
             tracing::warn!(
                 backend = %cause.backend(),
                 error = cause as &dyn std::error::Error,

@@ -140,8 +140,8 @@ impl BlobReader {
     ) -> Result<PieceStream, OpenError> {
         let decoder = opener
             .decoder(&piece)
-            .inspect_err(|error| tell_unopened(&piece, error))?;
-        tell_opened(&piece);
+            .inspect_err(|error| count_open_failure(&piece, error))?;
+        count_opened(&piece);
         let mut untried = piece.replicas.clone();
         self.backends.read_order(&mut untried);
         untried.reverse();
@@ -353,14 +353,14 @@ fn opening(piece: &PieceRead) -> Option<SealingOperation> {
     })
 }
 
-fn tell_opened(piece: &PieceRead) {
+fn count_opened(piece: &PieceRead) {
     sealing::verifying_read();
     if let Some(operation) = opening(piece) {
         operation.done();
     }
 }
 
-fn tell_unopened(piece: &PieceRead, error: &OpenError) {
+fn count_open_failure(piece: &PieceRead, error: &OpenError) {
     if let OpenError::UnknownKey { .. }
     | OpenError::Key(
         keys::Error::UnknownKey(_) | keys::Error::UnknownVersion(_) | keys::Error::Locked { .. },

@@ -19,33 +19,33 @@ pub(super) enum Replay {
     Streamed {
         pieces: Vec<Bytes>,
         /// Remaining buffer capacity; `None` after an overflow.
-        room: Option<u64>,
+        capacity: Option<u64>,
         checksum: Arc<OnceLock<Crc64>>,
     },
 }
 
 impl Replay {
-    /// Buffers a stream until it exceeds `room` bytes.
-    pub(super) fn of_stream(room: u64) -> Self {
+    /// Buffers a stream until it exceeds `capacity` bytes.
+    pub(super) fn of_stream(capacity: u64) -> Self {
         Self::Streamed {
             pieces: Vec::new(),
-            room: Some(room),
+            capacity: Some(capacity),
             checksum: Arc::default(),
         }
     }
 
     /// Whether the buffer still holds every byte, so that a new put can start.
     pub(super) fn is_complete(&self) -> bool {
-        !matches!(self, Self::Streamed { room: None, .. })
+        !matches!(self, Self::Streamed { capacity: None, .. })
     }
 
     /// Appends the next piece of the stream.
     pub(super) fn push(&mut self, piece: &Bytes) {
-        let Self::Streamed { pieces, room, .. } = self else {
+        let Self::Streamed { pieces, capacity, .. } = self else {
             return;
         };
-        *room = room.and_then(|room| room.checked_sub(piece.len() as u64));
-        match room {
+        *capacity = capacity.and_then(|capacity| capacity.checked_sub(piece.len() as u64));
+        match capacity {
             Some(_) => pieces.push(piece.clone()),
             None => pieces.clear(),
         }

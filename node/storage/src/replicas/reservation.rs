@@ -108,7 +108,7 @@ enum Round {
 
 /// A claim that is waiting for its grant. Later claims queue behind it, so that small bodies cannot starve a large one.
 struct Overdraft<'a> {
-    portion: &'a QuotaReservation,
+    reservation: &'a QuotaReservation,
     bytes: u64,
 }
 
@@ -141,7 +141,7 @@ impl QuotaReservation {
     pub(super) async fn claim(&self, metadata: &Metadata, bytes: u64) -> Result<(), ReserveError> {
         let rounds = async {
             loop {
-                match self.ask(metadata, bytes).await? {
+                match self.request(metadata, bytes).await? {
                     Round::Granted => return Ok(()),
                     Round::Stale(revision) => self.terms.quotas.changed_from(revision).await,
                     Round::Recalled(index) => {
@@ -158,7 +158,7 @@ impl QuotaReservation {
             .unwrap_or(Err(ReserveError::TimedOut))
     }
 
-    async fn ask(&self, metadata: &Metadata, bytes: u64) -> Result<Round, ReserveError> {
+    async fn request(&self, metadata: &Metadata, bytes: u64) -> Result<Round, ReserveError> {
         let mut exchange = self.exchange.lock().await;
         if self.claim_held(bytes) {
             return Ok(Round::Granted);
@@ -258,20 +258,20 @@ impl QuotaReservation {
 
 impl<'a> Overdraft<'a> {
     /// Claims `bytes`. Also returns the total of all claims.
-    fn of(portion: &'a QuotaReservation, bytes: u64) -> (Self, u64) {
-        let mut balance = portion.balance.lock();
+    fn of(reservation: &'a QuotaReservation, bytes: u64) -> (Self, u64) {
+        let mut balance = reservation.balance.lock();
         balance.claimed += bytes;
-        (Self { portion, bytes }, balance.claimed)
+        (Self { reservation, bytes }, balance.claimed)
     }
 
     fn cover(mut self, granted: u64) {
-        self.portion.balance.lock().granted = granted;
+        self.reservation.balance.lock().granted = granted;
         self.bytes = 0;
     }
 }
 
 impl Drop for Overdraft<'_> {
     fn drop(&mut self) {
-        self.portion.unclaim(self.bytes);
+        self.reservation.unclaim(self.bytes);
     }
 }

@@ -49,7 +49,9 @@ impl QuotaReservations {
     ) -> Result<(), ReserveError> {
         match self.on(metadata, backend)? {
             // Box the rare path through the Raft log to keep the future of every write small.
-            Some(portion) if !portion.claim_held(bytes) => Box::pin(portion.claim(metadata, bytes)).await,
+            Some(reservation) if !reservation.claim_held(bytes) => {
+                Box::pin(reservation.claim(metadata, bytes)).await
+            }
             _ => Ok(()),
         }
     }
@@ -61,8 +63,8 @@ impl QuotaReservations {
 
     /// Releases the claim of an attempt that sent nothing.
     pub(super) fn unclaim(&self, backend: BackendId, bytes: u64) {
-        if let Some(Some(portion)) = self.by_backend.lock().get(&backend) {
-            portion.unclaim(bytes);
+        if let Some(Some(reservation)) = self.by_backend.lock().get(&backend) {
+            reservation.unclaim(bytes);
         }
     }
 
@@ -71,9 +73,9 @@ impl QuotaReservations {
     /// # Errors
     /// The command failed. The next call retries it.
     pub(super) async fn trim(&self, metadata: &Metadata, when: Trim) -> Result<(), ReserveError> {
-        let portions: Vec<_> = self.by_backend.lock().values().flatten().cloned().collect();
-        for portion in portions {
-            portion.trim(metadata, when).await?;
+        let reservations: Vec<_> = self.by_backend.lock().values().flatten().cloned().collect();
+        for reservation in reservations {
+            reservation.trim(metadata, when).await?;
         }
         Ok(())
     }
@@ -87,7 +89,7 @@ impl QuotaReservations {
         }
         let row = queries::backend(&metadata.local(), backend)?;
         let limit = row.and_then(|row| self.limits.get(&row.name).copied());
-        let portion = limit.map(|limit| {
+        let reservation = limit.map(|limit| {
             let terms = QuotaTerms {
                 limit,
                 among: Arc::clone(&self.limits),
@@ -95,6 +97,11 @@ impl QuotaReservations {
             };
             Arc::new(QuotaReservation::new(backend, self.epoch, terms))
         });
-        Ok(self.by_backend.lock().entry(backend).or_insert(portion).clone())
+        Ok(self
+            .by_backend
+            .lock()
+            .entry(backend)
+            .or_insert(reservation)
+            .clone())
     }
 }

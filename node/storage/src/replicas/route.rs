@@ -22,7 +22,7 @@ pub(crate) enum PlaceError {
     Fault(#[from] Fault),
     /// The body would not fit even if every backend were available.
     #[error("too few backends have free capacity for {bytes} bytes")]
-    NoRoom {
+    NoCapacity {
         /// The body's length.
         bytes: u64,
     },
@@ -85,7 +85,7 @@ impl Route {
             .filter(|candidate| candidate.has_room(bytes))
             .count();
         if with_room < needed && route.active().count() >= needed {
-            return Err(PlaceError::NoRoom { bytes });
+            return Err(PlaceError::NoCapacity { bytes });
         }
         Err(PlaceError::TooFew { usable, needed })
     }

@@ -174,7 +174,7 @@ impl BlobWriter {
         let mut first = None;
         let mut rest = Bytes::new();
         for index in 0..count {
-            let blob = draw_blob()?;
+            let blob = generate_blob_id()?;
             let crypto_blob = node_crypto::BlobId(blob.0);
             let first = *first.get_or_insert(crypto_blob);
             let shape = |index| self.shape(&facts.footer, &algorithms, first, length, index);
@@ -384,7 +384,7 @@ pub fn frame(chunk: ChunkSize, protection: &Protection) -> Frame {
     }
 }
 
-fn draw_blob() -> Result<BlobId, node_crypto::NoEntropy> {
+fn generate_blob_id() -> Result<BlobId, node_crypto::NoEntropy> {
     let mut id = node_crypto::BlobId::generate()?.0;
     // The first two bytes hold the group number. There is only group 0.
     id[..2].fill(0);

@@ -183,7 +183,7 @@ impl SessionPort for Wire {
         self.settle(number).boxed()
     }
 
-    fn is_sealed(&self) -> bool {
+    fn is_fenced(&self) -> bool {
         self.0.session.is_sealed()
     }
 

@@ -28,7 +28,8 @@ use crate::keys::{BucketKeys, Master, Sealing};
 use crate::metadata::Reads;
 use crate::metadata::{Metadata, RequestView};
 use crate::objects::{
-    Access, AccessPolicy, BodyRoom, CreateBuckets, Gateway, GatewayParts, Granted, ObjectLimits, ReadGranted,
+    Access, AccessPolicy, BodyBudget, CreateBuckets, Gateway, GatewayParts, Granted, ObjectLimits,
+    ReadGranted,
 };
 use crate::replicas::Attachment;
 use crate::replicas::{Backends, BlobReader, BlobWriter, Discards, EpochLimits, Epochs, ListedBackend};
@@ -61,7 +62,7 @@ pub struct Options {
     /// How far the clock that stamps entries is behind.
     pub clock_behind: Duration,
     /// The memory of bodies under way.
-    pub room: BodyRoom,
+    pub budget: BodyBudget,
     /// Users and their rights; without it, every caller may do everything.
     pub access: Option<Arc<dyn AccessPolicy>>,
 }
@@ -86,7 +87,7 @@ impl Default for Options {
             },
             blob_bytes: raft_types::limits::BLOB_SIZE,
             clock_behind: Duration::ZERO,
-            room: BodyRoom::new(BodyMemory::unbounded()),
+            budget: BodyBudget::new(BodyMemory::unbounded()),
             access: None,
         }
     }
@@ -136,7 +137,7 @@ pub struct World {
     pub epochs: Arc<Epochs>,
     pub keys: Arc<BucketKeys>,
     pub gateway: Gateway,
-    pub itself: Arc<LocalNodeStatus>,
+    pub local_status: Arc<LocalNodeStatus>,
     pub jobs: Steps,
     /// Stamps entries.
     pub clock: Arc<FakeClock>,
@@ -287,7 +288,7 @@ impl World {
                 .with_blobs_of(options.blob_bytes),
             reader: Arc::new(reader),
             keys: Arc::clone(&keys),
-            room: options.room.clone(),
+            budget: options.budget.clone(),
             bodies: bodies(),
             cluster: identity.cluster,
             incarnation: identity.incarnation.counter,
@@ -298,7 +299,7 @@ impl World {
                 reserved_buckets: Vec::new(),
             },
         });
-        let itself = Arc::new(LocalNodeStatus::new(
+        let local_status = Arc::new(LocalNodeStatus::new(
             folder.path().to_owned(),
             "127.0.0.1:9000".to_owned(),
             Instant::now(),
@@ -309,7 +310,7 @@ impl World {
             backends: Arc::clone(&attached),
             epochs: Arc::clone(&epochs),
             keys: Arc::clone(&keys),
-            itself: Arc::clone(&itself),
+            local_status: Arc::clone(&local_status),
             cluster: identity.cluster,
             incarnation: identity.incarnation,
             discards: discarded,
@@ -325,7 +326,7 @@ impl World {
             epochs,
             keys,
             gateway,
-            itself,
+            local_status,
             jobs,
             clock,
             node,

@@ -8,12 +8,12 @@ use super::*;
 use crate::peers::accepted::Accepted;
 
 /// A node that listens to admins.
-struct Office {
-    listener: ProvenListener<AdminDoor>,
+struct AdminPort {
+    listener: ProvenListener<AdminCertPolicy>,
     streams: mpsc::Receiver<AdminStream<server::TlsStream<Accepted>>>,
 }
 
-impl Office {
+impl AdminPort {
     fn open(node: &Node) -> Self {
         let socket = bind(&(Ipv4Addr::LOCALHOST, 0).into()).unwrap();
         let (listener, streams) = ProvenListener::start(socket, node.load(), PATIENT);
@@ -56,7 +56,7 @@ fn files(issued: &Issued, ca: &Ca) -> (Node, AdminFiles) {
 async fn only_certificates_of_admins_of_this_ca_get_into_the_port_of_admins() {
     let (ca, other) = (Ca::new(), Ca::new());
     let node = Node::new("node-1", &ca.peer("node-1"), &[&ca]);
-    let mut office = Office::open(&node);
+    let mut admin_port = AdminPort::open(&node);
     let shown: [(Option<Issued>, &str); 5] = [
         (None, "CertificateRequired"),
         (Some(ca.peer("node-2")), "CertificateUnknown"),
@@ -65,11 +65,11 @@ async fn only_certificates_of_admins_of_this_ca_get_into_the_port_of_admins() {
         (Some(ca.issue(&admin("ann"), days(1, 9))), "CertificateExpired"),
     ];
     for (issued, expected) in &shown {
-        let told = refusal(office.address(), client(issued.as_ref(), &[&ca])).await;
+        let told = refusal(admin_port.address(), client(issued.as_ref(), &[&ca])).await;
         assert!(told.contains(expected), "{expected}: {told}");
     }
     let (_kept, files) = files(&ca.issue(&admin("ann"), days(-1, 9)), &ca);
-    office.admits_next(&files, "ann").await;
+    admin_port.admits_next(&files, "ann").await;
 }
 
 #[tokio::test]
@@ -91,17 +91,17 @@ async fn the_port_of_admins_goes_by_the_certificates_that_were_read_last() {
     let tls = node.load();
     let socket = bind(&(Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let (listener, streams) = ProvenListener::start(socket, Arc::clone(&tls), PATIENT);
-    let mut office = Office { listener, streams };
+    let mut admin_port = AdminPort { listener, streams };
     let (_old, before) = files(&ca.issue(&admin("ann"), days(-1, 9)), &ca);
-    office.admits_next(&before, "ann").await;
+    admin_port.admits_next(&before, "ann").await;
 
     node.show(&next.peer("node-1"));
     node.trust(&[&next]);
     tls.reload().unwrap();
     let (_new, after) = files(&next.issue(&admin("bob"), days(-1, 9)), &next);
-    office.admits_next(&after, "bob").await;
+    admin_port.admits_next(&after, "bob").await;
     let issued = ca.issue(&admin("ann"), days(-1, 9));
-    let told = refusal(office.address(), client(Some(&issued), &[&next])).await;
+    let told = refusal(admin_port.address(), client(Some(&issued), &[&next])).await;
     assert!(told.contains("UnknownCA"), "{told}");
 }
 

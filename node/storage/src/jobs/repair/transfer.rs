@@ -12,7 +12,7 @@ use super::checked::CheckedBody;
 use super::pace::Cost;
 use super::worker_pool::Context;
 use crate::jobs::JobError;
-use crate::replicas::{AttachedBackend, BeginError, Destination, VerifiedCopy};
+use crate::replicas::{AttachedBackend, BeginError, Destination, VerifiedReplica};
 
 /// A blob up to this many bytes is verified before its put begins, and put in one piece. A streamed one holds more
 /// than that in buffers.
@@ -62,7 +62,7 @@ impl Transfer<'_> {
         &self,
         source: AttemptAddress,
         target: BackendId,
-    ) -> Result<VerifiedCopy, CopyError> {
+    ) -> Result<VerifiedReplica, CopyError> {
         let BlobContent { stored, crc, .. } = *self.content;
         let of_source = |error: Error| CopyError::Source(error.into());
         // Reserve capacity first, so a full target costs no read. A source that fails before the put costs no
@@ -146,8 +146,8 @@ impl Transfer<'_> {
     fn locate(&self, address: AttemptAddress) -> Result<(Arc<AttachedBackend>, BackendKey), JobError> {
         let shared = &self.context.shared;
         let counter = address.incarnation;
-        let life = queries::incarnation(&shared.metadata.local(), counter)?;
-        let tag = life.ok_or(JobError::UnknownIncarnation(counter))?.tag;
+        let incarnation = queries::incarnation(&shared.metadata.local(), counter)?;
+        let tag = incarnation.ok_or(JobError::UnknownIncarnation(counter))?.tag;
         let attached = self.attached(address.backend)?;
         let key = attached.key(&PhysicalKey {
             cluster: shared.cluster,

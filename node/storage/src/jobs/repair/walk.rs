@@ -37,7 +37,7 @@ const IDLE_REST: u32 = 11;
 #[derive(Debug)]
 pub(in crate::jobs) struct Walk {
     shared: Shared,
-    crew: WorkerPool,
+    pool: WorkerPool,
     pause: Duration,
     due: Instant,
     /// The policy under which all blobs at risk were last taken in hand, and when those that failed get another turn.
@@ -64,7 +64,7 @@ impl Job for Walk {
     }
 
     async fn finish(mut self) {
-        self.crew.finish().await;
+        self.pool.finish().await;
     }
 }
 
@@ -72,7 +72,7 @@ impl Walk {
     pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
         Self {
             shared: shared.clone(),
-            crew: WorkerPool::new(JobId::Replicate, shared, claims, stopped),
+            pool: WorkerPool::new(JobId::Replicate, shared, claims, stopped),
             pause: Duration::ZERO,
             due: Instant::now(),
             rescued: None,
@@ -81,8 +81,8 @@ impl Walk {
 
     /// Makes a pass if one is due.
     pub(in crate::jobs) async fn turn(&mut self, requested: bool) -> Result<(), JobError> {
-        if !self.crew.context.may_run() {
-            self.crew.stand_by();
+        if !self.pool.context.may_run() {
+            self.pool.stand_by();
             metrics::gauge!(names::BLOBS_HELD, "job" => JobId::Replicate.name()).set(0.0);
             if self.shared.may_run(JobId::Replicate) && safety_stop::has_paused(&self.shared)? {
                 self.shared
@@ -91,12 +91,12 @@ impl Walk {
             }
             return Ok(());
         }
-        if self.crew.take_news(requested)? {
+        if self.pool.take_news(requested)? {
             (self.pause, self.due, self.rescued) = (Duration::ZERO, Instant::now(), None);
         }
         if self.due <= Instant::now() {
             let rest = self.pass().await?;
-            self.due = Instant::now() + rest.max(self.crew.end_pass());
+            self.due = Instant::now() + rest.max(self.pool.end_pass());
         }
         Ok(())
     }
@@ -106,13 +106,13 @@ impl Walk {
         let pass = Arc::new(self.shared.begin_pass(JobId::Replicate, None));
         let cursor = self.shared.job_record(JobId::Replicate)?.cursor;
         let resumed = cursor.as_ref().try_into().ok().map(BlobId);
-        let mut scan = Scan::new(&self.crew.context, Lane::Walk, resumed);
+        let mut scan = Scan::new(&self.pool.context, Lane::Walk, resumed);
         let (mut due, mut held) = (0, 0);
         let mut forecast = Forecast::new(resumed);
         let mut saved = Instant::now();
         while let Some(mut page) = scan.next().await? {
-            if !self.crew.context.may_run() {
-                self.crew.stand_by();
+            if !self.pool.context.may_run() {
+                self.pool.stand_by();
                 return Ok(Duration::ZERO);
             }
             let found = page.due.len() as u64 + page.held.values().sum::<u64>();
@@ -120,7 +120,7 @@ impl Walk {
             if page.due.len() > page.at_risk.len() {
                 self.rescue(&pass).await?;
             }
-            self.crew.dispatch(Lane::Walk, &mut page, &pass).await;
+            self.pool.dispatch(Lane::Walk, &mut page, &pass).await;
             due += page.due.len();
             held += show_held(&page, &pass);
             if page.next.is_none() || saved.elapsed() >= self.shared.times.repair_tick * SAVE_EVERY {
@@ -138,38 +138,38 @@ impl Walk {
         } else {
             self.longer_pause()
         };
-        let is_idle = due == 0 && held == 0 && !self.crew.sees_drain();
+        let is_idle = due == 0 && held == 0 && !self.pool.sees_drain();
         Ok(self.pause.max(scan.rest() * if is_idle { IDLE_REST } else { 1 }))
     }
 
     /// Begins the visits of all blobs at risk, wherever the cursor stands: under each new policy, and at intervals.
     async fn rescue(&mut self, pass: &Arc<Pass>) -> Result<(), JobError> {
-        let policy = self.crew.context.policy(&self.shared.metadata.local())?;
+        let policy = self.pool.context.policy(&self.shared.metadata.local())?;
         if let Some((earlier, again)) = &self.rescued
             && !policy.differs_from(earlier)
             && Instant::now() < *again
         {
             return Ok(());
         }
-        let mut scan = Scan::new(&self.crew.context, Lane::Walk, None);
+        let mut scan = Scan::new(&self.pool.context, Lane::Walk, None);
         while let Some(mut page) = scan.next().await? {
-            if !self.crew.context.may_run() {
+            if !self.pool.context.may_run() {
                 return Ok(());
             }
             page.due = std::mem::take(&mut page.at_risk);
-            self.crew.dispatch(Lane::Walk, &mut page, pass).await;
+            self.pool.dispatch(Lane::Walk, &mut page, pass).await;
         }
-        let rest = scan.rest().max(self.crew.context.settings().worker_interval);
+        let rest = scan.rest().max(self.pool.context.settings().worker_interval);
         self.rescued = Some((policy, Instant::now() + rest));
         Ok(())
     }
 
     fn longer_pause(&self) -> Duration {
         let tick = self.shared.times.repair_tick;
-        let longest = if self.crew.sees_drain() {
+        let longest = if self.pool.sees_drain() {
             tick * DRAIN_PAUSE
         } else {
-            self.crew.context.settings().worker_interval
+            self.pool.context.settings().worker_interval
         };
         (self.pause * 2).max(tick).min(longest)
     }

@@ -29,7 +29,7 @@ const GAUGES: [(Lane, &str); 2] = [
 #[derive(Debug)]
 pub(in crate::jobs) struct Repair {
     shared: Shared,
-    crew: WorkerPool,
+    pool: WorkerPool,
     alarm: SafetyStop,
     /// When the rest after the last pass ends.
     due: Instant,
@@ -48,7 +48,7 @@ impl Job for Repair {
         };
         tokio::select! {
             () = tokio::time::sleep(shared.times.repair_tick) => {}
-            () = work_announced(effects, self.due), if self.crew.context.may_run() => {}
+            () = work_announced(effects, self.due), if self.pool.context.may_run() => {}
         }
     }
 
@@ -67,7 +67,7 @@ impl Job for Repair {
     }
 
     async fn finish(mut self) {
-        self.crew.finish().await;
+        self.pool.finish().await;
     }
 }
 
@@ -75,7 +75,7 @@ impl Repair {
     pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
         Self {
             shared: shared.clone(),
-            crew: WorkerPool::new(JobId::Repair, shared, claims, stopped),
+            pool: WorkerPool::new(JobId::Repair, shared, claims, stopped),
             alarm: SafetyStop::default(),
             due: Instant::now(),
             suspects_due: Instant::now(),
@@ -86,13 +86,13 @@ impl Repair {
     /// Makes a pass if one is due.
     pub(in crate::jobs) async fn turn(&mut self, requested: bool) -> Result<(), JobError> {
         self.alarm.show(&self.shared)?;
-        if !self.crew.context.may_run() {
-            self.crew.stand_by();
+        if !self.pool.context.may_run() {
+            self.pool.stand_by();
             return self.count().await;
         }
-        if self.crew.take_news(requested)? || self.due <= Instant::now() {
+        if self.pool.take_news(requested)? || self.due <= Instant::now() {
             let rest = self.pass().await?;
-            self.due = Instant::now() + rest.max(self.crew.end_pass()).max(SHORTEST_REST);
+            self.due = Instant::now() + rest.max(self.pool.end_pass()).max(SHORTEST_REST);
         }
         Ok(())
     }
@@ -104,12 +104,12 @@ impl Repair {
         let suspects = self
             .mend_suspects(&pass, |page| held += show_held(page, &pass))
             .await?;
-        let mut missing = Scan::new(&self.crew.context, Lane::Missing, None);
+        let mut missing = Scan::new(&self.pool.context, Lane::Missing, None);
         while let Some(mut page) = missing.next().await? {
             if !self.may_mend() {
                 return Ok(Duration::ZERO);
             }
-            self.crew.dispatch(Lane::Missing, &mut page, &pass).await;
+            self.pool.dispatch(Lane::Missing, &mut page, &pass).await;
             held += show_held(&page, &pass);
             // After an outage this pass may take hours. What the suspects hold back was shown at its beginning.
             if self.suspects_due <= Instant::now() {
@@ -128,13 +128,13 @@ impl Repair {
         pass: &Arc<Pass>,
         mut dispatched: impl FnMut(&Page),
     ) -> Result<Scan, JobError> {
-        let mut scan = Scan::new(&self.crew.context, Lane::Suspect, None);
+        let mut scan = Scan::new(&self.pool.context, Lane::Suspect, None);
         while let Some(mut page) = scan.next().await? {
             self.alarm.observe(&self.shared, &page.work, pass).await?;
             if !self.may_mend() {
                 break;
             }
-            self.crew.dispatch(Lane::Suspect, &mut page, pass).await;
+            self.pool.dispatch(Lane::Suspect, &mut page, pass).await;
             dispatched(&page);
         }
         self.suspects_due = Instant::now() + scan.rest().max(self.shared.times.repair_tick);
@@ -142,7 +142,7 @@ impl Repair {
     }
 
     fn may_mend(&self) -> bool {
-        !self.alarm.is_raised() && self.crew.context.may_run()
+        !self.alarm.is_raised() && self.pool.context.may_run()
     }
 
     /// Keeps the gauges true while the job does not run: a leader counts the rows, other nodes say nothing.
@@ -152,7 +152,7 @@ impl Repair {
         }
         let mut rest = Duration::ZERO;
         for (lane, gauge) in GAUGES {
-            let mut scan = Scan::new(&self.crew.context, lane, None);
+            let mut scan = Scan::new(&self.pool.context, lane, None);
             while self.shared.metadata.leads() && scan.next().await?.is_some() {}
             metrics::gauge!(gauge).set(scan.rows as f64);
             rest += scan.rest();

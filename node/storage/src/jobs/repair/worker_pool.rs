@@ -21,7 +21,7 @@ use super::task::RepairTask;
 use crate::jobs::{JobId, Pass, Shared};
 
 /// Repair tasks per permitted transfer. The extra tasks wait for their commands, which share log syncs.
-const VISITS_PER_TRANSFER: usize = 4;
+const TASKS_PER_TRANSFER: usize = 4;
 
 /// Maximum backoff for a blob, in ticks: an hour by default. Each failed try may read a gigabyte.
 const BLOB_REST: u32 = 3_600;
@@ -101,7 +101,7 @@ impl Context {
 pub(super) struct WorkerPool {
     pub(super) context: Arc<Context>,
     claims: Claims,
-    visits: JoinSet<()>,
+    tasks: JoinSet<()>,
     transfers: Arc<Semaphore>,
     concurrency: usize,
     /// The policy at the last look.
@@ -124,7 +124,7 @@ impl WorkerPool {
         Self {
             context: Arc::new(context),
             claims: claims.clone(),
-            visits: JoinSet::new(),
+            tasks: JoinSet::new(),
             transfers: Arc::new(Semaphore::new(0)),
             concurrency: 0,
             policy: None,
@@ -181,8 +181,8 @@ impl WorkerPool {
         });
         self.follow_settings();
         for blob in &page.due {
-            while self.visits.len() >= self.concurrency * VISITS_PER_TRANSFER
-                && let Some(ended) = self.visits.join_next().await
+            while self.tasks.len() >= self.concurrency * TASKS_PER_TRANSFER
+                && let Some(ended) = self.tasks.join_next().await
             {
                 note_end(ended);
             }
@@ -204,7 +204,7 @@ impl WorkerPool {
 
     /// Waits for all visits.
     pub(super) async fn finish(&mut self) {
-        while let Some(ended) = self.visits.join_next().await {
+        while let Some(ended) = self.tasks.join_next().await {
             note_end(ended);
         }
     }
@@ -237,7 +237,7 @@ impl WorkerPool {
             permit: None,
             haste: None,
         };
-        self.visits.spawn(async move {
+        self.tasks.spawn(async move {
             match Box::pin(visit.run()).await {
                 // A blob that waits for an upload costs no requests, and is due as soon as the upload's attempt is
                 // abandoned.

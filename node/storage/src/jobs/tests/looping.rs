@@ -200,7 +200,7 @@ fn a_session_that_is_lost_since_the_node_was_removed_is_for_an_operator() {
     let removed = SessionLost::Refused(OpenSessionError::NoSuchNode);
     assert!(matches!(Failure::from(removed), Failure::ForOperator(_)));
     assert!(matches!(
-        Failure::from(SessionLost::OtherLife),
+        Failure::from(SessionLost::OtherIncarnation),
         Failure::Passing(_)
     ));
 }

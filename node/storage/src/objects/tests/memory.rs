@@ -7,7 +7,7 @@ use futures_util::{FutureExt, StreamExt};
 use node_backend::fault::{Fault, When};
 use node_backend::{BodyMemory, Operation};
 
-use crate::objects::BodyRoom;
+use crate::objects::BodyBudget;
 use crate::testing::{Feeder, Options, TestBody, World, bytes, conditions, until};
 
 /// Longer than anything here takes.
@@ -21,13 +21,13 @@ type Put = tokio::task::JoinHandle<Result<StoredObject, Error>>;
 /// Longer than what is sealed in memory.
 const LONG: usize = 1 << 20;
 
-async fn world_with(memory: u64, wait: Duration) -> (World, BodyRoom) {
-    let room = BodyRoom::new(BodyMemory::new(memory)).waiting(wait);
+async fn world_with(memory: u64, wait: Duration) -> (World, BodyBudget) {
+    let budget = BodyBudget::new(BodyMemory::new(memory)).waiting(wait);
     let options = Options {
-        room: room.clone(),
+        budget: budget.clone(),
         ..Options::default()
     };
-    (World::with(options).await, room)
+    (World::with(options).await, budget)
 }
 
 /// What an upload of so many bytes takes.
@@ -39,9 +39,9 @@ async fn need_of(length: usize) -> u64 {
 }
 
 /// A world in which three uploads have stalled, which is all that their user may have of the memory.
-async fn world_with_stalled_uploads() -> (World, BodyRoom, Vec<(Feeder, Put)>) {
+async fn world_with_stalled_uploads() -> (World, BodyBudget, Vec<(Feeder, Put)>) {
     let need = need_of(LONG).await;
-    let (world, room) = world_with(4 * need, IMPATIENT).await;
+    let (world, budget) = world_with(4 * need, IMPATIENT).await;
     let mut stalled = Vec::new();
     for n in 0..3 {
         let (feeder, body) = TestBody::fed(LONG);
@@ -50,8 +50,8 @@ async fn world_with_stalled_uploads() -> (World, BodyRoom, Vec<(Feeder, Put)>) {
         stalled.push((feeder, put));
     }
     world.until_under_way(3).await;
-    assert_eq!(room.in_use(), 3 * need);
-    (world, room, stalled)
+    assert_eq!(budget.in_use(), 3 * need);
+    (world, budget, stalled)
 }
 
 #[tokio::test]
@@ -74,7 +74,7 @@ async fn sec_42_a_user_whose_uploads_stall_leaves_room_for_the_others() {
 
 #[tokio::test]
 async fn sec_42_uploads_that_stall_hold_what_is_counted_and_the_next_is_told_to_slow_down() {
-    let (world, room, mut stalled) = world_with_stalled_uploads().await;
+    let (world, budget, mut stalled) = world_with_stalled_uploads().await;
 
     let (feeder, body) = TestBody::fed(LONG);
     let refused = world.put_body("refused", body, conditions()).await;
@@ -101,7 +101,7 @@ async fn sec_42_uploads_that_stall_hold_what_is_counted_and_the_next_is_told_to_
         );
     }
     until("the return of all memory", || async {
-        match room.in_use() {
+        match budget.in_use() {
             0 => Ok(()),
             left => Err(format!("{left} bytes are held")),
         }
@@ -129,7 +129,7 @@ async fn sec_42_who_waits_for_memory_gets_it_as_soon_as_others_have_done() {
 
 #[tokio::test]
 async fn sec_42_what_a_put_goes_on_with_after_its_client_has_gone_stays_counted() {
-    let (world, room) = world_with(64 << 20, IMPATIENT).await;
+    let (world, budget) = world_with(64 << 20, IMPATIENT).await;
     let script = &world.backends[0].script;
     // The first write into a bucket stores its key, which is none of this.
     world.put("first", &bytes(0, 1)).await.unwrap();
@@ -144,10 +144,10 @@ async fn sec_42_what_a_put_goes_on_with_after_its_client_has_gone_stays_counted(
         .await;
         put.abort();
         assert!(put.await.unwrap_err().is_cancelled());
-        assert_eq!(room.in_use(), need_of(length).await, "{length}");
+        assert_eq!(budget.in_use(), need_of(length).await, "{length}");
         script.release().await;
         until("the return of all memory", || async {
-            (room.in_use() == 0).then_some(()).ok_or("held".to_owned())
+            (budget.in_use() == 0).then_some(()).ok_or("held".to_owned())
         })
         .await;
         script.end(rule);
@@ -157,23 +157,23 @@ async fn sec_42_what_a_put_goes_on_with_after_its_client_has_gone_stays_counted(
 
 #[tokio::test]
 async fn sec_42_an_answer_counts_until_its_last_byte_is_handed_over() {
-    let (world, room) = world_with(64 << 20, IMPATIENT).await;
+    let (world, budget) = world_with(64 << 20, IMPATIENT).await;
     for length in [4_096, 100_000, 3 << 20] {
         let body = bytes(length as u64, length);
         world.put("k", &body).await.unwrap();
         until("the return of all memory", || async {
-            (room.in_use() == 0).then_some(()).ok_or("held".to_owned())
+            (budget.in_use() == 0).then_some(()).ok_or("held".to_owned())
         })
         .await;
         let mut answer = world.open("k", 0..u64::MAX).await.unwrap();
-        let held = room.in_use();
+        let held = budget.in_use();
         assert!(held >= (length as u64).min(1 << 19), "{held} bytes for {length}");
         let mut got = 0;
         while got < length {
-            assert_eq!(room.in_use(), held, "{got} of {length}");
+            assert_eq!(budget.in_use(), held, "{got} of {length}");
             got += answer.next().await.unwrap().unwrap().len();
         }
-        assert_eq!(room.in_use(), 0, "{length}");
+        assert_eq!(budget.in_use(), 0, "{length}");
         assert!(answer.next().now_or_never().expect("its end").is_none());
     }
     world.finish().await;
@@ -181,7 +181,7 @@ async fn sec_42_an_answer_counts_until_its_last_byte_is_handed_over() {
 
 #[tokio::test]
 async fn sec_42_answers_that_nobody_takes_use_up_the_memory_and_no_more() {
-    let (world, room) = world_with(16 << 20, IMPATIENT).await;
+    let (world, budget) = world_with(16 << 20, IMPATIENT).await;
     world.put("k", &bytes(1, 4 << 20)).await.unwrap();
     let mut held = Vec::new();
     let refused = loop {
@@ -189,7 +189,7 @@ async fn sec_42_answers_that_nobody_takes_use_up_the_memory_and_no_more() {
             Ok(answer) => held.push(answer),
             Err(error) => break error,
         }
-        assert!(room.in_use() <= 16 << 20);
+        assert!(budget.in_use() <= 16 << 20);
         assert!(held.len() < 1_000, "no answer is ever refused");
     };
     assert!(matches!(refused, Error::SlowDown { .. }), "{refused:?}");
@@ -197,6 +197,6 @@ async fn sec_42_answers_that_nobody_takes_use_up_the_memory_and_no_more() {
     held.pop();
     assert!(world.open("k", 0..u64::MAX).await.is_ok());
     drop(held);
-    assert_eq!(room.in_use(), 0);
+    assert_eq!(budget.in_use(), 0);
     world.finish().await;
 }

@@ -137,7 +137,7 @@ async fn an_upload_longer_than_its_epoch_is_committed_under_it() {
 async fn an_epoch_that_waits_too_long_is_sealed_under_its_uploads() {
     for size in [200_000, 600_000] {
         let mut world = with_limits(EpochLimits {
-            force_seal_after: Duration::ZERO,
+            force_fence_after: Duration::ZERO,
             ..EpochLimits::default()
         })
         .await;
@@ -165,7 +165,7 @@ async fn an_epoch_that_waits_too_long_is_sealed_under_its_uploads() {
 #[tokio::test]
 async fn a_put_that_hangs_is_cut_off_by_the_sweep_of_its_epoch() {
     let world = with_limits(EpochLimits {
-        force_seal_after: Duration::ZERO,
+        force_fence_after: Duration::ZERO,
         ..EpochLimits::default()
     })
     .await;

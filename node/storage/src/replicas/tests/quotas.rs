@@ -64,7 +64,10 @@ async fn begin(world: &World, epochs: &Arc<Epochs>, stored: u64) -> Result<Ticke
 
 async fn assert_room_is(world: &World, room: u64) {
     let refused = begin(world, &world.epochs, room + 1).await;
-    assert!(matches!(refused, Err(EpochsError::NoRoom { .. })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(EpochsError::NoCapacity { .. })),
+        "{refused:?}"
+    );
     begin(world, &world.epochs, room).await.unwrap().withdraw();
 }
 
@@ -140,7 +143,7 @@ async fn h1_the_last_byte_is_had_although_another_holds_a_portion() {
     });
     let refused = begin(&world, &other, 1).await;
     assert!(
-        matches!(refused, Err(EpochsError::NoRoom { .. })),
+        matches!(refused, Err(EpochsError::NoCapacity { .. })),
         "it spends what it gave back: {refused:?}"
     );
     second.withdraw();
@@ -155,7 +158,7 @@ async fn h1_a_holder_that_does_not_answer_keeps_its_portion() {
     assert_room_is(&world, QUOTA - held).await;
     let again = crate::testing::poll_times(begin(&world, &world.epochs, QUOTA - held + 1), 1).await;
     assert!(
-        matches!(again, Some(Err(EpochsError::NoRoom { .. }))),
+        matches!(again, Some(Err(EpochsError::NoCapacity { .. }))),
         "it is waited for again: {again:?}"
     );
     finish_with(world, &other, ticket).await;
@@ -189,7 +192,10 @@ async fn h1_a_quota_that_is_set_lowered_or_lifted_holds_from_the_next_write_on()
     assert!(held > 11);
     set_quotas(&world, &[used + 10]);
     let refused = begin(&world, &world.epochs, 11).await;
-    assert!(matches!(refused, Err(EpochsError::NoRoom { .. })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(EpochsError::NoCapacity { .. })),
+        "{refused:?}"
+    );
     world.jobs.advance().await.unwrap();
     assert_eq!(used_and_reserved(&world), (used, 0));
     assert_room_is(&world, 10).await;
@@ -272,7 +278,10 @@ async fn room_is_kept_for_a_body_that_has_begun_and_asked_for_anew_for_one_that_
     world.jobs.advance().await.unwrap();
     let (second, _) = world.epochs.begin_within(&mut begun, blob, 1_000).await.unwrap();
     let refused = world.epochs.begin_within(&mut waiting, blob, 1_000).await;
-    assert!(matches!(refused, Err(EpochsError::NoRoom { .. })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(EpochsError::NoCapacity { .. })),
+        "{refused:?}"
+    );
     assert_eq!(used_and_reserved(&world), (0, 2_000));
     first.withdraw();
     second.withdraw();

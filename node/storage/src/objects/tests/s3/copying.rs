@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use super::support::ask::{ALICE, Ask, BOB};
 use super::support::xml::values;
 use super::support::{House, config};
-use crate::objects::BodyRoom;
+use crate::objects::BodyBudget;
 use crate::testing::{Fate, Options, bytes};
 
 const HELLO: &str = "\"5d41402abc4b2a76b9719d911017c592\"";
@@ -240,7 +240,7 @@ async fn a_copy_onto_itself_never_undoes_a_concurrent_put() {
 #[tokio::test]
 async fn concurrent_copies_do_not_block_each_other_on_body_memory() {
     let options = Options {
-        room: BodyRoom::new(BodyMemory::new(4 << 20)),
+        budget: BodyBudget::new(BodyMemory::new(4 << 20)),
         ..Options::default()
     };
     let house = house_with(config(), options).await;
@@ -272,7 +272,7 @@ async fn a_slow_copy_larger_than_all_body_memory_keeps_its_connection_alive() {
     let mut config = config();
     config.limits.keep_alive = Duration::from_millis(5);
     let options = Options {
-        room: BodyRoom::new(BodyMemory::new(4 << 20)),
+        budget: BodyBudget::new(BodyMemory::new(4 << 20)),
         ..Options::default()
     };
     let (house, body) = (house_with(config, options).await, bytes(1, 6 << 20));
