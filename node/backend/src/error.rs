@@ -10,6 +10,7 @@ use raft_types::BackendName;
 
 use crate::body::BodyError;
 use crate::key::BackendKey;
+use crate::timeout::Stalled;
 
 /// The result of a backend call.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -63,7 +64,7 @@ pub enum ErrorKind {
     #[error("unavailable")]
     Unavailable,
     /// The credentials are invalid, a permission is missing, or the storage is read-only.
-    #[error("denied")]
+    #[error("refused")]
     Denied,
     /// The backend is out of space, or a provider quota is exhausted.
     #[error("full")]
@@ -192,6 +193,11 @@ impl Error {
     /// Whether the key does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self.0.kind, ErrorKind::NotFound)
+    }
+
+    /// Whether the same request is worth repeating at once. A timeout is not: the caller has waited long enough.
+    pub fn is_transient(&self) -> bool {
+        self.class() == Class::Retry && !self.source().is_some_and(|cause| cause.is::<Stalled>())
     }
 
     /// The retry delay that the backend requested, if any.

@@ -9,7 +9,8 @@
 //! - [`budget`]: the memory budget for bodies in flight.
 //! - Decorators, each a [`Backend`] that wraps another: [`guard`] (identity check before destructive requests),
 //!   [`observe`] (metrics), [`limit`] (concurrency limit), [`timeout`] (idle timeout), [`count`] (request counts),
-//!   [`breaker`] (circuit breaker), [`fault`] (fault injection for tests).
+//!   [`breaker`] (circuit breaker), [`backoff`] (throttling and retries at providers),
+//!   [`fault`] (fault injection for tests).
 //! - The conformance suite in `conformance` (feature `conformance`), which every implementation and decorator
 //!   passes.
 //!
@@ -22,11 +23,12 @@
 //! ```text
 //!   replica writer / reader, jobs               (crate `node-storage`)
 //!        │ dyn Backend
-//!   guard → breaker → observe → limit → timeout → (fault) → fs | memory | s3
+//!   guard → breaker → backoff → observe → timeout → limit → (fault) → fs | memory | s3
 //! ```
 //! A decorator holds its inner backend by value (`Limit<FsBackend>`) or shared (`Limit<Arc<dyn Backend>>`):
 //! `Arc<dyn Backend>` also implements [`Backend`].
 
+pub mod backoff;
 pub mod body;
 pub mod breaker;
 pub mod budget;

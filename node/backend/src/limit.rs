@@ -93,6 +93,7 @@ impl<B: Backend> Limit<B> {
             self.inner.name(),
         )
         .with_source("too many requests are queued for this backend on this node")
+        .unsent()
     }
 }
 

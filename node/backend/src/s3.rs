@@ -8,6 +8,7 @@
 //! the first put.
 
 mod access_key;
+mod chain;
 mod client;
 mod clock;
 mod connector;
@@ -18,6 +19,7 @@ mod options;
 mod probe;
 mod read;
 mod remove;
+mod resolver;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -26,7 +28,7 @@ mod versions;
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -49,6 +51,8 @@ use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
 /// Maximum size of one PutObject in Amazon S3. Other providers use the same limit.
 const MAX_PUT: u64 = 5 << 30;
+/// Consecutive refusals after which an optional feature is no longer taken for granted.
+const REFUSALS: u32 = 3;
 
 /// A bucket at a provider, with its own connection pool.
 ///
@@ -66,8 +70,10 @@ pub struct S3Backend {
     findings: Arc<Mutex<Option<Findings>>>,
     /// The running probe, if any. Concurrent first puts share one probe.
     probing: AsyncMutex<JoinSet<Result<Findings>>>,
-    /// Set once the provider has rejected DeleteObjects as unsupported.
-    deletes_singly: AtomicBool,
+    /// Consecutive batch deletes that were refused although a single delete worked.
+    refused_batches: AtomicU32,
+    /// Consecutive puts that were refused as malformed or unsupported.
+    refused_puts: AtomicU32,
     /// Set once any response has included a version id, even the response for the identity object.
     names_versions: AtomicBool,
 }
@@ -104,7 +110,7 @@ impl S3Backend {
         keys: KeySource,
         timeout: Duration,
     ) -> Result<Self> {
-        let connector = connector::Connector::new(&options.endpoint, roots, timeout)
+        let connector = connector::Connector::new(Some(options.endpoint.scheme().clone()), roots, timeout)
             .map_err(|cause| Error::new(ErrorKind::Unavailable, Operation::Open, &name).with_source(cause))?;
         let signer = direct::Signer::new(&options, keys.clone())
             .await
@@ -121,7 +127,8 @@ impl S3Backend {
             findings: Arc::default(),
             probing: AsyncMutex::default(),
             names_versions: AtomicBool::default(),
-            deletes_singly: AtomicBool::default(),
+            refused_batches: AtomicU32::default(),
+            refused_puts: AtomicU32::default(),
         })
     }
 

@@ -110,8 +110,13 @@ fn blame_source(error: Error) -> Error {
 }
 
 fn stalled(limit: Duration, operation: Operation, backend: &Arc<BackendName>) -> Error {
-    Error::new(ErrorKind::Unavailable, operation, backend).with_source(format!("no progress for {limit:?}"))
+    Error::new(ErrorKind::Unavailable, operation, backend).with_source(Stalled(limit))
 }
+
+/// The cause of a timeout.
+#[derive(Debug, thiserror::Error)]
+#[error("no progress for {0:?}")]
+pub(crate) struct Stalled(Duration);
 
 /// A get's body stream with an idle timeout. The timer runs only while the reader is waiting for a piece.
 struct Timely {

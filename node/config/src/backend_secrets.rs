@@ -1,38 +1,70 @@
-//! Backend credentials. They are node-local and never replicated.
+//! Backend credentials and connection limits. They are node-local and never replicated.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use node_backend::s3::{AccessKey, KeySource};
 use raft_types::BackendName;
 
-/// The access key of each backend that this node's file names. Clones share them, so that what a reload brings
-/// reaches the backends in use and those that are added.
+/// How this node connects to each provider in its file. Clones share the values, so a reload reaches the backends in
+/// use.
 #[derive(Clone, Debug, Default)]
-pub struct BackendSecrets(Arc<ArcSwap<BTreeMap<BackendName, AccessKey>>>);
+pub struct BackendSecrets(Arc<ArcSwap<BTreeMap<BackendName, Connection>>>);
+
+/// The `credential_source` key of a backend.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CredentialSource {
+    Static,
+    DefaultChain,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Connection {
+    pub(crate) credentials: Credentials,
+    pub(crate) max_connections: Option<NonZeroUsize>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Credentials {
+    Key(AccessKey),
+    Chain(KeySource),
+}
 
 impl BackendSecrets {
-    pub(super) fn new(secrets: BTreeMap<BackendName, AccessKey>) -> Self {
-        Self(Arc::new(ArcSwap::from_pointee(secrets)))
+    pub(super) fn new(connections: BTreeMap<BackendName, Connection>) -> Self {
+        Self(Arc::new(ArcSwap::from_pointee(connections)))
     }
 
-    /// The key of a backend.
+    /// The access key of a backend, if the file has one.
     #[must_use]
     pub fn get(&self, backend: &BackendName) -> Option<AccessKey> {
-        self.0.load().get(backend).cloned()
+        match &self.0.load().get(backend)?.credentials {
+            Credentials::Key(key) => Some(key.clone()),
+            Credentials::Chain(_) => None,
+        }
     }
 
-    /// Gives the newest key of a backend whenever it is asked; `None` where there is none yet.
+    /// Supplies the newest credentials of a backend; `None` if the file does not name it.
     pub fn source(&self, backend: &BackendName) -> Option<KeySource> {
-        let (first, all, backend) = (self.get(backend)?, self.clone(), backend.clone());
+        let first = match &self.0.load().get(backend)?.credentials {
+            Credentials::Key(key) => key.clone(),
+            Credentials::Chain(chain) => return Some(chain.clone()),
+        };
+        let (all, backend) = (self.clone(), backend.clone());
         Some(KeySource::new(move || {
             all.get(&backend).unwrap_or_else(|| first.clone())
         }))
     }
 
-    /// Takes over those of a file that was read later. The others stay: the cluster may refuse to do without their
-    /// backends.
+    /// The limit on concurrent requests to a backend.
+    pub fn max_connections(&self, backend: &BackendName) -> Option<NonZeroUsize> {
+        self.0.load().get(backend)?.max_connections
+    }
+
+    /// Takes over the values of a reloaded file. Backends that it no longer names are kept, because the cluster may
+    /// still use them.
     pub fn update(&self, newer: &Self) {
         self.0.rcu(|known| {
             let mut secrets = BTreeMap::clone(known);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use node_common::Shortage;
 use node_planner::RoutingStrategy;
 
+use super::backend_secrets::CredentialSource;
 use super::cluster::{BackendType, EncryptionMode, Sharing};
 use super::forms::ListenAddr;
 use super::node::{HttpProtocols, LogFormat, LogLevel, RootAnswer, TlsVersion};
@@ -195,6 +196,7 @@ field_types! {
 
 field_types! {
     BackendType { "fs" => Fs, "s3" => S3, "memory" => Memory } else Fs;
+    CredentialSource { "static" => Static, "default_chain" => DefaultChain } else Static;
     LogFormat { "json" => Json, "text" => Text } else Json;
     LogLevel { "trace" => Trace, "debug" => Debug, "info" => Info, "warn" => Warn, "error" => Error } else Info;
     RoutingStrategy { "pack" => Pack, "spread" => Spread } else Pack;

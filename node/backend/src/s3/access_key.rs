@@ -2,9 +2,12 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::SystemTime;
 
-use aws_credential_types::provider::future;
+use aws_credential_types::provider::{self, future};
 use aws_sdk_s3::config::{Credentials, ProvideCredentials};
+
+use super::chain::{LazyChain, Refreshing};
 
 /// An access key and its secret. The secret is never printed, and is zeroized when the last clone is dropped.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,20 +18,45 @@ impl AccessKey {
     pub fn new(id: &str, secret: &str) -> Self {
         Self(Credentials::new(id, secret, None, None, "configuration"))
     }
+
+    /// Creates a temporary key, which is valid only with its session token.
+    pub fn with_session_token(id: &str, secret: &str, token: &str) -> Self {
+        Self(Credentials::new(
+            id,
+            secret,
+            Some(token.to_owned()),
+            None,
+            "configuration",
+        ))
+    }
 }
 
 /// Supplies the access key for each request, so that the key can be rotated while the backend is in use.
 #[derive(Clone)]
-pub struct KeySource(Arc<dyn Fn() -> AccessKey + Send + Sync>);
+pub struct KeySource(Source);
+
+#[derive(Clone)]
+enum Source {
+    Configured(Arc<dyn Fn() -> AccessKey + Send + Sync>),
+    Chain(Arc<Refreshing<LazyChain>>),
+}
 
 impl KeySource {
     /// Signs with the key returned by `current`, which must not block.
     pub fn new(current: impl Fn() -> AccessKey + Send + Sync + 'static) -> Self {
-        Self(Arc::new(current))
+        Self(Source::Configured(Arc::new(current)))
     }
 
-    pub(super) fn credentials(&self) -> Credentials {
-        (self.0)().0
+    /// Uses the AWS credential chain: environment, profile, web identity, container role and instance role.
+    pub fn default_chain(region: &str) -> Self {
+        Self(Source::Chain(Arc::new(Refreshing::new(LazyChain::new(region)))))
+    }
+
+    pub(super) async fn credentials(&self) -> provider::Result {
+        match &self.0 {
+            Source::Configured(current) => Ok(current().0),
+            Source::Chain(chain) => Box::pin(chain.get(SystemTime::now())).await,
+        }
     }
 }
 
@@ -43,7 +71,7 @@ impl ProvideCredentials for KeySource {
     where
         Self: 'a,
     {
-        future::ProvideCredentials::ready(Ok(self.credentials()))
+        future::ProvideCredentials::new(self.credentials())
     }
 }
 

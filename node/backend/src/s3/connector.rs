@@ -22,7 +22,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::{Notify, OnceCell};
 
 use super::clock;
-use super::options::Endpoint;
+use super::resolver::Resolver;
 use crate::capabilities::ClockReading;
 
 /// Allows for two lost SYNs. After that, another backend is more likely to succeed.
@@ -41,8 +41,9 @@ const MAX_DOCUMENT: usize = 16 << 20;
 /// Sends signed requests. Clones share the connection pool.
 #[derive(Debug, Clone)]
 pub(super) struct Connector {
-    pool: Client<HttpsConnector<TcpConnector>, SdkBody>,
-    scheme: Scheme,
+    pool: Client<HttpsConnector<TcpConnector<Resolver>>, SdkBody>,
+    /// Overrides the scheme of each request.
+    scheme: Option<Scheme>,
     /// The latest reading of the provider's clock.
     pub(super) clock: Arc<Mutex<Option<ClockReading>>>,
 }
@@ -56,11 +57,11 @@ pub(super) struct Tap {
 
 impl Connector {
     pub(super) fn new(
-        endpoint: &Endpoint,
+        scheme: Option<Scheme>,
         roots: Arc<RootCertStore>,
         timeout: Duration,
     ) -> Result<Self, rustls::Error> {
-        let mut tcp = TcpConnector::new();
+        let mut tcp = TcpConnector::new_with_resolver(Resolver);
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
@@ -73,10 +74,10 @@ impl Connector {
                 .with_root_certificates(roots)
                 .with_no_client_auth();
         let schemes = HttpsConnectorBuilder::new().with_tls_config(tls);
-        let schemes = if endpoint.is_plain() {
-            schemes.https_or_http()
-        } else {
+        let schemes = if scheme == Some(Scheme::HTTPS) {
             schemes.https_only()
+        } else {
+            schemes.https_or_http()
         };
         let pool = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
@@ -86,7 +87,7 @@ impl Connector {
             .build(schemes.enable_http1().wrap_connector(tcp));
         Ok(Self {
             pool,
-            scheme: endpoint.scheme().clone(),
+            scheme,
             clock: Arc::default(),
         })
     }
@@ -118,7 +119,7 @@ impl Connector {
     fn addressed(&self, request: HttpRequest) -> Result<Request<SdkBody>, BoxError> {
         let mut request = request.try_into_http1x()?;
         let mut uri = std::mem::take(request.uri_mut()).into_parts();
-        uri.scheme = Some(self.scheme.clone());
+        uri.scheme = self.scheme.clone().or(uri.scheme);
         *request.uri_mut() = Uri::from_parts(uri)?;
         Ok(request)
     }

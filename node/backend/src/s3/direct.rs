@@ -84,7 +84,8 @@ impl Signer {
         })
     }
 
-    pub(super) fn request(&self, call: Call<'_>) -> Result<Request<SdkBody>, BoxError> {
+    pub(super) async fn request(&self, call: Call<'_>) -> Result<Request<SdkBody>, BoxError> {
+        let identity = self.keys.credentials().await?.into();
         let url = format!("{}/{}", self.bucket, escaped(call.key));
         let headers = || {
             call.headers
@@ -95,7 +96,6 @@ impl Signer {
             Payload::Unsigned if call.method == Method::PUT => SignableBody::UnsignedPayload,
             _ => SignableBody::Bytes(&call.body),
         };
-        let identity = self.keys.credentials().into();
         let params = SigningParams::builder()
             .identity(&identity)
             .name(&self.service)
@@ -121,8 +121,8 @@ impl Signer {
 impl S3Backend {
     /// Sends a request and returns a successful response with its body unread.
     pub(super) async fn call(&self, operation: Operation, call: Call<'_>) -> Result<Response<Incoming>> {
-        let request = self.signer.request(call);
-        let request = request.map_err(|cause| self.unanswered(operation, cause))?;
+        let request = self.signer.request(call).await;
+        let request = request.map_err(|cause| self.unanswered(operation, cause).unsent())?;
         let response = self.connector.send(request).await;
         let response = response.map_err(|cause| self.unanswered(operation, cause.into()))?;
         if response.status().is_success() {

@@ -2,11 +2,12 @@
 
 use std::error::Error as StdError;
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use aws_sdk_s3::error::{BoxError, ProvideErrorMetadata, SdkError};
 use aws_smithy_xml::decode::{Document, try_data};
-use http::header::RETRY_AFTER;
+use http::Uri;
+use http::header::{LOCATION, RETRY_AFTER};
 use http::response::Parts;
 use hyper_util::client::legacy::Error as ClientError;
 
@@ -26,30 +27,31 @@ pub(super) struct Refusal {
     pub(super) code: String,
     message: String,
     retry_after: Option<Duration>,
+    /// Where the provider says that the bucket is; empty if it does not say.
+    region: String,
+    endpoint: String,
 }
 
 impl Refusal {
     pub(super) fn new(status: u16, code: Option<&str>, message: Option<&str>) -> Self {
-        let short = |words: Option<&str>| {
-            words
-                .unwrap_or_default()
-                .chars()
-                .filter(|c| !c.is_control())
-                .take(MAX_WORDS)
-                .collect()
-        };
         Self {
             status,
             code: short(code),
             message: short(message),
             retry_after: None,
+            region: String::new(),
+            endpoint: String::new(),
         }
     }
 
     /// Parses an error response. The code is empty unless the body is an S3 error document.
     pub(super) fn read(head: &Parts, body: &[u8]) -> Self {
         let [code, message] = ["Code", "Message"].map(|name| error_element(body, name));
+        let location = header(&head.headers, LOCATION).and_then(|url| url.parse::<Uri>().ok());
+        let [region, endpoint] = ["Region", "Endpoint"].map(|name| error_element(body, name));
         Self {
+            region: short(region.as_deref().or(header(&head.headers, "x-amz-bucket-region"))),
+            endpoint: short(endpoint.as_deref().or(location.as_ref().and_then(Uri::host))),
             retry_after: retry_after(header(&head.headers, RETRY_AFTER)),
             ..Self::new(head.status.as_u16(), code.as_deref(), message.as_deref())
         }
@@ -63,6 +65,38 @@ impl Refusal {
     /// Whether the provider does not support the operation.
     pub(super) fn is_unsupported(&self) -> bool {
         matches!(self.status, 405 | 501) || self.code == "NotImplemented"
+    }
+
+    /// What the operator can change in the backend's configuration.
+    fn remedy(&self) -> Option<String> {
+        let Self { region, endpoint, .. } = self;
+        let remedy = match (self.status, self.code.as_str()) {
+            (301 | 307, _) | (_, "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException") => {
+                let region = match region.as_str() {
+                    "" => "correct `region`".to_owned(),
+                    region => format!("set `region: {region}`"),
+                };
+                return Some(match endpoint.as_str() {
+                    "" if self.status == 400 => format!("the bucket is in another region: {region}"),
+                    "" => {
+                        format!("the bucket is in another region: {region} and use that region's `endpoint`")
+                    }
+                    host => format!("the bucket is served at {host}: correct `endpoint` and {region}"),
+                });
+            }
+            (_, "NoSuchBucket") => {
+                "the bucket does not exist: create it at the provider, or correct `bucket`"
+            }
+            (_, "SignatureDoesNotMatch") => "check `secret_access_key`",
+            (_, "InvalidAccessKeyId") => "check `access_key_id`, and that the key belongs to this `endpoint`",
+            (_, "ExpiredToken" | "InvalidToken" | "InvalidTokenId") => "renew `session_token` and reload",
+            (_, "RequestTimeTooSkewed") => "synchronize this machine's clock",
+            (401 | 403, _) => {
+                "check `access_key_id`, `secret_access_key`, the key's permissions and the account's usage caps"
+            }
+            _ => return None,
+        };
+        Some(remedy.to_owned())
     }
 
     fn kind(&self, operation: Operation) -> ErrorKind {
@@ -80,7 +114,7 @@ impl Refusal {
                 _,
                 "BadDigest" | "InvalidDigest" | "XAmzContentSHA256Mismatch" | "XAmzContentChecksumMismatch",
             ) => ErrorKind::corrupt("the provider received different bytes than were sent"),
-            (_, 429, _) | (_, _, "SlowDown") => ErrorKind::Throttled {
+            (_, 429, _) | (_, _, "SlowDown" | "RequestRateLimitExceeded") => ErrorKind::Throttled {
                 retry_after: self.retry_after,
             },
             (_, 507, _) | (_, _, "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded") => ErrorKind::Full,
@@ -98,7 +132,8 @@ impl fmt::Display for Refusal {
         let mut words = [&self.code, &self.message]
             .into_iter()
             .filter(|words| !words.is_empty());
-        words.try_for_each(|words| write!(f, ", {words}"))
+        words.try_for_each(|words| write!(f, ", {words}"))?;
+        self.remedy().map_or(Ok(()), |remedy| write!(f, "; {remedy}"))
     }
 }
 
@@ -155,8 +190,22 @@ impl S3Backend {
     }
 }
 
-fn retry_after(seconds: Option<&str>) -> Option<Duration> {
-    Some(Duration::from_secs(seconds?.parse().ok()?).min(MAX_RETRY_AFTER))
+fn short(words: Option<&str>) -> String {
+    let printable = words.unwrap_or_default().chars().filter(|c| !c.is_control());
+    printable.take(MAX_WORDS).collect()
+}
+
+/// Parses `Retry-After`, which holds seconds or a date.
+fn retry_after(value: Option<&str>) -> Option<Duration> {
+    let value = value?;
+    let until_date = || {
+        httpdate::parse_http_date(value)
+            .ok()?
+            .duration_since(SystemTime::now())
+            .ok()
+    };
+    let wait = value.parse().ok().map(Duration::from_secs).or_else(until_date)?;
+    Some(wait.min(MAX_RETRY_AFTER))
 }
 
 fn error_element(body: &[u8], name: &str) -> Option<String> {

@@ -86,7 +86,8 @@ impl S3Backend {
             deadline: Some(self.timeout),
             probing: Default::default(),
             names_versions: Default::default(),
-            deletes_singly: Default::default(),
+            refused_batches: Default::default(),
+            refused_puts: Default::default(),
         }
     }
 
@@ -103,7 +104,13 @@ impl S3Backend {
                 tracing::warn!(backend = %self.name, %error, "failed to delete probe objects; a later probe will \
                     remove them");
             }
-            tracing::info!(backend = %self.name, ?findings, "probed provider capabilities");
+            tracing::info!(
+                backend = %self.name,
+                checksums = %findings.checksums,
+                versioning = %findings.versioning,
+                conditional_puts = findings.create == CreateSupport::Refused,
+                "probed provider capabilities"
+            );
             if findings.largest_put.is_some_and(|largest| largest < LONGEST_BLOB) {
                 tracing::warn!(backend = %self.name, "the provider rejects 1 GiB puts; large objects cannot be \
                     stored on this backend");

@@ -11,9 +11,9 @@ use futures_util::future::{join_all, try_join_all};
 use md5::{Digest, Md5};
 use parking_lot::Mutex;
 
-use super::S3Backend;
 use super::failure::Refusal;
 use super::versions::NULL;
+use super::{REFUSALS, S3Backend};
 use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::findings::Versioning;
 use crate::listing::{ProviderVersion, Target, TargetKind};
@@ -107,12 +107,23 @@ impl S3Backend {
             self.remove_one(target, markers).await?;
             return Ok(vec![Ok(())]);
         }
-        if !targets.is_empty() && !self.deletes_singly.load(Ordering::Relaxed) {
+        if let Some(first) = targets.first()
+            && self.refused_batches.load(Ordering::Relaxed) < REFUSALS
+        {
             match self.remove_batch(targets, markers).await {
                 Err(error) if Refusal::of(&error).is_some_and(Refusal::is_unsupported) => {
-                    self.deletes_singly.store(true, Ordering::Relaxed);
+                    self.refused_batches.store(REFUSALS, Ordering::Relaxed);
                 }
-                outcomes => return outcomes,
+                // If a single delete works, the provider objects to batches, whatever words it uses.
+                Err(error) if matches!(error.kind(), ErrorKind::Denied) => {
+                    self.remove_one(first, markers).await?;
+                    self.refused_batches.fetch_add(1, Ordering::Relaxed);
+                }
+                Err(error) => return Err(error),
+                Ok(outcomes) => {
+                    self.refused_batches.store(0, Ordering::Relaxed);
+                    return Ok(outcomes);
+                }
             }
         }
         let mut outcomes = Vec::with_capacity(targets.len());

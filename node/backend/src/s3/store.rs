@@ -1,18 +1,21 @@
 //! Puts, each verified against the provider's response.
 
+use std::sync::atomic::Ordering;
+
 use aws_sdk_s3::operation::put_object::builders::PutObjectFluentBuilder as PutRequest;
 use aws_sdk_s3::types::ChecksumAlgorithm;
 use bytes::Bytes;
 use http::header::ETAG;
 use http::{HeaderMap, Method};
-use md5::Md5;
+use md5::{Digest, Md5};
 use raft_types::checksum::Crc64;
 
 use super::direct::{Call, header};
+use super::failure::Refusal;
 use super::options::Payload;
 use super::upload::{Digests, Hasher, Upload};
 use super::versions::VERSION_ID;
-use super::{MAX_PUT, S3Backend};
+use super::{MAX_PUT, REFUSALS, S3Backend};
 use crate::body::Body;
 use crate::capabilities::CreateSupport;
 use crate::error::{Error, ErrorKind, Operation, Result};
@@ -78,8 +81,23 @@ impl S3Backend {
             PutMode::Replace
         };
         let proof = self.proof(&findings, &content, options.checksum);
-        self.put_proved(key, content, proof, PutOptions { mode, ..options })
-            .await
+        let stored = self
+            .put_proved(key, content, proof, PutOptions { mode, ..options })
+            .await;
+        self.reprobe_if_refused(stored.as_ref().err());
+        stored
+    }
+
+    /// A provider that keeps refusing puts may have dropped a feature, so the next put probes it again.
+    fn reprobe_if_refused(&self, error: Option<&Error>) {
+        let refusal = error
+            .filter(|error| matches!(error.kind(), ErrorKind::Denied))
+            .and_then(Refusal::of);
+        if !refusal.is_some_and(|refusal| matches!(refusal.status, 400 | 501)) {
+            self.refused_puts.store(0, Ordering::Relaxed);
+        } else if self.refused_puts.fetch_add(1, Ordering::Relaxed) + 1 == REFUSALS {
+            *self.findings.lock() = None;
+        }
     }
 
     /// Selects the cheapest available verification.
@@ -164,7 +182,12 @@ impl S3Backend {
         checksum: Option<Crc64>,
     ) -> Result<HeaderMap> {
         let checksum = checksum.map(encoded);
+        // Buckets with Object Lock refuse a put that has neither.
+        let md5 = checksum
+            .is_none()
+            .then(|| aws_smithy_types::base64::encode(Md5::digest(&body)));
         let headers = &[
+            ("content-md5", md5.as_deref()),
             ("content-type", Some("application/octet-stream")),
             ("if-none-match", condition(mode)),
             (CHECKSUM, checksum.as_deref()),

@@ -2,9 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use aws_sdk_s3::types::BucketVersioningStatus as Status;
+
 use super::S3Backend;
 use super::failure::Refusal;
-use crate::error::{ErrorKind, Operation, Result};
+use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::findings::Versioning;
 use crate::listing::{ListRequest, Listing, ProviderVersion};
 
@@ -30,7 +32,9 @@ impl S3Backend {
         };
         let found = match self.page_of_versions(&one, Versioning::Off).await {
             Ok(page) if page.entries.iter().any(|entry| entry.position().id.is_some()) => Versioning::On,
-            Ok(_) => self.bucket_versioning().await?,
+            Ok(_) if self.versioning_status().await?.is_some() => Versioning::On,
+            // If this is wrong, the first version id in a response corrects it.
+            Ok(_) => Versioning::Off,
             Err(error) => {
                 let found = match (Refusal::of(&error), error.kind()) {
                     (Some(refusal), _) if refusal.is_unsupported() => Versioning::Unsupported,
@@ -46,6 +50,12 @@ impl S3Backend {
                 found
             }
         };
+        if found == Versioning::Unsupported && self.versioning_status().await? == Some(Status::Enabled) {
+            return Err(self.error(ErrorKind::Denied, Operation::List).with_source(
+                "the bucket has versioning enabled, but the provider does not list versions through the S3 API, so \
+                 deleted data would never be freed: turn versioning off for this bucket",
+            ));
+        }
         if found == Versioning::Undisclosed {
             tracing::warn!(
                 backend = %self.name,
@@ -57,13 +67,14 @@ impl S3Backend {
         Ok(found)
     }
 
-    async fn bucket_versioning(&self) -> Result<Versioning> {
+    /// `None` if versioning was never enabled, or if the provider does not say.
+    async fn versioning_status(&self) -> Result<Option<Status>> {
         let request = self.client.get_bucket_versioning().bucket(&self.options.bucket);
+        let is_ignored = |error: &Error| Refusal::of(error).is_some_and(|refusal| refusal.status == 200);
         match self.answer(Operation::List, request.send()).await {
-            Ok(answer) if answer.status.is_some() => Ok(Versioning::On),
-            Err(error) if !matches!(error.kind(), ErrorKind::Denied) => Err(error),
-            // If this is wrong, the first version that an answer names corrects it.
-            _ => Ok(Versioning::Off),
+            Ok(response) => Ok(response.status),
+            Err(error) if matches!(error.kind(), ErrorKind::Denied) || is_ignored(&error) => Ok(None),
+            Err(error) => Err(error),
         }
     }
 

@@ -1,19 +1,23 @@
 //! Backends of type s3.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 
 use node_backend::KeyPrefix;
-use node_backend::s3::{AccessKey, Addressing, Checksums, Endpoint, Payload, S3Options, SdkHeaders};
+use node_backend::s3::{
+    AccessKey, Addressing, Checksums, Endpoint, KeySource, Payload, S3Options, SdkHeaders,
+};
 use raft_types::BackendName;
 use raft_types::address::FOLDER;
 
 use super::Diagnostics;
 use super::storage::reject_fs_keys;
-use crate::BackendSecrets;
+use crate::backend_secrets::{Connection, CredentialSource, Credentials};
 use crate::cluster::BackendType;
 use crate::field::Entry;
 use crate::schema::RootKeys;
 use crate::schema::storage::BackendKeys;
+use crate::{BackendSecrets, Secret};
 
 const REQUIRED: &str = "is required for a backend of type s3";
 /// What providers without regions accept.
@@ -110,32 +114,50 @@ pub(super) fn secrets(root: &RootKeys, findings: &mut Diagnostics) -> BackendSec
     };
     let mut secrets = BTreeMap::new();
     for section in root.backends.iter().filter(is_s3) {
-        let missing = [
-            section.access_key_id.missing_at(),
-            section.secret_access_key.missing_at(),
-        ];
-        for key in missing.into_iter().flatten() {
-            findings.problem(key, REQUIRED);
-        }
-        if section
-            .access_key_id
-            .as_deref()
-            .is_some_and(|text| !text.bytes().all(|byte| byte.is_ascii_graphic()))
-        {
-            findings.problem(
-                section.access_key_id.path(),
-                "must contain only printable ASCII characters and no spaces",
-            );
-        }
         let name = section
             .name
             .as_deref()
             .and_then(|name| BackendName::new(name).ok());
-        let key = section
-            .access_key_id
-            .as_deref()
-            .zip(section.secret_access_key.as_ref());
-        secrets.extend(name.zip(key.map(|(id, secret)| AccessKey::new(id, secret.expose()))));
+        let connection = credentials(section, findings).map(|credentials| Connection {
+            credentials,
+            max_connections: section.max_connections.and_then(NonZeroUsize::new),
+        });
+        secrets.extend(name.zip(connection));
     }
     BackendSecrets::new(secrets)
+}
+
+fn credentials(section: &BackendKeys, findings: &mut Diagnostics) -> Option<Credentials> {
+    let (id, secret, token) = (
+        &section.access_key_id,
+        &section.secret_access_key,
+        &section.session_token,
+    );
+    if *section.credential_source == Some(CredentialSource::DefaultChain) {
+        for key in [id.given_at(), secret.given_at(), token.given_at()]
+            .into_iter()
+            .flatten()
+        {
+            findings.problem(
+                key,
+                "conflicts with `credential_source: default_chain`; remove one of them",
+            );
+        }
+        let region = section.region.as_deref().unwrap_or(DEFAULT_REGION);
+        return Some(Credentials::Chain(KeySource::default_chain(region)));
+    }
+    for key in [id.missing_at(), secret.missing_at()].into_iter().flatten() {
+        findings.problem(key, REQUIRED);
+    }
+    let token_text = token.as_ref().map(Secret::expose);
+    for (key, text) in [(id.path(), id.as_deref()), (token.path(), token_text)] {
+        if text.is_some_and(|text| !text.bytes().all(|byte| byte.is_ascii_graphic())) {
+            findings.problem(key, "must contain only printable ASCII characters and no spaces");
+        }
+    }
+    let (id, secret) = (id.as_deref()?, secret.as_ref()?.expose());
+    Some(Credentials::Key(match token_text {
+        Some(token) => AccessKey::with_session_token(id, secret, token),
+        None => AccessKey::new(id, secret),
+    }))
 }

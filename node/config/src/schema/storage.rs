@@ -6,6 +6,7 @@ use std::time::Duration;
 use raft_types::BackendName;
 
 use super::{ANY_COUNT, ANY_SIZE, Form, POSITIVE_TIME, key};
+use crate::backend_secrets::CredentialSource;
 use crate::cluster::BackendType;
 use crate::field::{FieldType, Unparsed};
 use crate::{BackendKind, EncryptionMode, Secret, Sharing, Shortage};
@@ -36,6 +37,15 @@ section! {
         access_key_id: Option<String> = key(Form::Text).local().goes_with(S3_ONLY);
         /// Secret access key for the provider.
         secret_access_key: Option<Secret> = key(Form::Secret).local().goes_with(S3_ONLY);
+        /// Session token of a temporary access key.
+        session_token: Option<Secret> = key(Form::Secret).local().goes_with(S3_ONLY);
+        /// `static`, the default, uses the keys above. `default_chain` uses the AWS credential chain instead
+        /// (environment, profile, web identity, container role, instance role) and refreshes before expiry.
+        credential_source: Option<CredentialSource> =
+            key(Form::Choice(CredentialSource::WORDS)).local().goes_with(S3_ONLY);
+        /// Maximum concurrent requests, and so connections, from this node to the provider. Further requests wait up
+        /// to `server.backend_timeout`. Unlimited if unset. Takes effect at the next start.
+        max_connections: Option<usize> = key(Form::Count(4, 65_535)).local().goes_with(S3_ONLY);
         /// Use path-style instead of virtual-hosted-style addressing.
         force_path_style: Option<bool> = key(Form::Flag).goes_with(S3_ONLY);
         /// Exclude bodies from request signatures. Defaults to true over TLS and false over plain HTTP.

@@ -113,7 +113,7 @@ async fn assert_addressed(options: S3Options, bucket: &str) {
         headers: &[],
         body: Bytes::new(),
     };
-    let request = backend.signer.request(call).unwrap();
+    let request = backend.signer.request(call).await.unwrap();
     assert_eq!(request.uri().to_string(), expected);
     assert_eq!(request.headers()["content-length"], "0");
 }

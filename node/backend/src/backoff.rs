@@ -1,0 +1,222 @@
+//! Backoff decorator for providers: honours `SlowDown` and `Retry-After`, and retries requests for system objects.
+//!
+//! Blobs are not retried here: a failed put needs a new attempt key, and a failed get has other replicas.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use raft_types::BackendName;
+use tokio::time::{Instant, sleep};
+
+use crate::body::Body;
+use crate::capabilities::Capabilities;
+use crate::download::Download;
+use crate::error::{Error, ErrorKind, Operation, Result};
+use crate::findings::Findings;
+use crate::key::{BackendKey, KeyKind, KeyPrefix};
+use crate::listing::{ListRequest, Page, Target};
+use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
+
+/// Maximum number of retries of one request or replica.
+pub const RETRIES: u32 = 3;
+const FIRST_DELAY: Duration = Duration::from_millis(50);
+const LONGEST_DELAY: Duration = Duration::from_secs(30);
+/// A request waits out a pause up to this long. During a longer one it fails unsent, so that its caller can fail over.
+const LONGEST_WAIT: Duration = Duration::from_secs(2);
+
+/// Jittered exponential backoff: the delay after `failures` earlier failures.
+pub fn delay(failures: u32) -> Duration {
+    let full = FIRST_DELAY.saturating_mul(2_u32.saturating_pow(failures));
+    let jitter = f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX);
+    full.min(LONGEST_DELAY).mul_f64(1.0 - jitter / 2.0)
+}
+
+/// Sends a provider no requests while it has asked for a pause.
+#[derive(Debug)]
+pub struct Backoff<B> {
+    inner: B,
+    pause: Mutex<Pause>,
+}
+
+#[derive(Debug)]
+struct Pause {
+    until: Instant,
+    /// Pauses since the last success.
+    streak: u32,
+}
+
+impl<B: Backend> Backoff<B> {
+    /// Wraps `inner`.
+    pub fn new(inner: B) -> Self {
+        let until = Instant::now();
+        Self {
+            inner,
+            pause: Mutex::new(Pause { until, streak: 0 }),
+        }
+    }
+
+    async fn paced<T>(&self, operation: Operation, request: Reply<'_, T>) -> Result<T> {
+        let wait = self.pause.lock().until.saturating_duration_since(Instant::now());
+        if wait > LONGEST_WAIT {
+            let retry_after = Some(wait);
+            let error = Error::new(ErrorKind::Throttled { retry_after }, operation, self.name());
+            return Err(error.with_source("the provider has asked for a pause").unsent());
+        }
+        if !wait.is_zero() {
+            sleep(wait).await;
+        }
+        let result = request.await;
+        let (mut pause, now) = (self.pause.lock(), Instant::now());
+        match result.as_ref().map_err(Error::kind) {
+            Ok(_) => pause.streak = 0,
+            Err(ErrorKind::Throttled { retry_after }) => {
+                // Requests that were in flight together count as one failure.
+                let is_new = pause.until <= now;
+                let own = if is_new {
+                    delay(pause.streak)
+                } else {
+                    Duration::ZERO
+                };
+                pause.until = pause.until.max(now + retry_after.unwrap_or(own));
+                pause.streak += u32::from(is_new);
+            }
+            Err(_) => {}
+        }
+        result
+    }
+
+    async fn retried<'a, T>(
+        &self,
+        operation: Operation,
+        key: &BackendKey,
+        request: impl Fn() -> Reply<'a, T>,
+    ) -> Result<T> {
+        let retries = if key.kind() == KeyKind::Attempt {
+            0
+        } else {
+            RETRIES
+        };
+        let mut result = self.paced(operation, request()).await;
+        for failures in 0..retries {
+            let earlier = match result {
+                Err(error) if error.is_transient() && error.retry_after() <= Some(LONGEST_WAIT) => error,
+                other => return other,
+            };
+            sleep(delay(failures)).await;
+            result = match self.paced(operation, request()).await {
+                // The earlier put may have been stored after all, so its outcome stays unknown.
+                Err(error) if matches!(error.kind(), ErrorKind::AlreadyExists) => return Err(earlier),
+                result => result,
+            };
+        }
+        result
+    }
+}
+
+impl<B: Backend> Backend for Backoff<B> {
+    fn name(&self) -> &Arc<BackendName> {
+        self.inner.name()
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        self.inner.capabilities()
+    }
+
+    fn put<'a>(&'a self, key: &'a BackendKey, body: Body, options: PutOptions) -> Reply<'a, Stored> {
+        match body.into_memory() {
+            Ok(bytes) => {
+                let put = move || self.inner.put(key, Body::from_bytes(bytes.clone()), options);
+                Box::pin(self.retried(Operation::Put, key, put))
+            }
+            Err(body) => Box::pin(self.paced(Operation::Put, self.inner.put(key, body, options))),
+        }
+    }
+
+    fn get<'a>(&'a self, key: &'a BackendKey, options: GetOptions) -> Reply<'a, Download> {
+        Box::pin(self.retried(Operation::Get, key, move || self.inner.get(key, options)))
+    }
+
+    fn head<'a>(&'a self, key: &'a BackendKey) -> Reply<'a, Head> {
+        Box::pin(self.retried(Operation::Head, key, || self.inner.head(key)))
+    }
+
+    fn delete<'a>(&'a self, targets: &'a [Target]) -> Reply<'a, Vec<Result<()>>> {
+        Box::pin(self.paced(Operation::Delete, self.inner.delete(targets)))
+    }
+
+    fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page> {
+        Box::pin(self.paced(Operation::List, self.inner.list(request)))
+    }
+
+    fn probe(&self) -> Reply<'_, Option<Findings>> {
+        self.inner.probe()
+    }
+
+    fn tidy<'a>(&'a self, prefix: &'a KeyPrefix) -> Reply<'a, ()> {
+        self.inner.tidy(prefix)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use super::*;
+    use crate::memory::MemoryBackend;
+
+    /// Makes one call whose tries fail with `kinds` in turn and then succeed. Returns the result and the tries.
+    async fn call(
+        backend: &Backoff<MemoryBackend>,
+        kinds: impl Fn(u32) -> Option<ErrorKind> + Sync,
+    ) -> (Result<()>, u32) {
+        let (key, tries) = (
+            BackendKey::parse(".holdfast/identity").unwrap(),
+            AtomicU32::new(0),
+        );
+        let request = || -> Reply<'_, ()> {
+            Box::pin(async {
+                let kind = kinds(tries.fetch_add(1, Ordering::Relaxed));
+                kind.map_or(Ok(()), |kind| {
+                    Err(Error::new(kind, Operation::Get, backend.name()))
+                })
+            })
+        };
+        let result = backend.retried(Operation::Get, &key, request).await;
+        (result, tries.load(Ordering::Relaxed))
+    }
+
+    fn backend() -> Backoff<MemoryBackend> {
+        Backoff::new(MemoryBackend::new(BackendName::new("b").unwrap()))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_transient_errors_are_retried() {
+        let backend = backend();
+        let (result, tries) = call(&backend, |n| (n < 2).then_some(ErrorKind::Unavailable)).await;
+        assert_eq!((result.is_ok(), tries), (true, 3));
+        assert_eq!(
+            call(&backend, |_| Some(ErrorKind::Unavailable)).await.1,
+            1 + RETRIES
+        );
+        assert_eq!(call(&backend, |_| Some(ErrorKind::Denied)).await.1, 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_sent_until_retry_after_has_passed() {
+        let (backend, retry_after) = (backend(), Some(Duration::from_secs(60)));
+        let began = Instant::now();
+        assert_eq!(
+            call(&backend, |_| Some(ErrorKind::Throttled { retry_after }))
+                .await
+                .1,
+            1
+        );
+        sleep(Duration::from_secs(30)).await;
+        let (result, tries) = call(&backend, |_| None).await;
+        assert_eq!((result.unwrap_err().is_unsent(), tries), (true, 0));
+        sleep(Duration::from_secs(29)).await;
+        call(&backend, |_| None).await.0.unwrap();
+        assert!(Some(began.elapsed()) >= retry_after);
+    }
+}
