@@ -16,6 +16,7 @@
 //!   leadership first.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use raft_types::NodeId;
 use raft_types::records::{NodeRecord, VoteWish};
@@ -202,6 +203,18 @@ impl Facts {
         let mut leaving = self.nodes.iter().filter(|(_, row)| row.leaving);
         let gone = leaving.find(|(node, _)| !self.seats.contains_key(node));
         gone.map(|(node, _)| Step::Forget(*node))
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Seat(peers) => write!(f, "replicate to nodes {}", list(&peers.keys().copied().collect())),
+            Self::Vote(voters) => write!(f, "make nodes {} the voters", list(voters)),
+            Self::HandOver(node) => write!(f, "transfer leadership to node {node}"),
+            Self::Dismiss(nodes) => write!(f, "stop replicating to nodes {}", list(nodes)),
+            Self::Forget(node) => write!(f, "remove node {node}"),
+        }
     }
 }
 

@@ -10,6 +10,7 @@ mod reports;
 mod sole_leader;
 mod transfer;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -96,6 +97,8 @@ pub(crate) struct Shared {
     /// The way to peers. `None` in a cluster of one.
     pub(crate) reach: Option<Arc<PeerResolver>>,
     pub(crate) reports: Reports,
+    /// See [`MetadataHandle::set_serving`].
+    pub(crate) serving: Mutex<Option<BTreeSet<SessionId>>>,
     pub(crate) clock: ComparedClock,
     pub(crate) clocks: Arc<PeerClocks>,
     pub(crate) barrier: Barrier,
@@ -298,6 +301,12 @@ impl MetadataHandle {
     #[must_use]
     pub fn reports(&self) -> Vec<Report> {
         self.shared.reports.all(Instant::now())
+    }
+
+    /// Names the sessions that have proved that they can serve. Once this has been called, this node as the leader
+    /// promotes no other learner to voter.
+    pub fn set_serving(&self, sessions: BTreeSet<SessionId>) {
+        *self.shared().serving.lock() = Some(sessions);
     }
 
     pub(crate) fn take_report(&self, session: SessionId, content: Bytes) {

@@ -24,8 +24,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Knows of clusters from something that outlives the data directories of their nodes.
 pub trait Witness: Send + Sync + 'static {
-    /// Why no cluster may be founded here, for an operator; `None` where nothing speaks against it. Bounded in time
-    /// by the implementation.
+    /// Why no cluster may be founded here, for an operator; `None` where nothing speaks against it. May wait
+    /// until that is known.
     fn objection(&self) -> BoxFuture<'_, Option<String>>;
 }
 

@@ -356,6 +356,7 @@ impl Launch {
             forwarder: reach.clone().map(Forwarder::start),
             reach: reach.clone(),
             reports: Reports::default(),
+            serving: Mutex::default(),
             clock: clock.clone(),
             clocks: Arc::clone(&clocks),
             barrier: Barrier::start(

@@ -101,7 +101,7 @@ impl Reconciler {
         let Some(step) = step else {
             return Ok((false, held));
         };
-        tracing::info!(?step, "changing the membership");
+        tracing::info!(%step, "changing the membership");
         let taken = tokio::time::timeout(STEP_LIMIT, self.take(step)).await;
         taken.map_err(|_| "timed out; a majority may be unreachable")??;
         Ok((true, held))
@@ -143,10 +143,18 @@ impl Reconciler {
         // again, and with a vote would take the majority along.
         let has_settings = queries::settings(&view)?.is_some();
         let has_started = |node| !has_settings || nodes.get(&node).is_none_or(|record| record.seen.is_some());
+        let serving = self.handle.shared().serving.lock().clone();
+        let can_serve = |node| {
+            let session = nodes.get(&node).and_then(|record| record.session);
+            serving
+                .as_ref()
+                .is_none_or(|serving| session.is_some_and(|session| serving.contains(&session)))
+        };
         let ready = overview.members.iter().filter(|member| {
             let is_there = member.heard.is_some_and(|heard| heard < SILENCE);
             is_there
                 && has_started(member.node)
+                && (member.role.votes() || can_serve(member.node))
                 && member
                     .matched
                     .is_some_and(|matched| matched + CAUGHT_UP >= overview.last_log)
