@@ -20,7 +20,7 @@ pub fn chain(error: &dyn Error) -> String {
     while let Some(error) = cause {
         // Many errors repeat the words of their cause.
         let words = error.to_string();
-        if !text.ends_with(&words) {
+        if !text.contains(&words) {
             text.push_str(": ");
             text.push_str(&words);
         }

@@ -86,6 +86,8 @@ pub const JOB_PAUSED: &str = "s3o_job_paused";
 pub const BLOBS_LOST: &str = "s3o_blobs_lost";
 pub const CONFIG_DRIFT: &str = "s3o_config_drift";
 pub const BLOBS_SHORT: &str = "s3o_replication_pending";
+pub const GARBAGE_STUCK: &str = "s3o_garbage_stuck";
+pub const WRITE_RETRIES: &str = "s3o_write_retries_total";
 pub const BLOBS_SUSPECT: &str = "s3o_blobs_suspect";
 pub const BLOBS_HELD: &str = "s3o_replication_held";
 pub const MASS_SUSPICION: &str = "s3o_mass_suspicion";
@@ -372,6 +374,16 @@ pub const CATALOGUE: &[Metric] = &[
         CLEANUP_QUEUE_DEPTH,
         &[],
         "Attempts pending deletion across all backends.",
+    ),
+    gauge(
+        GARBAGE_STUCK,
+        &["backend"],
+        "Attempts pending deletion on a backend where three or more passes in a row have failed.",
+    ),
+    counter(
+        WRITE_RETRIES,
+        &["backend"],
+        "Replica writes retried at the same provider.",
     ),
     counter(
         CLEANUP_QUEUE_PROCESSED,

@@ -89,8 +89,8 @@ impl fmt::Display for Obstacle {
             Self::Keyring => f.write_str("the keyring has not been moved to other backends yet"),
             Self::Session(session) => write!(
                 f,
-                "session {session} may still write to the backend: an upload is in progress, or its \
-                 node is down"
+                "session {session} has not stopped writing to the backend yet; this takes a few seconds, or longer \
+                 if an upload is in progress or its node is down"
             ),
             Self::Quarantine(life) => write!(f, "cluster incarnation {life} is in quarantine"),
         }

@@ -64,6 +64,9 @@ pub struct About {
     /// The newest one.
     #[prost(uint32, tag = "13")]
     pub newest_level: u32,
+    /// Problems that only this node knows of, for `admin status`.
+    #[prost(string, repeated, tag = "14")]
+    pub problems: Vec<String>,
     /// What its jobs have done since it leads; nothing of a follower.
     #[prost(message, repeated, tag = "110")]
     pub jobs: Vec<JobReport>,
@@ -99,6 +102,9 @@ pub struct JobReport {
     /// How many items are held back, by reason.
     #[prost(btree_map = "string, uint64", tag = "9")]
     pub held: BTreeMap<String, u64>,
+    /// The latest failure, if several passes in a row have failed.
+    #[prost(string, optional, tag = "10")]
+    pub failing: Option<String>,
 }
 
 /// A key of the settings for which a file has another value.
@@ -133,6 +139,16 @@ impl NodeReport {
         self.identified.contains(&backend) && !self.failing.contains(&backend)
     }
 
+    /// Whether the node has every key and backend that the leader has. Only then may it become a voter.
+    pub fn serves_as_well_as(&self, leader: &Self) -> bool {
+        let mut needed = leader
+            .identified
+            .iter()
+            .filter(|backend| leader.can_use(**backend));
+        self.about.keys_locked <= leader.about.keys_locked
+            && needed.all(|backend| self.identified.contains(backend))
+    }
+
     pub fn encode(&self) -> Bytes {
         let wire = Wire {
             horizon: self.horizon,
@@ -158,6 +174,23 @@ impl NodeReport {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_voter_needs_the_keys_and_working_backends_of_the_leader() {
+        let report = |identified: &[u32], failing: &[u32], keys_locked| NodeReport {
+            identified: identified.iter().copied().map(BackendId).collect(),
+            failing: failing.iter().copied().map(BackendId).collect(),
+            about: About {
+                keys_locked,
+                ..About::default()
+            },
+            ..NodeReport::default()
+        };
+        let leader = report(&[1, 2], &[2], 0);
+        assert!(report(&[1], &[], 0).serves_as_well_as(&leader));
+        assert!(!report(&[2], &[], 0).serves_as_well_as(&leader));
+        assert!(!report(&[1, 2], &[], 1).serves_as_well_as(&leader));
+    }
 
     #[test]
     fn a_report_survives_the_wire_and_nonsense_says_nothing() {

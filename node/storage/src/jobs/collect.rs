@@ -57,6 +57,9 @@ impl Job for Collect {
                     && let Some(attached) = shared.usable_for(JobId::Collect, backend)
                 {
                     shared.collect_from(&attached, &stopped).await;
+                    let stuck = shared.local_status.job_status.stuck(JobId::Collect, backend);
+                    let name = attached.backend.name().to_string();
+                    metrics::gauge!(names::GARBAGE_STUCK, "backend" => name).set(stuck as f64);
                 }
             });
         }

@@ -106,14 +106,15 @@ async fn find_versions<'a>(
                 of_key.push(entry.target()?);
             }
         }
-        match page.next {
-            Some(next) if !is_ordered || next.key.as_str() <= key.as_str() => request = request.after(next),
-            Some(next) => {
+        let Some(next) = page.next else { break };
+        // The position is opaque: MinIO appends a suffix to its key. Only the entries show how far the listing is.
+        match page.entries.last() {
+            Some(last) if is_ordered && last.key.as_str() > key.as_str() => {
                 // The key at which the page ends may have further versions.
-                found.retain(|other, _| *other < next.key.as_str());
+                found.retain(|other, _| *other < last.key.as_str());
                 break;
             }
-            None => break,
+            _ => request = request.after(next),
         }
     }
     versions.append(&mut found);

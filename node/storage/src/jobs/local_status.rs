@@ -1,6 +1,7 @@
 //! Status of the local node, as reported to the leader and to admins.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -15,6 +16,7 @@ use crate::node_report::{About, Drift};
 
 /// Maximum number of differences and keys per report: enough to act on, small enough to send twice a second.
 const MAX_REPORTED_KEYS: usize = 32;
+const MAX_PROBLEM_CHARS: usize = 600;
 
 /// This node's state relative to the cluster settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,6 +40,8 @@ pub struct LocalNodeStatus {
     began: Instant,
     settings: SharedSettingsStatus,
     disk: Arc<Disk>,
+    /// Open problems by subject.
+    problems: Mutex<BTreeMap<String, String>>,
     /// What its jobs do.
     pub job_status: Arc<JobStatusRegistry>,
 }
@@ -51,6 +55,16 @@ struct Disk {
     looking: AtomicBool,
 }
 
+impl Disk {
+    /// Keeps the previous values on error.
+    fn measure(&self, path: &Path) {
+        if let Ok(found) = rustix::fs::statvfs(path) {
+            let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+            *self.room.lock() = (bytes(found.f_bavail), bytes(found.f_blocks));
+        }
+    }
+}
+
 impl LocalNodeStatus {
     pub fn new(
         data_dir: PathBuf,
@@ -58,14 +72,26 @@ impl LocalNodeStatus {
         began: Instant,
         settings: SharedSettingsStatus,
     ) -> Self {
+        let disk = Arc::<Disk>::default();
+        disk.measure(&data_dir);
         Self {
             data_dir,
             s3_address,
             began,
             settings,
-            disk: Arc::default(),
+            disk,
+            problems: Mutex::default(),
             job_status: Arc::default(),
         }
+    }
+
+    /// Sets or clears the problem that `admin status` shows for a subject.
+    pub fn set_problem(&self, subject: &str, problem: Option<String>) {
+        let mut problems = self.problems.lock();
+        match problem {
+            Some(text) => problems.insert(subject.to_owned(), text.chars().take(MAX_PROBLEM_CHARS).collect()),
+            None => problems.remove(subject),
+        };
     }
 
     /// Builds the status of this node, given its `applied` index and the number of keys it cannot unwrap. Never blocks;
@@ -93,6 +119,13 @@ impl LocalNodeStatus {
             keys_locked: keys_locked as u64,
             oldest_level: FeatureLevel::OLDEST.0,
             newest_level: FeatureLevel::NEWEST.0,
+            problems: self
+                .problems
+                .lock()
+                .values()
+                .take(MAX_REPORTED_KEYS)
+                .cloned()
+                .collect(),
             jobs: self.job_status.reports(),
         }
     }
@@ -104,11 +137,7 @@ impl LocalNodeStatus {
         }
         let (disk, data_dir) = (Arc::clone(&self.disk), self.data_dir.clone());
         tokio::task::spawn_blocking(move || {
-            // On error, keep the previous values.
-            if let Ok(found) = rustix::fs::statvfs(&data_dir) {
-                let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-                *disk.room.lock() = (bytes(found.f_bavail), bytes(found.f_blocks));
-            }
+            disk.measure(&data_dir);
             disk.looking.store(false, Ordering::Relaxed);
         });
     }

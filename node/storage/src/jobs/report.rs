@@ -25,7 +25,14 @@ impl Job for SendReports {
         if !shared.metadata.leads() {
             shared.local_status.job_status.clear();
         }
-        let failure = shared.metadata.report(&shared.own_report()).await.err();
+        let own = shared.own_report();
+        let reports = shared.metadata.reports().into_iter();
+        let serving = reports.filter(|(_, report)| report.serves_as_well_as(&own));
+        shared
+            .metadata
+            .handle()
+            .set_serving(serving.map(|(session, _)| session).collect());
+        let failure = shared.metadata.report(&own).await.err();
         // Log once per cause, because every node fails to report while there is no leader.
         if let Some(error) = failure.as_ref().filter(|_| failure != self.logged) {
             tracing::info!(%error, "failed to send the node report to the leader");

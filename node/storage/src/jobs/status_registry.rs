@@ -21,6 +21,9 @@ const REASONS: usize = 8;
 /// provider that rejects deletes does not open the circuit breaker, and bills every try.
 const LONGEST_REST: u32 = 31;
 
+/// The backoff after three consecutive failed passes, from which on a failure counts as persistent.
+const PERSISTENT_REST: u32 = 7;
+
 type Lane = (JobId, Option<BackendId>);
 
 /// The status of every job, by backend where it works on each for itself.
@@ -58,6 +61,7 @@ impl Status {
             Some(_) => (self.next_rest, (2 * self.next_rest + 1).min(LONGEST_REST)),
             None => (0, 0),
         };
+        self.report.failing = self.failure.clone().filter(|_| self.next_rest >= PERSISTENT_REST);
         self.report.passes += 1;
         self.report.last_pass_ms = Some(now().0);
         self.report.held = std::mem::take(&mut self.held);
@@ -110,6 +114,15 @@ impl JobStatusRegistry {
         let is_due = status.rest == 0;
         status.rest = status.rest.saturating_sub(1);
         is_due
+    }
+
+    /// The items that a job has left on a backend where it keeps failing.
+    pub(super) fn stuck(&self, job: JobId, backend: BackendId) -> u64 {
+        let lanes = self.lanes.lock();
+        let report = lanes.get(&(job, Some(backend))).map(|status| &status.report);
+        report
+            .and_then(|report| report.failing.as_ref().and(report.remaining))
+            .unwrap_or(0)
     }
 
     /// Forgets every status: another node leads.

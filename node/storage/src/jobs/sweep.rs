@@ -229,7 +229,14 @@ impl Shared {
                     (_, of_page) => of_page,
                 };
                 match page.next {
-                    Some(next) if !range.is_past(&next) => request = request.after(next),
+                    Some(next)
+                        if !page
+                            .entries
+                            .last()
+                            .is_some_and(|last| range.is_past(&last.position())) =>
+                    {
+                        request = request.after(next);
+                    }
                     _ => break,
                 }
             }

@@ -58,6 +58,12 @@ impl BodyBudget {
         Self { wait, ..self }
     }
 
+    /// Takes `bytes` for the caller only if half of the whole budget stays free.
+    pub(super) fn take_spare(&self, caller: &Caller, bytes: u64) -> Option<Taken> {
+        let is_spare = self.memory.in_use() + bytes <= self.memory.size() / 2;
+        is_spare.then(|| self.of(caller).memory.try_take(bytes))?
+    }
+
     /// What the caller's user may have of it.
     pub(super) fn of(&self, caller: &Caller) -> UserBudget {
         let mut shares = self.shares.lock();

@@ -150,7 +150,7 @@ impl Gateway {
         caller: &Caller,
         of: BodyOf<'_>,
         body: B,
-        route: Route,
+        mut route: Route,
     ) -> Result<(WrittenBody, Encryption), Error> {
         let encryption = self.parts.keys.encryption(of.bucket, of.record).await;
         let encryption = encryption.map_err(|error| keys_failed(of.bucket, &error))?;
@@ -165,13 +165,20 @@ impl Gateway {
         };
         // Reserve the body's memory before reading any of it.
         let (writer, length) = (&self.parts.writer, body.length());
-        let needed = writer.memory_for(length, route.width()) + writer.replay_memory(length, &route);
-        let memory = self
-            .parts
-            .budget
-            .of(caller)
-            .take(needed + of.source_memory)
-            .await?;
+        let (budget, needed) = (
+            &self.parts.budget,
+            writer.memory_for(length, route.width()) + of.source_memory,
+        );
+        let plentiful = writer.retry_memory(length, &route);
+        let memory;
+        (memory, route.replay_bytes) =
+            match plentiful.and_then(|replay| budget.take_spare(caller, needed + replay).zip(plentiful)) {
+                Some(taken) => taken,
+                None => {
+                    let replay = writer.replay_memory(length, &route);
+                    (budget.of(caller).take(needed + replay).await?, replay)
+                }
+            };
         let session = self.parts.metadata.session();
         let written = tokio::select! {
             biased;

@@ -1,6 +1,7 @@
 //! Attaches a backend: creates its record, writes the identity to the backend, then marks the record active.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use node_backend::identity::{
@@ -21,7 +22,7 @@ use crate::metadata::Metadata;
 #[derive(Debug, thiserror::Error)]
 pub enum AttachError {
     /// Opening the backend or a request to it failed.
-    #[error("backend {name}")]
+    #[error("cannot use backend {name}")]
     Backend {
         /// The backend.
         name: BackendName,
@@ -97,6 +98,14 @@ impl AttachError {
     /// Whether the backend is unavailable or throttling, so that a retry may succeed.
     pub fn is_outage(&self) -> bool {
         matches!(self, Self::Backend { source, .. } if source.class() == Class::Retry)
+    }
+
+    /// How long the provider has asked to wait.
+    pub fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Backend { source, .. } => source.retry_after(),
+            _ => None,
+        }
     }
 
     /// Whether the backend responded with an error that persists until an operator acts.

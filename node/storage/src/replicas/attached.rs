@@ -16,6 +16,7 @@ use raft_types::{BackendName, MillisUtc};
 
 use super::policy::StoragePolicy;
 use super::quotas::Quotas;
+use super::retry_budget::RetryBudget;
 use crate::telemetry::copies;
 
 /// A backend whose identity this node has read, with its adapter and key prefix.
@@ -34,6 +35,7 @@ pub struct AttachedBackend {
     not_ours_since: Mutex<Option<Instant>>,
     /// Whether the last identity check failed to reach the backend.
     is_cut_off: AtomicBool,
+    pub(super) retries: RetryBudget,
 }
 
 impl AttachedBackend {
@@ -54,6 +56,7 @@ impl AttachedBackend {
             guard,
             not_ours_since: Mutex::default(),
             is_cut_off: AtomicBool::new(false),
+            retries: RetryBudget::default(),
         })
     }
 

@@ -148,6 +148,7 @@ impl Destination {
             return Err(self.failed(cause));
         }
         self.backend.circuit.write_succeeded();
+        self.backend.retries.deposit();
         let BlobAttempt {
             blob,
             address,

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use api::port::BodyError;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::select_all;
-use node_backend::{BodyWriter, Taken};
+use node_backend::{BodyWriter, ErrorKind, Taken};
 use raft_types::checksum::Crc64;
 use raft_types::{BackendId, BlobId};
 use tokio::time::timeout;
@@ -147,6 +148,7 @@ impl<'a> FanOut<'a> {
             let (put, ended) = self.next_end().await;
             self.note_end(&put.backend, ended).await?;
         }
+        self.route.readmit(&self.holders);
         let Self {
             holders,
             lanes,
@@ -205,7 +207,12 @@ impl<'a> FanOut<'a> {
                 self.finished.verified.push(copy);
                 return Ok(());
             }
-            Some(Err(failed)) => self.finished.failed.push(failed.withdraw_if_unsent()),
+            Some(Err(failed)) => {
+                if failed.cause.is_transient() || is_client_pause(&failed.cause) {
+                    self.route.allow_retry(backend);
+                }
+                self.finished.failed.push(failed.withdraw_if_unsent());
+            }
             None => {}
         }
         self.replace(backend).await
@@ -216,7 +223,7 @@ impl<'a> FanOut<'a> {
         self.holders.retain(|id| *id != failed.id);
         // Box this rare path to keep the future of every write small.
         Box::pin(self.replenish()).await?;
-        if !self.unstarted.0.is_empty() {
+        if self.unstarted.0.iter().any(|next| next.backend.id != failed.id) {
             copies::failover(failed.backend.name());
         }
         self.start_puts();
@@ -229,7 +236,7 @@ impl<'a> FanOut<'a> {
         let mut refusal = None;
         while self.holders.len() < self.route.factor() && self.replay.as_ref().is_none_or(Replay::is_complete)
         {
-            let Some(backend) = self.route.next(&self.holders) else {
+            let Some(backend) = self.route.next_or_retry(&self.holders).await else {
                 break;
             };
             let id = backend.id;
@@ -259,6 +266,7 @@ impl<'a> FanOut<'a> {
     fn failure(&mut self, refusal: Option<BeginError>) -> WriteError {
         match (self.finished.failed.pop(), refusal) {
             (None, Some(refusal)) => refusal.into(),
+            (Some(failed), _) if is_client_pause(&failed.cause) => BodyError::TimedOut.into(),
             (failed, _) => WriteError::Backends {
                 blob: self.blob,
                 source: failed.map(|failed| failed.cause),
@@ -294,6 +302,11 @@ impl<'a> FanOut<'a> {
             .iter()
             .any(|copy| copy.replica.backend == backend)
     }
+}
+
+/// Whether the backend stopped waiting for a client that paused.
+fn is_client_pause(error: &node_backend::Error) -> bool {
+    matches!(error.kind(), ErrorKind::Body(node_backend::BodyError::Source(_)))
 }
 
 impl Drop for Unstarted {

@@ -24,6 +24,7 @@ mod reader;
 mod replay;
 mod reservation;
 mod reservations;
+mod retry_budget;
 mod route;
 #[cfg(test)]
 mod tests;

@@ -23,9 +23,18 @@ pub struct ListedBackend {
     pub domain: Option<String>,
     /// The endpoint's host, for remote backends.
     pub host: Option<String>,
+    /// Whether it is a bucket at a provider, where failed writes are worth retrying.
+    pub is_provider: bool,
 }
 
 impl StoragePolicy {
+    pub(super) fn providers(&self) -> impl Iterator<Item = &BackendName> {
+        self.backends
+            .iter()
+            .filter(|listed| listed.is_provider)
+            .map(|listed| &listed.name)
+    }
+
     /// The rank and failure domain of a listed backend. A domain's number is the rank of its first member.
     pub(super) fn locate(&self, name: &BackendName) -> Option<(u32, Domain)> {
         let ranked = || (0..).zip(&self.backends);

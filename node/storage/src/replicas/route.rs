@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use node_common::{ReplicationSettings, Shortage};
+use node_backend::backoff;
+use node_common::{ReplicationSettings, Shortage, names};
 use node_planner::{Availability, Candidate, Placement, Precedence, RoutingStrategy};
 use raft_machine::{Fault, ReadTables};
 use raft_types::records::BackendState;
@@ -42,6 +43,10 @@ pub struct Route {
     backends: Arc<Backends>,
     candidates: Vec<Candidate>,
     excluded: Vec<BackendId>,
+    /// Excluded providers whose last failure was transient.
+    retryable: Vec<BackendId>,
+    /// Bytes of a streamed blob that are kept for a retry or failover.
+    pub(crate) replay_bytes: u64,
     strategy: RoutingStrategy,
     replication: ReplicationSettings,
     bytes: u64,
@@ -68,6 +73,8 @@ impl Route {
             backends: Arc::clone(backends),
             candidates: backends.candidates(tables)?,
             excluded: Vec::new(),
+            retryable: Vec::new(),
+            replay_bytes: 0,
             strategy: policy.routing,
             replication: policy.replication,
             bytes,
@@ -128,7 +135,7 @@ impl Route {
     }
 
     /// The best backend for one more replica in addition to those on `holders`.
-    pub(super) fn next(&mut self, holders: &[BackendId]) -> Option<Arc<AttachedBackend>> {
+    fn next(&mut self, holders: &[BackendId]) -> Option<Arc<AttachedBackend>> {
         while let Some(id) = self.place(1, holders).pop() {
             match self.backends.get(id) {
                 Some(attached) => return Some(attached),
@@ -136,6 +143,44 @@ impl Route {
             }
         }
         holders.is_empty().then(|| self.last_resort())?
+    }
+
+    /// The next backend or, if none is left, a provider that may be retried, after a backoff.
+    pub(super) async fn next_or_retry(&mut self, holders: &[BackendId]) -> Option<Arc<AttachedBackend>> {
+        if let Some(next) = self.next(holders) {
+            return Some(next);
+        }
+        while let Some(id) = self.retryable.pop() {
+            let failures = self.excluded.iter().filter(|failed| **failed == id).count() as u32;
+            if let Some(attached) = self.backends.writable(id)
+                && failures <= backoff::RETRIES
+                && attached.retries.withdraw()
+            {
+                metrics::counter!(names::WRITE_RETRIES, "backend" => attached.backend.name().to_string())
+                    .increment(1);
+                tokio::time::sleep(backoff::delay(failures.saturating_sub(1))).await;
+                return Some(attached);
+            }
+        }
+        None
+    }
+
+    /// Notes a transient failure. Only providers are retried: a disk that fails once fails again.
+    pub(super) fn allow_retry(&mut self, failed: &AttachedBackend) {
+        let policy = self.backends.policy();
+        if policy.providers().any(|name| name == &**failed.backend.name()) {
+            self.retryable.push(failed.id);
+        }
+    }
+
+    /// Whether a write may be retried at some backend.
+    pub(super) fn has_providers(&self) -> bool {
+        self.backends.policy().providers().next().is_some()
+    }
+
+    /// Lets the next blob of the body use the providers again at which a retry has stored this one.
+    pub(super) fn readmit(&mut self, holders: &[BackendId]) {
+        self.excluded.retain(|id| !holders.contains(id));
     }
 
     /// Sets the stored size of the next blob, and the total of the blobs after it.
@@ -174,7 +219,7 @@ impl Route {
         Destination::of(backend, ticket, &physical, stored)
     }
 
-    /// Excludes a backend for the rest of this body, so that each backend can fail it at most once.
+    /// Gives a backend nothing more of this body, except through a retry.
     pub(super) fn exclude(&mut self, backend: BackendId) {
         self.excluded.push(backend);
         self.claims.retain(|claim| claim.backend() != backend);

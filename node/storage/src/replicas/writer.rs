@@ -36,6 +36,9 @@ const UNSEALED: u64 = (128 + 512) * 1024;
 /// Large enough to cover a refused connection or a rejected request.
 pub(super) const REPLAY: u64 = 1024 * 1024;
 
+/// The longest streamed body that is kept whole for a retry. Covers the default part sizes of common clients.
+const FULL_REPLAY: u64 = 16 << 20;
+
 /// Maximum plaintext size of one blob, in bytes.
 const BLOB_BYTES: u64 = raft_types::limits::BLOB_SIZE;
 
@@ -136,6 +139,18 @@ impl BlobWriter {
         REPLAY + budget::streamed_put(self.chunk.bytes() as u64)
     }
 
+    /// The replay buffer to use instead if memory is plentiful. Providers mostly fail a put after its last byte, so it
+    /// holds the whole body up to [`FULL_REPLAY`].
+    pub(crate) fn retry_memory(&self, length: u64, route: &Route) -> Option<u64> {
+        let kept = if length <= FULL_REPLAY {
+            length + length / 64
+        } else {
+            REPLAY
+        };
+        let applies = !self.is_sealed_in_memory(length) && route.has_providers();
+        applies.then(|| kept + budget::streamed_put(self.chunk.bytes() as u64))
+    }
+
     fn is_sealed_in_memory(&self, length: u64) -> bool {
         length <= IN_MEMORY.min(self.blob_bytes)
     }
@@ -156,7 +171,7 @@ impl BlobWriter {
     ) -> Result<WrittenBody, WriteError> {
         let length = body.length();
         let memory = Arc::new(memory);
-        let replay = self.replay_memory(length, &route);
+        let replay = route.replay_bytes;
         let algorithms: Vec<FooterAlgorithm> = body
             .declared_checksum()
             .or(facts.computed)

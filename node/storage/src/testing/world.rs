@@ -243,6 +243,7 @@ impl World {
             name: BackendName::clone(memory.name()),
             domain: None,
             host: Some(memory.name().to_string()),
+            is_provider: false,
         });
         attached.set_policy(options.policy(listed.collect()));
         let backends = attach(backends, &metadata, &identity, &attached).await;
