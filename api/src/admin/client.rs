@@ -64,7 +64,9 @@ fn with_causes(status: &Status) -> String {
     let mut text = status.message().to_owned();
     let mut cause = std::error::Error::source(status);
     while let Some(error) = cause {
-        text = format!("{text}: {error}");
+        if !text.contains(&error.to_string()) {
+            text = format!("{text}: {error}");
+        }
         cause = error.source();
     }
     text
@@ -382,7 +384,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> tower::Service<Uri> for
 
     fn call(&mut self, _: Uri) -> Self::Future {
         let stream = self.0.take();
-        let lost = || io::Error::new(io::ErrorKind::NotConnected, "the stream has ended");
+        let lost = || {
+            io::Error::new(
+                io::ErrorKind::NotConnected,
+                "the node closed the connection; check that the address is its admin port (`cluster.admin_addr`)",
+            )
+        };
         ready(stream.map(TokioIo::new).ok_or_else(lost))
     }
 }

@@ -76,6 +76,9 @@ pub trait Lifecycle: Send + Sync + 'static {
         settings: &'a ClusterSettings,
     ) -> BoxFuture<'a, Result<(), ReconfigureError>>;
 
+    /// Reports the end of a reload, with the reason if a part of it was refused.
+    fn reloaded(&self, _refusal: Option<String>) {}
+
     /// Writes into the log what the replicated state comes to, so that nodes can be compared. Returns at
     /// once.
     fn tell_digest(&self);

@@ -79,10 +79,11 @@ impl AdminService {
                 ));
             }
         };
+        let verb = change.variant_name();
         let executed = self.metadata.execute(job.control(change)).await;
         match executed.map_err(|error| no_outcome(&error))? {
             Outcome::Done => {
-                tracing::info!(%admin, job = name, ?action, "admin sent a job control request");
+                tracing::info!(%admin, job = name, action = verb, "admin sent a job control request");
                 Ok(())
             }
             outcome => Err(Error::Internal(format!(

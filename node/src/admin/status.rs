@@ -8,8 +8,10 @@ use raft::{Clock, Leadership, Member, MemberRole, Overview, SystemClock, TOLERAN
 use raft_machine::queries;
 use raft_types::records::{BackendRecord, BackendState, Identity, NodeRecord, VoteWish};
 use raft_types::{BackendId, NodeId};
+use tokio::time::{Instant, sleep};
 
 use super::service::{AdminService, ReceivedReport, by_node, fault};
+use crate::jobs::JobId;
 use crate::node_report::{About, Drift};
 
 /// A node counts as unreachable once its last report is this old (six missed reports).
@@ -22,10 +24,33 @@ pub(super) fn is_recent(age: Duration) -> bool {
     age < RECENT
 }
 
+/// How long `status` waits for the first reports after an election or a join.
+const FIRST_REPORT_WAIT: Duration = Duration::from_secs(3);
+
 impl AdminService {
+    /// The leader's overview, once every node that may be up has reported to it or the wait is over.
+    async fn settled_overview(&self) -> Option<Overview> {
+        let deadline = Instant::now() + FIRST_REPORT_WAIT;
+        loop {
+            let overview = self.overview().await.ok()?;
+            let nodes = queries::nodes(&self.metadata.local()).unwrap_or_default();
+            let reports = by_node(&nodes, &overview.reports);
+            let is_awaited = |member: &Member| {
+                let has_reported = reports
+                    .get(&member.node)
+                    .is_some_and(|report| is_recent(report.age));
+                member.heard.is_none_or(|heard| is_recent(heard) && !has_reported)
+            };
+            if !overview.members.iter().any(is_awaited) || Instant::now() >= deadline {
+                return Some(overview);
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+
     pub(super) async fn status(&self) -> Result<ClusterStatus, Error> {
+        let overview = self.settled_overview().await;
         let leadership = self.metadata.leadership();
-        let overview = self.overview().await.ok();
         let view = self.metadata.local();
         let own = self
             .local_status
@@ -202,6 +227,7 @@ impl Facts<'_> {
                 self.incidents
             ));
         }
+        self.stuck_garbage().into_iter().for_each(cluster);
         for node in nodes {
             let told = self.of_node(node).into_iter();
             found.extend(told.map(|what| Problem {
@@ -269,7 +295,33 @@ impl Facts<'_> {
             let names = unusable.iter().map(String::as_str);
             found.push(format!("it cannot use these backends: {}", listed(names)));
         }
+        if let Some(about) = self.about(NodeId(node.id)) {
+            found.extend(about.problems.iter().cloned());
+        }
         found
+    }
+
+    fn about(&self, node: NodeId) -> Option<&About> {
+        if node == self.own.0 {
+            return Some(&self.own.1);
+        }
+        self.received.get(&node).map(|received| &received.report.about)
+    }
+
+    /// Deletes that keep failing leave data that the provider bills.
+    fn stuck_garbage(&self) -> Vec<String> {
+        let leader = self.leader().and_then(|leader| self.about(leader));
+        let jobs = leader.iter().flat_map(|about| &about.jobs);
+        let stuck = jobs.filter(|job| job.job == JobId::Collect.name()).filter_map(|job| {
+            let (_, row) = self.backends.iter().find(|(id, _)| Some(id.0) == job.backend)?;
+            let why = job.failing.as_ref().filter(|_| row.state != BackendState::Removed)?;
+            Some(format!(
+                "garbage on backend {} cannot be deleted; check the bucket's Object Lock retention and the key's \
+                 permissions. The last pass {why}",
+                row.name
+            ))
+        });
+        stuck.collect()
     }
 
     fn unusable_from(&self, node: NodeId) -> Vec<String> {

@@ -18,7 +18,7 @@ use crate::admin::AdminServers;
 use crate::attachment::keep_attaching::KeepAttaching;
 use crate::backup::Backup;
 use crate::config::ClusterSettings;
-use crate::jobs::Jobs;
+use crate::jobs::{Jobs, LocalNodeStatus};
 use crate::keys::BucketKeys;
 use crate::lifecycle::{Failure, Lifecycle, Readiness, ReconfigureError};
 use crate::metadata::Metadata;
@@ -48,6 +48,7 @@ pub struct RunningNode {
     pub(super) settings: Arc<Adopted>,
     pub(super) epochs: Arc<Epochs>,
     pub(super) keys: Arc<BucketKeys>,
+    pub(super) local_status: Arc<LocalNodeStatus>,
     pub(super) reads: ReadProbe,
     pub(super) digests: Digests,
     /// Taken when the node stops.
@@ -215,6 +216,13 @@ impl Lifecycle for RunningNode {
             }
         }
         .boxed()
+    }
+
+    fn reloaded(&self, refusal: Option<String>) {
+        let problem =
+            refusal.map(|why| format!("its last reload was refused; fix this and reload again: {why}"));
+        // No backend has this name.
+        self.local_status.set_problem("last reload", problem);
     }
 
     fn tell_digest(&self) {

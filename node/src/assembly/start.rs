@@ -1,5 +1,6 @@
 //! The node's startup sequence.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -149,6 +150,7 @@ fn nobody_joins() -> watch::Sender<Admission> {
 struct NodeComponents {
     metadata: Metadata,
     settings: Arc<Adopted>,
+    local_status: Arc<LocalNodeStatus>,
     following: KeepAdopted,
     epochs: Arc<Epochs>,
     keys: Arc<BucketKeys>,
@@ -163,6 +165,7 @@ impl NodeComponents {
         let Self {
             metadata,
             settings,
+            local_status,
             following,
             epochs,
             keys,
@@ -188,6 +191,7 @@ impl NodeComponents {
             settings,
             epochs,
             keys,
+            local_status,
             digests: Digests::default(),
             parts,
             fatal: failed,
@@ -250,7 +254,15 @@ impl Started<'_> {
         backends.set_policy(storage_policy(settings));
         // No quota is granted under revision 0. `Adopted` sets the real revision later.
         backends.quotas().adopt(0, settings.quotas());
+        let settings_status = SharedSettingsStatus::default();
+        let local_status = Arc::new(LocalNodeStatus::new(
+            local.data_dir.clone(),
+            s3_address(local),
+            began,
+            Arc::clone(&settings_status),
+        ));
         let attach = AttachParts {
+            local_status: Arc::clone(&local_status),
             metadata: metadata.clone(),
             identity: identity.clone(),
             backends: Arc::clone(&backends),
@@ -295,13 +307,6 @@ impl Started<'_> {
             policy: Arc::new(Grants::of(settings)),
         };
         let access = Arc::new(Access::new(Arc::<Agreement>::clone(&agreement), granted));
-        let settings_status = SharedSettingsStatus::default();
-        let local_status = Arc::new(LocalNodeStatus::new(
-            local.data_dir.clone(),
-            s3_address(local),
-            began,
-            Arc::clone(&settings_status),
-        ));
         let adopted = Adopted::new(
             Arc::clone(&agreement),
             Arc::clone(&access),
@@ -383,12 +388,13 @@ impl Started<'_> {
             agreement,
             keys: Arc::clone(&keys),
             backends: Arc::clone(&attach.backends),
-            local_status,
+            local_status: Arc::clone(&local_status),
         });
         Ok((
             s3,
             NodeComponents {
                 metadata,
+                local_status,
                 following: KeepAdopted::start(Arc::clone(&adopted)),
                 settings: adopted,
                 epochs,
@@ -444,7 +450,11 @@ async fn introduce(
     match metadata.execute(register).await? {
         Outcome::NodeRegistered(node) if node == own.node => Ok(()),
         outcome => {
-            let why = format!("the cluster rejected this node's name and address: {outcome:?}");
+            let mut why = "the cluster rejected this node's name and address".to_owned();
+            if let Outcome::Rejected(rejection) = outcome {
+                why = format!("{why} ({})", rejection.variant_name());
+            }
+            let why = format!("{why}: check `node_name` against `holdfast admin nodes list`");
             Err(Failure::ForOperator(why).into())
         }
     }
@@ -530,6 +540,8 @@ async fn enter_cluster(
         (None, Condition::HalfBootstrapped(_)) => store.bootstrap(running).await?,
         (None, Condition::Member(_)) => store.start(running).await?,
     };
+    // Until the jobs run, no learner is known to be able to serve.
+    node.handle().set_serving(BTreeSet::new());
     node.wait_until_recovered(recovery).await?;
     Ok(node)
 }

@@ -10,13 +10,13 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use node_backend::ErrorKind;
 use node_backend::identity::Found;
+use node_backend::{ErrorKind, backoff};
 use raft::Witness;
 use tokio::time::{sleep, timeout};
 
 use crate::attachment::open::found_on;
-use crate::config::{BackendSecrets, BackendSettings, Config};
+use crate::config::{BackendKind, BackendSecrets, BackendSettings, Config};
 use crate::lifecycle::chain;
 use crate::replicas::AttachError;
 
@@ -89,8 +89,19 @@ impl Witness for ExistingClusterCheck {
 
 async fn check_owner(backend: &BackendSettings, secrets: &BackendSecrets, limit: Duration) -> BackendOwner {
     let name = &backend.name;
-    let Ok(found) = timeout(limit, found_on(backend, secrets)).await else {
-        return BackendOwner::Silence(format!("backend {name} is not responding"));
+    let is_provider = matches!(backend.kind, BackendKind::S3(_));
+    let mut failures = 0;
+    // A provider outage ends without an operator, so wait for it. A missing disk is reported at once.
+    let found = loop {
+        let (why, retry_after) = match timeout(limit, found_on(backend, secrets)).await {
+            Ok(Err(error)) if is_provider && error.is_outage() => (chain(&error), error.retry_after()),
+            Ok(found) => break found,
+            Err(_) if is_provider => ("no response".to_owned(), None),
+            Err(_) => return BackendOwner::Silence(format!("backend {name} is not responding")),
+        };
+        tracing::warn!(backend = %name, error = why, "waiting for the provider before creating a new cluster");
+        sleep(retry_after.unwrap_or_default().max(backoff::delay(failures + 4))).await;
+        failures += 1;
     };
     match found {
         Ok(Found::Missing) => BackendOwner::Free,
@@ -104,6 +115,8 @@ async fn check_owner(backend: &BackendSettings, secrets: &BackendSecrets, limit:
             "backend {name} has an unreadable identity, so it belongs to an existing cluster and cannot \
              be used for a new one"
         )),
+        // The error names the cause and the remedy.
+        Err(error) if is_provider && is_identity_unreadable(&error) => BackendOwner::Objection(chain(&error)),
         Err(error) => {
             let why = chain(&error);
             if is_identity_unreadable(&error) {

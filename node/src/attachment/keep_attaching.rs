@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 
 use crate::attachment::open::{Attacher, found_on};
 use crate::config::{BackendKind, BackendSecrets, BackendSettings};
+use crate::jobs::LocalNodeStatus;
 use crate::lifecycle::chain;
 use crate::metadata::Metadata;
 use crate::replicas::Backends;
@@ -38,6 +39,7 @@ pub(crate) struct AttachParts {
     pub(crate) timeout: Duration,
     /// The memory budget shared by all bodies in flight.
     pub(crate) memory: BodyMemory,
+    pub(crate) local_status: Arc<LocalNodeStatus>,
 }
 
 impl AttachParts {
@@ -125,6 +127,9 @@ async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTre
             let keeper = same.unwrap_or_else(|| Keeper::start(&parts, backend, Adapter::Outdated));
             keepers.insert(backend.name.clone(), keeper);
         }
+        for dropped in earlier.into_keys() {
+            parts.local_status.set_problem(dropped.as_str(), None);
+        }
     }
 }
 
@@ -134,18 +139,25 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
         tokio::time::sleep(pause).await;
         let waited = std::mem::replace(&mut pause, INTERVAL);
         if adapter == Adapter::Current && !needs_opening(&parts.backends, &settings) {
-            told = None;
+            if told.take().is_some() {
+                parts.local_status.set_problem(settings.name.as_str(), None);
+            }
             continue;
         }
         let Err(error) = attach(&parts, &settings).await else {
             adapter = Adapter::Current;
+            parts.local_status.set_problem(settings.name.as_str(), None);
             continue;
         };
         if matches!(settings.kind, BackendKind::S3(_)) && error.is_persistent() {
-            pause = (waited * 2).min(LONGEST_INTERVAL);
+            pause = (waited * 2)
+                .min(LONGEST_INTERVAL)
+                .max(error.retry_after().unwrap_or_default());
         }
         // Log each error once, until it changes.
         let why = chain(&error);
+        let problem = (!matches!(error, AttachError::Removed(_))).then(|| why.clone());
+        parts.local_status.set_problem(settings.name.as_str(), problem);
         if told.as_ref() != Some(&why) {
             tracing::warn!(backend = %settings.name, error = why, "backend cannot be used yet");
             told = Some(why);

@@ -4,14 +4,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_backend::backoff::Backoff;
 use node_backend::fs::{FsBackend, FsOptions, RootPolicy};
 use node_backend::identity::{Found, read_identity};
+use node_backend::limit::{Limit, LimitOptions};
 use node_backend::memory::MemoryBackend;
 use node_backend::observe::Observe;
 use node_backend::s3::{S3Backend, S3Options};
 use node_backend::timeout::Timeout;
 use node_backend::{Backend, BodyMemory, ErrorKind, Operation};
-use raft_types::records::Identity;
+use raft_machine::queries;
+use raft_types::records::{BackendState, Identity};
 use raft_types::{BackendName, ClusterId, Incarnation};
 use tokio::time::timeout;
 
@@ -27,6 +30,9 @@ const LONGEST_ATTACH: Duration = Duration::from_secs(5);
 /// Timeout for reading a bucket's identity. Unlike disk I/O, a request to a provider can time out without leaking a
 /// thread.
 const LONGEST_LOOK: Duration = Duration::from_secs(30);
+
+/// Requests that may wait for one of a backend's `max_connections`.
+const MAX_WAITING: usize = 4096;
 
 /// Attaches backends on behalf of one session.
 pub(crate) struct Attacher<'a> {
@@ -74,7 +80,11 @@ impl Attacher<'_> {
                         "backend is unusable: until it is available, it receives no writes and data \
                          stored only there is unreadable"
                     );
-                    is_provider_away |= is_provider && error.is_outage();
+                    // A provider that was in use can also refuse requests for a while, at a usage cap for example.
+                    let row = queries::backend_by_name(&self.metadata.local(), &settings.name)?;
+                    let was_in_use = row.is_some_and(|(_, row)| row.state != BackendState::Attaching);
+                    let refuses = was_in_use && matches!(error, AttachError::Backend { .. });
+                    is_provider_away |= is_provider && (error.is_outage() || refuses);
                     first.get_or_insert(error);
                 }
                 Err(error) => return Err(error),
@@ -142,10 +152,7 @@ pub(crate) async fn open(
 ) -> Result<Arc<dyn Backend>, AttachError> {
     match &settings.kind {
         BackendKind::Memory => Ok(decorated(MemoryBackend::new(settings.name.clone()), limit)),
-        BackendKind::S3(options) => Ok(decorated(
-            open_bucket(&settings.name, options, secrets, limit).await?,
-            limit,
-        )),
+        BackendKind::S3(options) => open_bucket(&settings.name, options, secrets, limit).await,
         BackendKind::Fs { path, .. } => {
             let opening = timeout(limit, open_folder(&settings.name, path)).await;
             let opened = opening.unwrap_or_else(|elapsed| {
@@ -166,7 +173,7 @@ async fn open_bucket(
     options: &S3Options,
     secrets: &BackendSecrets,
     limit: Duration,
-) -> Result<S3Backend, AttachError> {
+) -> Result<Arc<dyn Backend>, AttachError> {
     let opened = match secrets.source(name) {
         Some(keys) => S3Backend::open(name.clone(), options.clone(), keys, limit).await,
         None => {
@@ -177,10 +184,25 @@ async fn open_bucket(
             ))
         }
     };
-    opened.map_err(|source| AttachError::Backend {
+    let bucket = opened.map_err(|source| AttachError::Backend {
         name: name.clone(),
         source,
-    })
+    })?;
+    // Inside the timeout, so that two bodies that each wait for the other's connection fail instead of hanging.
+    let adapter = match secrets.max_connections(name) {
+        Some(concurrent) => decorated(
+            Limit::new(
+                bucket,
+                LimitOptions {
+                    concurrent,
+                    waiting: MAX_WAITING,
+                },
+            ),
+            limit,
+        ),
+        None => decorated(bucket, limit),
+    };
+    Ok(Arc::new(Backoff::new(adapter)))
 }
 
 async fn open_folder(name: &BackendName, path: &Path) -> Result<FsBackend, AttachError> {
@@ -210,7 +232,7 @@ pub(crate) async fn found_on(
         BackendKind::Fs { path, .. } => read_identity(&open_folder(name, path).await?, &prefix).await,
         BackendKind::S3(options) => {
             let bucket = open_bucket(name, options, secrets, LONGEST_LOOK).await?;
-            read_identity(&*decorated(bucket, LONGEST_LOOK), &prefix).await
+            read_identity(&*bucket, &prefix).await
         }
     };
     found.map_err(|source| AttachError::Backend {

@@ -208,10 +208,23 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Escapes control characters other than line breaks, and bidirectional overrides, so that text from users cannot
+/// control a terminal.
+fn printable(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
+        if (c.is_control() && c != '\n') || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
+            out.extend(c.escape_default());
+        } else {
+            out.push(c);
+        }
+    }
+    out
+}
+
 /// One line per problem, each with the name of the program in front.
 fn format_error(error: &CommandError) -> String {
-    let lines: Vec<_> = error
-        .to_string()
+    let lines: Vec<_> = printable(&error.to_string())
         .lines()
         .map(|line| format!("holdfast: {line}"))
         .collect();
@@ -283,6 +296,11 @@ mod tests {
 
     use super::*;
     use crate::lifecycle::Failure;
+
+    #[test]
+    fn control_characters_are_escaped_for_the_terminal() {
+        assert_eq!(printable("é\x1b[2J\r\u{202e}\n"), "é\\u{1b}[2J\\r\\u{202e}\n");
+    }
 
     #[test]
     fn the_command_line_is_consistent() {

@@ -7,6 +7,7 @@ pub(crate) fn storage_policy(settings: &ClusterSettings) -> StoragePolicy {
     let backends = settings.backends.iter().map(|backend| ListedBackend {
         name: backend.name.clone(),
         domain: backend.domain.clone(),
+        is_provider: matches!(backend.kind, BackendKind::S3(_)),
         host: match &backend.kind {
             BackendKind::S3(options) => Some(options.endpoint.host().to_owned()),
             BackendKind::Fs { .. } | BackendKind::Memory => None,

@@ -59,15 +59,16 @@ impl Running<'_> {
         let shown_to_clients = self.reload_certificate().await;
         let shown_to_peers = self.reload_peer_certificates().await;
         let settings = self.reload_settings().await;
-        let whole = shown_to_clients && shown_to_peers && settings;
-        let status = if whole { "ok" } else { "refused" };
+        let refusal = settings.and(shown_to_clients).and(shown_to_peers).err();
+        let status = if refusal.is_none() { "ok" } else { "refused" };
+        self.lifecycle.reloaded(refusal);
         metrics::counter!(names::CONFIG_RELOADS, "status" => status).increment(1);
         tracing::info!(status, "reload finished");
         self.announcer.ready();
     }
 
     /// Takes over what can be taken over; what is refused leaves what there was.
-    async fn reload_settings(&self) -> bool {
+    async fn reload_settings(&self) -> Result<(), String> {
         let reload = Arc::clone(&self.reload);
         let loaded = match tokio::task::spawn_blocking(move || reload()).await {
             Ok(Ok(loaded)) => loaded,
@@ -75,11 +76,15 @@ impl Running<'_> {
                 for problem in problems.iter() {
                     tracing::error!(%problem, "reload failed; keeping the current configuration");
                 }
-                return false;
+                return Err(problems
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect::<Vec<_>>()
+                    .join("; "));
             }
             Err(error) => {
                 tracing::error!(%error, "reload failed; keeping the current configuration");
-                return false;
+                return Err(error.to_string());
             }
         };
         self.report(&loaded);
@@ -87,12 +92,12 @@ impl Running<'_> {
         self.backend_secrets.update(&loaded.config.node.backend_secrets);
         if let Err(error) = self.lifecycle.reconfigure(&loaded.config.cluster).await {
             tracing::error!(%error, "reload failed; keeping the current settings");
-            return false;
+            return Err(error.to_string());
         }
         if let Some(logs) = self.logs {
             logs.set_level(loaded.config.node.logging.level);
         }
-        true
+        Ok(())
     }
 
     fn report(&self, loaded: &Loaded) {
@@ -109,14 +114,14 @@ impl Running<'_> {
         }
     }
 
-    async fn reload_certificate(&self) -> bool {
+    async fn reload_certificate(&self) -> Result<(), String> {
         match self.tls.clone() {
             Some(tls) => renewed(move || tls.reload()).await,
-            None => true,
+            None => Ok(()),
         }
     }
 
-    async fn reload_peer_certificates(&self) -> bool {
+    async fn reload_peer_certificates(&self) -> Result<(), String> {
         let lifecycle = Arc::clone(&self.lifecycle);
         renewed(move || lifecycle.reload_certificates()).await
     }
@@ -148,13 +153,13 @@ impl Running<'_> {
     }
 }
 
-/// Whether certificates could be read anew.
-async fn renewed<E>(reload: impl FnOnce() -> Result<(), E> + Send + 'static) -> bool
+/// Reloads certificates on a blocking thread.
+async fn renewed<E>(reload: impl FnOnce() -> Result<(), E> + Send + 'static) -> Result<(), String>
 where
     E: Display + Send + 'static,
 {
     let why = match tokio::task::spawn_blocking(reload).await {
-        Ok(Ok(())) => return true,
+        Ok(Ok(())) => return Ok(()),
         Ok(Err(error)) => error.to_string(),
         Err(error) => error.to_string(),
     };
@@ -162,7 +167,7 @@ where
         error = why,
         "certificate reload failed; keeping the current certificate"
     );
-    false
+    Err(why)
 }
 
 fn logged(failure: Failure) -> Failure {

@@ -98,6 +98,8 @@ fn filter(level: LogLevel) -> Targets {
     Targets::new()
         .with_default(ours.min(LevelFilter::WARN))
         .with_target(CONSENSUS, ours.min(LevelFilter::ERROR))
+        // Logs an error for each call that races with a clean stop. The caller receives and handles that error.
+        .with_target("openraft::raft::raft_inner", LevelFilter::OFF)
         .with_targets(OURS.map(|target| (target, ours)))
 }
 

@@ -181,7 +181,7 @@ async fn c7_a_removal_waits_for_an_upload_that_began_before_the_drain() {
     feeder.send(bytes(2, 10));
     world.until_under_way(1).await;
     change(&world, BackendAction::Remove).await.unwrap();
-    assert_waits_for(&world, "may still write").await;
+    assert_waits_for(&world, "has not stopped writing").await;
     drop(feeder);
     put.await.unwrap().unwrap();
     move_away(&world, "slow").await;

@@ -273,7 +273,7 @@ impl OutputFormat {
     fn write<T: Serialize>(self, answer: &T, table: impl FnOnce(&T) -> String) -> Result<(), AdminError> {
         let text = match self {
             Self::Json => serde_json::to_string_pretty(answer)?,
-            Self::Tables => table(answer),
+            Self::Tables => super::printable(&table(answer)),
         };
         super::write_line(text.trim_end()).map_err(AdminError::Output)
     }

@@ -198,7 +198,7 @@ pub(super) fn object(object: &ObjectStat) -> String {
     let mut out = format!(
         "s3://{}/{}\nversion {}{}\n{} bytes, ETag {}\n",
         object.bucket,
-        object.key,
+        object.key.replace('\n', "\\n"),
         object.version,
         if object.is_current { " (current)" } else { "" },
         object.size,
