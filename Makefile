@@ -66,7 +66,7 @@ endef
 test: test-deps
 	$(call run-tests,quick)
 
-# Every test: also fault injection, deployments, third-party clients and the test tools' own tests.
+# Every test: also fault injection, deployments, third-party clients and servers, and the test tools' own tests.
 test-all: test-deps
 	@deploy/install-venv "$(HOLDFAST_VENV)-data" deploy/data-clients.txt
 	$(call run-tests,all)
@@ -85,7 +85,7 @@ crash-points: test-deps
 mutants: test-deps
 	binary=$$(CARGO="$(CARGO)" $(PREBUILT) $(MUTANTS) build) && $(MUTANTS) judge "$$binary"
 
-# Runs the conformance suite and a cluster against garage and moto, and updates the table in docs/reference/backends.md.
+# Runs the conformance suite and a cluster against MinIO, Garage and moto, and updates the table in docs/reference/backends.md.
 test-backends: test-deps
 	@HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) deploy/test-backends
 

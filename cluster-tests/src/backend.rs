@@ -1,6 +1,11 @@
-//! Inspects an `fs` backend from outside by walking its directory.
+//! Inspects a backend from outside: a directory by walking it, and a real server by listing its bucket.
 
 use std::path::{Path, PathBuf};
+
+use cluster_tests_provider::{BUCKET, RealServer};
+use http::Method;
+
+use crate::s3::Client;
 
 /// The folder of the keyrings.
 const KEYRINGS: &str = "keyring";
@@ -71,6 +76,55 @@ pub fn files_with(root: &Path, needle: &[u8]) -> Vec<PathBuf> {
             bytes.windows(needle.len()).any(|window| window == needle)
         })
         .collect()
+}
+
+/// A client of a real server.
+pub fn client_of(server: &RealServer) -> Client {
+    Client::new(server.address(), RealServer::ACCESS_KEY, RealServer::SECRET_KEY)
+}
+
+/// The key and size of every version of an attempt at a real server, in key order. Delete markers have size 0.
+///
+/// # Errors
+/// The listing is longer than one page.
+pub async fn attempt_versions(server: &RealServer) -> Result<Vec<(String, u64)>, String> {
+    let (client, path) = (client_of(server), format!("/{BUCKET}"));
+    let mut page = client
+        .send(Method::GET, &path, &[("versions", "")], &[], "")
+        .await;
+    // Garage has no versions.
+    if page.status == 501 {
+        page = client
+            .send(Method::GET, &path, &[("list-type", "2")], &[], "")
+            .await;
+    }
+    let page = page.expect(200);
+    if page.element("IsTruncated").as_deref() != Some("false") {
+        return Err("the bucket holds more than one page of entries".to_owned());
+    }
+    // Unlike Amazon S3, MinIO lists a size for delete markers too.
+    let (keys, sizes) = (page.elements("Key"), page.elements("Size"));
+    assert_eq!(keys.len(), sizes.len(), "{}", page.text());
+    let sizes = sizes.iter().map(|size| size.parse::<u64>().expect("a size"));
+    let mut versions: Vec<_> = keys.into_iter().zip(sizes).collect();
+    versions.retain(|(key, _)| !matches!(key.split('/').nth(1), Some("identity" | KEYRINGS | PROBES)));
+    Ok(versions)
+}
+
+/// Writes a real server's identity, and a sparse file for each of its attempts, to the empty folder `root`. The audit
+/// reads only folders.
+pub async fn mirror(server: &RealServer, root: &Path) {
+    let identity = client_of(server)
+        .get(&format!("/{BUCKET}/.holdfast/identity"))
+        .await;
+    std::fs::create_dir_all(root.join(".holdfast")).expect("a folder");
+    std::fs::write(root.join(".holdfast/identity"), identity.expect(200).body).expect("the identity");
+    for (key, size) in attempt_versions(server).await.expect("a listing") {
+        let path = root.join(key);
+        std::fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
+        let file = std::fs::File::create_new(path).expect("one version of each attempt");
+        file.set_len(size).expect("a sparse file");
+    }
 }
 
 fn walk(folder: &Path, found: &mut Vec<StoredFile>) {

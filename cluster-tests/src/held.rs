@@ -53,6 +53,21 @@ impl HeldPut {
             .expect("a body that is sent");
     }
 
+    /// Sends the next `length` bytes of the body.
+    pub async fn send_part(&mut self, length: usize) {
+        let part = self.body.split_to(length);
+        self.stream.write_all(&part).await.expect("a part that is sent");
+    }
+
+    /// Sends the rest of the body and returns the raw response, which the node may have sent before that.
+    pub async fn finish_with_response(mut self) -> String {
+        // After an early response the node closes the connection, which fails the write and ends the read.
+        let _ = self.stream.write_all(&self.body).await;
+        let mut response = Vec::new();
+        let _ = self.stream.read_to_end(&mut response).await;
+        String::from_utf8_lossy(&response).into_owned()
+    }
+
     /// Sends the body and waits for the status.
     pub async fn finish(mut self) -> u16 {
         self.send_body().await;

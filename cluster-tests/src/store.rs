@@ -6,9 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use cluster_tests_provider::{
-    ACCESS_KEY, BUCKET, Front, Provider, REGION, RequestHead, SECRET_KEY, Treatment, operation,
-};
+use cluster_tests_provider::{ACCESS_KEY, BUCKET, Dialect, Double, Provider, REGION, RealServer, SECRET_KEY};
 
 use crate::evidence::Folder;
 use crate::port::Port;
@@ -18,7 +16,7 @@ use crate::port::Port;
 pub struct Store {
     name: String,
     keys: BTreeMap<String, String>,
-    /// `None` for a directory. Ends before its folder goes.
+    /// `None` for a directory, and for a real server without a double. Ends before its folder goes.
     server: Option<Server>,
     folder: PathBuf,
     root: Folder,
@@ -28,18 +26,9 @@ pub struct Store {
 struct Server {
     provider: Mutex<Option<Provider>>,
     port: Port,
-    journal: Arc<Journal>,
-}
-
-#[derive(Debug, Default)]
-struct Journal(Mutex<Vec<String>>);
-
-impl Front for Journal {
-    fn before(&self, request: &RequestHead) -> Treatment {
-        let line = format!("{} {}", operation(request), request.uri.path());
-        self.0.lock().unwrap().push(line);
-        Treatment::Pass
-    }
+    double: Arc<Double>,
+    /// The real server behind the double; `None` for `s3s-fs`.
+    upstream: Option<SocketAddr>,
 }
 
 impl Store {
@@ -55,21 +44,50 @@ impl Store {
 
     /// A bucket of `s3s-fs`, which runs in this process.
     pub fn s3(name: &str) -> Self {
+        Self::imitating(name, Dialect::Plain)
+    }
+
+    /// A bucket of `s3s-fs` behind a double of `dialect`.
+    pub fn imitating(name: &str, dialect: Dialect) -> Self {
+        Self::behind_double(name, dialect, None).with_key(ACCESS_KEY, SECRET_KEY)
+    }
+
+    /// The bucket of a real server. Its [`folder`](Self::folder) is empty until a
+    /// [`mirror`](crate::backend::mirror) is written to it.
+    pub fn real(name: &str, server: &RealServer) -> Self {
+        Self::new(name, None)
+            .with_bucket_at(server.address())
+            .with_key(RealServer::ACCESS_KEY, RealServer::SECRET_KEY)
+    }
+
+    /// Like [`real`](Self::real), but behind a double of `dialect`.
+    pub fn proxied(name: &str, dialect: Dialect, server: &RealServer) -> Self {
+        Self::behind_double(name, dialect, Some(server.address()))
+            .with_key(RealServer::ACCESS_KEY, RealServer::SECRET_KEY)
+    }
+
+    fn behind_double(name: &str, dialect: Dialect, upstream: Option<SocketAddr>) -> Self {
         let server = Server {
             provider: Mutex::default(),
             port: Port::reserve(),
-            journal: Arc::default(),
+            double: Arc::new(Double::new(dialect)),
+            upstream,
         };
-        let endpoint = format!("http://{}", server.port.address());
+        let address = server.port.address();
         let store = Self::new(name, Some(server));
         store.up();
-        store
-            .with("endpoint", endpoint)
+        store.with_bucket_at(address)
+    }
+
+    fn with_bucket_at(self, address: SocketAddr) -> Self {
+        self.with("endpoint", format!("http://{address}"))
             .with("region", REGION)
             .with("bucket", BUCKET)
-            .with("access_key_id", ACCESS_KEY)
-            .with("secret_access_key", SECRET_KEY)
             .with("force_path_style", true)
+    }
+
+    fn with_key(self, id: &str, secret: &str) -> Self {
+        self.with("access_key_id", id).with("secret_access_key", secret)
     }
 
     fn new(name: &str, server: Option<Server>) -> Self {
@@ -116,14 +134,23 @@ impl Store {
     pub fn up(&self) {
         let server = self.server();
         server.provider.lock().unwrap().get_or_insert_with(|| {
-            let journal = Arc::<Journal>::clone(&server.journal);
-            Provider::start_at(self.root.path(), self.address(), journal).expect("a provider")
+            let double = Arc::<Double>::clone(&server.double);
+            let provider = match server.upstream {
+                Some(upstream) => Provider::forward(upstream, self.address(), double),
+                None => Provider::start_at(self.root.path(), self.address(), double),
+            };
+            provider.expect("a provider")
         });
     }
 
     /// Operation and path of each request that has reached its provider, in order.
     pub fn requests(&self) -> Vec<String> {
-        self.server().journal.0.lock().unwrap().clone()
+        self.double().requests()
+    }
+
+    /// The double in front of its provider, which injects faults and meters traffic.
+    pub fn double(&self) -> &Double {
+        &self.server().double
     }
 
     /// Its item in the list of backends.
@@ -136,6 +163,6 @@ impl Store {
     }
 
     fn server(&self) -> &Server {
-        self.server.as_ref().expect("a backend of type s3")
+        self.server.as_ref().expect("a backend behind a double")
     }
 }

@@ -1,57 +1,17 @@
 //! Locates third-party client programs in the tests' Python environment or on `PATH`.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::Duration;
 
 use crate::node::{ACCESS_KEY, SECRET_KEY};
 use crate::wait;
 
-/// Names the Python environment that `make test` prepares.
-const VENV: &str = "HOLDFAST_VENV";
-/// Where `make test` collects the names of tests that could not run.
-const SKIP_REPORT: &str = "HOLDFAST_SKIP_REPORT";
-/// Set where a missing client must fail the run instead of skipping a test.
-const REQUIRE: &str = "HOLDFAST_REQUIRE_CLIENTS";
+pub use cluster_tests_provider::programs::{find, find_or_skip};
 
 /// How often a program is asked whether it has ended.
 const POLL: Duration = Duration::from_millis(20);
-
-/// The program of this name, in the Python environment first; or the one at this path.
-pub fn find(name: &str) -> Option<PathBuf> {
-    let venv = std::env::var_os(VENV).map(|venv| PathBuf::from(venv).join("bin"));
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders = venv.into_iter().chain(std::env::split_paths(&path));
-    folders
-        .map(|folder| folder.join(name))
-        .find(|program| program.is_file())
-}
-
-/// The program, or `None` after reporting that `test` is skipped for want of it.
-///
-/// # Panics
-/// Where a skip is not allowed.
-pub fn find_or_skip(test: &str, name: &str) -> Option<PathBuf> {
-    let found = find(name);
-    if found.is_none() {
-        assert!(
-            std::env::var_os(REQUIRE).is_none(),
-            "{test} needs {name}, which is not installed"
-        );
-        if let Some(report) = std::env::var_os(SKIP_REPORT) {
-            use std::io::Write;
-            let mut file = std::fs::OpenOptions::new()
-                .append(true)
-                .create(true)
-                .open(report)
-                .expect("the report");
-            writeln!(file, "{test}: {name} is not installed").expect("a line in the report");
-        }
-        eprintln!("{test} skipped: {name} is not installed");
-    }
-    found
-}
 
 /// A command of that program with the tests' credentials in its environment and no configuration of
 /// whoever runs the tests.

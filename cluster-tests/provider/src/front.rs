@@ -5,6 +5,8 @@ use std::time::Duration;
 pub use hyper::http::request::Parts as RequestHead;
 pub use hyper::http::response::Parts as ResponseHead;
 
+use crate::meter::Meter;
+
 /// Sees each request before the server does, and each answer before the client does.
 pub trait Front: Send + Sync + 'static {
     /// Says what becomes of a request.
@@ -14,6 +16,16 @@ pub trait Front: Send + Sync + 'static {
 
     /// May change the head of an answer to an [`operation`].
     fn after(&self, _operation: &str, _response: &mut ResponseHead) {}
+
+    /// How long a request body may make no progress before the connection is closed. Read once per request.
+    fn idle_timeout(&self) -> Option<Duration> {
+        None
+    }
+
+    /// The meter that counts this front's traffic.
+    fn meter(&self) -> Option<&Meter> {
+        None
+    }
 }
 
 /// Lets everything pass.
@@ -34,6 +46,14 @@ impl Treatment {
     /// An answer with an error of S3.
     pub fn error(status: u16, code: &str) -> Self {
         Self::Answer(status, format!("<Error><Code>{code}</Code></Error>"))
+    }
+
+    /// An S3 error response with a message.
+    pub fn error_with_message(status: u16, code: &str, message: &str) -> Self {
+        Self::Answer(
+            status,
+            format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>"),
+        )
     }
 }
 

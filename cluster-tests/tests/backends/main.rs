@@ -8,10 +8,14 @@
 )]
 
 mod copies;
+mod credentials;
 mod draining;
+mod first_start;
 mod job_board;
 mod provider;
+mod provider_faults;
 mod quota;
+mod real_servers;
 mod rebuild;
 mod repair;
 mod request_costs;

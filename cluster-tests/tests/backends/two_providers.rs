@@ -1,6 +1,7 @@
 //! Three nodes over two providers, with clients running through everything that can happen to the providers.
 //!
-//! Both are `s3s-fs`, unless `HOLDFAST_SECOND_PROVIDER` names another as `ADDRESS BUCKET ACCESS_KEY SECRET`.
+//! Both are `s3s-fs`, unless `HOLDFAST_SECOND_PROVIDER` is `garage`, or names a running server as
+//! `ADDRESS BUCKET ACCESS_KEY SECRET`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_tests::{Answer, Client, Cluster, Store, wait};
-use cluster_tests_provider::{ACCESS_KEY, BUCKET, SECRET_KEY};
+use cluster_tests_provider::{ACCESS_KEY, BUCKET, RealServer, SECRET_KEY, ServerKind};
 use http::Method;
 use serde_json::Value;
 use tokio::sync::{RwLock, watch};
@@ -128,13 +129,20 @@ struct Bucket {
     store: Store,
     client: Client,
     path: String,
+    _garage: Option<RealServer>,
 }
 
 impl Bucket {
     fn second() -> Self {
         let store = Store::s3("r2").with("quota_bytes", QUOTA);
         let own = format!("{} {BUCKET} {ACCESS_KEY} {SECRET_KEY}", store.address());
-        let named = std::env::var("HOLDFAST_SECOND_PROVIDER").unwrap_or(own);
+        let mut named = std::env::var("HOLDFAST_SECOND_PROVIDER").unwrap_or(own);
+        let garage =
+            (named == "garage").then(|| RealServer::start(ServerKind::Garage).expect("garage on PATH"));
+        if let Some(garage) = &garage {
+            let (key, secret) = (RealServer::ACCESS_KEY, RealServer::SECRET_KEY);
+            named = format!("{} {BUCKET} {key} {secret}", garage.address());
+        }
         let [address, bucket, access_key, secret] = named.split(' ').collect::<Vec<_>>()[..] else {
             panic!("{named:?} names no provider");
         };
@@ -147,6 +155,7 @@ impl Bucket {
                 .with("secret_access_key", format!("{secret:?}")),
             client: Client::new(address.parse().unwrap(), access_key, secret),
             path: format!("/{bucket}"),
+            _garage: garage,
         }
     }
 

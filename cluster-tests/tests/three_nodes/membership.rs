@@ -211,6 +211,38 @@ async fn a_node_that_knew_of_no_cluster_grows_and_whoever_has_another_secret_get
     rig.finish().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_joiner_with_another_master_key_gets_no_vote() {
+    let mut rig = Rig::on(
+        "a_joiner_with_another_master_key",
+        Cluster::prepare_growing(3, "").await,
+    )
+    .await;
+    rig.until_busy().await;
+    let token = rig.token(&["--uses", "2"]).await;
+    rig.join(1, &token).await;
+    let joiner = rig.cluster.node(2);
+    let (right, wrong) = (
+        joiner.master_key().display().to_string(),
+        joiner.folder().join("wrong.key"),
+    );
+    std::fs::copy(&right, &wrong).unwrap();
+    std::fs::write(&wrong, [7; 32]).unwrap();
+    joiner.configure(&right, wrong.to_str().unwrap());
+    rig.cluster.give_token(2, &token);
+    let joiner = rig.cluster.node_mut(2);
+    joiner.run();
+    assert!(!joiner.end().await.success());
+    assert!(joiner.last_words().contains("master key"), "{}", joiner.log());
+    rig.until_busy().await;
+    rig.until_voters(1).await;
+
+    rig.cluster.node(2).configure(wrong.to_str().unwrap(), &right);
+    rig.join(2, &token).await;
+    rig.until_voters(3).await;
+    rig.finish().await;
+}
+
 /// A cluster, and clients of each node whose answers are judged in the end.
 struct Rig {
     cluster: Cluster,

@@ -1,4 +1,5 @@
 mod answers;
+mod dialects;
 mod probing;
 mod requests;
 mod servers;

@@ -1,7 +1,12 @@
-//! Runs the conformance suite against third-party S3 servers and checks the matrix in `docs/reference/backends.md`.
+//! Runs the conformance suite against third-party S3 servers and the provider double, and writes the matrix in
+//! `docs/reference/backends.md`.
 
+use std::net::SocketAddr;
 use std::time::Instant;
 
+use cluster_tests_provider::{Dialect, Double, RealServer, ServerKind};
+
+use super::dialects::open_double;
 use super::*;
 use crate::conformance::{CHECKS, Check, Fixture};
 
@@ -28,6 +33,21 @@ const DEVIATIONS: &[(&str, &str, &str)] = &[
         "It answers 500 when a file goes while it lists.",
     ),
     (
+        "MinIO",
+        "each_target_of_a_batch_has_its_own_outcome",
+        "It returns NoSuchVersion for a version in an unversioned bucket, which counts as deleted.",
+    ),
+    (
+        "MinIO",
+        "a_reader_never_sees_a_part_of_a_put",
+        "It locks a key during a conditional PUT, so the read waits for the upload.",
+    ),
+    (
+        "MinIO",
+        "incomplete_puts_are_listed_once_by_pages_of_any_size",
+        "It locks a key during a conditional PUT, so a second PUT waits for the first.",
+    ),
+    (
         "moto",
         "each_target_of_a_batch_has_its_own_outcome",
         "It answers success for a version in a bucket that keeps none.",
@@ -44,18 +64,43 @@ const DEVIATIONS: &[(&str, &str, &str)] = &[
     ),
 ];
 
-/// A server, by name and version.
+/// A server under test.
 struct Server {
     title: String,
     /// Its bucket and key; `None` for `s3s-fs`, which is started anew for each check.
     remote: Option<(S3Options, AccessKey)>,
+    /// The double in front of `s3s-fs`.
+    dialect: Dialect,
+    /// Whether to run the check with 10,000 keys, which takes longer than all others together.
+    many_keys: bool,
 }
 
 impl Server {
-    fn linked() -> Self {
+    fn linked(dialect: Dialect) -> Self {
         Self {
             title: "s3s-fs 0.14".to_owned(),
             remote: None,
+            dialect,
+            many_keys: dialect == Dialect::Plain,
+        }
+    }
+
+    /// A real server at `address`, which may be that of a proxy.
+    fn real(kind: ServerKind, address: SocketAddr) -> Self {
+        let title = match kind {
+            ServerKind::Minio => "MinIO",
+            ServerKind::MinioVersioned => "MinIO, versioned",
+            ServerKind::MinioEncrypted => "MinIO, SSE-S3",
+            ServerKind::MinioObjectLock => "MinIO, Object Lock",
+            ServerKind::MinioRetention => "MinIO, default retention",
+            ServerKind::Garage => "Garage",
+        };
+        let key = AccessKey::new(RealServer::ACCESS_KEY, RealServer::SECRET_KEY);
+        Self {
+            title: title.to_owned(),
+            remote: Some((options(&format!("http://{address}")), key)),
+            dialect: Dialect::Plain,
+            many_keys: matches!(kind, ServerKind::Minio | ServerKind::Garage),
         }
     }
 
@@ -72,21 +117,29 @@ impl Server {
         Self {
             title: title.to_owned(),
             remote: Some((options, AccessKey::new(access_key, secret))),
+            dialect: Dialect::Plain,
+            many_keys: !title.starts_with("moto"),
         }
     }
 
     async fn fixture(&self) -> (Findings, Fixture) {
         let Some((options, key)) = &self.remote else {
-            let rig = Rig::new().await;
-            return (
-                rig.probe().await,
-                Fixture::new(rig.backend).keeping((rig.provider, rig._root)),
-            );
+            // Hosted providers are reached over TLS, where payloads are unsigned by default.
+            let payload = if self.dialect == Dialect::Plain {
+                Payload::Signed
+            } else {
+                Payload::Unsigned
+            };
+            let (backend, provider) = open_double(self.dialect, payload).await;
+            let findings = backend.probe().await.unwrap().unwrap();
+            return (findings, Fixture::new(backend).keeping(provider));
         };
         let backend = S3Backend::open(backend_name(), options.clone(), key.clone().into(), PATIENCE)
             .await
             .unwrap();
-        remove_earlier_checks(&backend).await;
+        if self.title.starts_with("moto") {
+            remove_earlier_checks(&backend).await;
+        }
         (backend.probe().await.unwrap().unwrap(), Fixture::new(backend))
     }
 
@@ -94,15 +147,15 @@ impl Server {
     /// page, and would take minutes for ten thousand.
     fn checks(&self) -> Vec<Check> {
         let mut checks = CHECKS.to_vec();
-        checks.retain(|(name, _)| !(self.title.starts_with("moto") && name.starts_with("ten_thousand")));
+        checks.retain(|(name, _)| self.many_keys || !name.starts_with("ten_thousand"));
         checks.sort_by_key(|(name, _)| name.contains("thousand"));
         checks
     }
 
-    /// The checks that it fails.
-    async fn failures(&self) -> Vec<&'static str> {
+    /// The names of the `checks` that it fails.
+    async fn failures(&self, checks: Vec<Check>) -> Vec<&'static str> {
         let mut failed = Vec::new();
-        for (name, check) in self.checks() {
+        for (name, check) in checks {
             let begun = Instant::now();
             let run = tokio::time::timeout(CHECK_LIMIT, check(self.fixture().await.1));
             let passed = matches!(tokio::spawn(run).await, Ok(Ok(())));
@@ -110,6 +163,14 @@ impl Server {
             failed.extend((!passed).then_some(name));
         }
         failed
+    }
+
+    /// Runs every check except its known deviations.
+    async fn assert_conforms(&self) {
+        let mut checks = self.checks();
+        checks.retain(|(name, _)| !self.deviates(name));
+        let failed = Box::pin(self.failures(checks)).await;
+        assert!(failed.is_empty(), "{failed:#?}");
     }
 
     fn deviates(&self, check: &str) -> bool {
@@ -138,12 +199,49 @@ async fn remove_earlier_checks(backend: &S3Backend) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s3s_fs_passes_the_conformance_suite_but_for_its_known_deviations() {
-    let server = Server::linked();
-    let mut failed = server.failures().await;
-    failed.retain(|check| !server.deviates(check));
-    assert!(failed.is_empty(), "{failed:#?}");
+async fn check_double(dialect: Dialect) {
+    Server::linked(dialect).assert_conforms().await;
+}
+
+async fn check_real(kind: ServerKind) {
+    if let Some(real) = RealServer::start(kind) {
+        Server::real(kind, real.address()).assert_conforms().await;
+    }
+}
+
+async fn check_proxied(dialect: Dialect, kind: ServerKind) {
+    if let Some(real) = RealServer::start(kind) {
+        let (anywhere, double) = ("127.0.0.1:0".parse().unwrap(), Arc::new(Double::new(dialect)));
+        let proxy = Provider::forward(real.address(), anywhere, double).unwrap();
+        Server::real(kind, proxy.address()).assert_conforms().await;
+    }
+}
+
+macro_rules! suites {
+    ($($name:ident: $suite:expr,)*) => {$(
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        async fn $name() {
+            $suite.await;
+        }
+    )*};
+}
+
+suites! {
+    s3s_fs_conforms: check_double(Dialect::Plain),
+    aws_double_conforms: check_double(Dialect::Aws),
+    r2_double_conforms: check_double(Dialect::R2),
+    b2_double_conforms: check_double(Dialect::B2),
+    oci_double_conforms: check_double(Dialect::Oci),
+    gcs_double_conforms: check_double(Dialect::Gcs),
+    hetzner_double_conforms: check_double(Dialect::Hetzner),
+    wasabi_double_conforms: check_double(Dialect::Wasabi),
+    // B2 buckets are always versioned, and `s3s-fs` has no versions.
+    versioned_b2_double_conforms: check_proxied(Dialect::B2, ServerKind::MinioVersioned),
+    minio_conforms: check_real(ServerKind::Minio),
+    versioned_minio_conforms: check_real(ServerKind::MinioVersioned),
+    encrypted_minio_conforms: check_real(ServerKind::MinioEncrypted),
+    object_lock_minio_conforms: check_real(ServerKind::MinioObjectLock),
+    garage_conforms: check_real(ServerKind::Garage),
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -151,13 +249,23 @@ async fn s3s_fs_passes_the_conformance_suite_but_for_its_known_deviations() {
 async fn the_compatibility_matrix_is_written() {
     let others = std::env::var("HOLDFAST_SERVERS").expect("HOLDFAST_SERVERS, one server a line");
     let (mut columns, mut unexplained) = (Vec::new(), Vec::new());
-    for server in [Server::linked()]
+    let kinds = [ServerKind::Minio, ServerKind::MinioVersioned, ServerKind::Garage];
+    let running: Vec<_> = kinds
         .into_iter()
+        .filter_map(|kind| Some((kind, RealServer::start(kind)?)))
+        .collect();
+    for server in [Server::linked(Dialect::Plain)]
+        .into_iter()
+        .chain(
+            running
+                .iter()
+                .map(|(kind, real)| Server::real(*kind, real.address())),
+        )
         .chain(others.lines().map(Server::parse))
     {
         let findings = server.fixture().await.0;
         println!("{}: {findings:?}", server.title);
-        let failed = server.failures().await;
+        let failed = server.failures(server.checks()).await;
         columns.push(column(&server, &findings, &failed));
         let failed = failed.iter().filter(|check| !server.deviates(check));
         unexplained.extend(failed.map(|check| format!("{}: {check}", server.title)));
