@@ -11,6 +11,7 @@
 //! | 2 | [`Feature::NodeAddresses`] |
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
+//! | 5 | [`Feature::Budgets`], [`Feature::Placement`] |
 //!
 //! To add a level, add a [`Feature`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
 //! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
@@ -43,6 +44,10 @@ pub enum Feature {
     S3Backends,
     /// Rebuilding from the backends: its report entries, and the ban on writes and deletes until it is accepted.
     Rebuild,
+    /// Usage is recorded, and the settings may name budgets, prices and provider profiles.
+    Budgets,
+    /// Backends can be cordoned, and the settings may ask for rebalancing, scrubbing and per-bucket policies.
+    Placement,
 }
 
 /// This release does not support the cluster's feature level.
@@ -68,7 +73,7 @@ impl FeatureLevel {
     /// The oldest level that this release supports.
     pub const OLDEST: Self = Self(1);
     /// The newest level that this release supports. New clusters start at this level.
-    pub const NEWEST: Self = Self(4);
+    pub const NEWEST: Self = Self(5);
     /// The level of clusters whose first log entry specifies none.
     pub const UNNAMED: Self = Self(2);
 
@@ -102,6 +107,8 @@ impl Feature {
         Self::Drains,
         Self::JobControl,
         Self::Rebuild,
+        Self::Budgets,
+        Self::Placement,
     ];
 
     /// The first level that enables the feature.
@@ -116,6 +123,7 @@ impl Feature {
             | Self::Drains
             | Self::JobControl
             | Self::Rebuild => FeatureLevel(4),
+            Self::Budgets | Self::Placement => FeatureLevel(5),
         }
     }
 
@@ -133,6 +141,10 @@ impl Feature {
             Self::JobControl => "`holdfast admin jobs pause` and `run`",
             Self::Copies => "multiple replicas, failure domains and `routing_strategy: spread`",
             Self::S3Backends => "backends of type `s3`",
+            Self::Budgets => "usage counters, monthly budgets, prices and `backends[].provider`",
+            Self::Placement => {
+                "cordons, rebalancing, scrubbing, per-bucket policies and expiry of stale uploads"
+            }
         }
     }
 }

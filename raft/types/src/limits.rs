@@ -85,3 +85,9 @@ pub const BACKUPS_BEGUN: usize = 16;
 
 /// Settings, in bytes: they travel in one command.
 pub const SETTINGS_SIZE: usize = 512 * 1024;
+
+/// Buckets and users in one `AddUsage`.
+pub const USAGE_ENTRIES: usize = 200;
+
+/// Months of usage that are kept before the current one.
+pub const USAGE_MONTHS: u32 = 24;

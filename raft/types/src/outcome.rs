@@ -2,7 +2,7 @@ use crate::checksum::Checksum;
 use crate::codec::{choice, numbered, record};
 use crate::etag::ETag;
 use crate::ids::{BackendId, BucketId, EpochId, NodeId, SessionId, VersionId};
-use crate::records::{VersionName, Versioning};
+use crate::records::{Counts, VersionName, Versioning};
 use crate::rejection::Rejection;
 use crate::time::MillisUtc;
 
@@ -46,6 +46,9 @@ choice! {
         100 => Reserved(u64),
         /// Nothing was granted. By the entry of this index, others have been asked for what they do not need.
         101 => Recalled(u64),
+
+        /// What the session may spend beyond the usage that it has reported.
+        140 => Granted(Box<Counts>),
     }
 }
 

@@ -138,6 +138,7 @@ fn adopt_backend<T: ReadTables>(
                 attached: context.now,
                 state_index: context.index,
                 drain: None,
+                cordoned: false,
             }
         }
     };

@@ -1,6 +1,6 @@
 //! Backend commands: attach, change state, remove.
 
-use raft_types::commands::{ActivateBackend, AttachBackend, SetBackendState};
+use raft_types::commands::{ActivateBackend, AttachBackend, CordonBackend, SetBackendState};
 use raft_types::keys::{BackendKey, BackendNameKey, CountersKey, Table};
 use raft_types::limits::ROWS_SCANNED;
 use raft_types::records::{BackendNameRecord, BackendRecord, BackendState};
@@ -45,6 +45,7 @@ pub(super) fn attach<T: ReadTables>(
         attached: context.now,
         state_index: context.index,
         drain: None,
+        cordoned: false,
     };
     context.put(&BackendKey { backend }, &record);
     context.changed(Table::Backends);
@@ -171,4 +172,20 @@ fn check_empty<T: ReadTables>(context: &Context<'_, '_, T>, backend: BackendId) 
         return Err(Rejection::BackendInUse.into());
     }
     Ok(())
+}
+
+/// Sets the flag that placement reads. Writes in flight still commit.
+pub(super) fn cordon<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    command: CordonBackend,
+) -> Result<Outcome, Stop> {
+    context.require(Feature::Placement)?;
+    let key = BackendKey {
+        backend: command.backend,
+    };
+    let mut record = required(context.get(&key)?, Rejection::NoSuchBackend)?;
+    record.cordoned = command.cordoned;
+    context.put(&key, &record);
+    context.changed(Table::Backends);
+    Ok(Outcome::Done)
 }

@@ -31,6 +31,7 @@ mod reservation;
 mod session;
 mod stop;
 mod upload;
+mod usage;
 mod versions;
 mod written;
 

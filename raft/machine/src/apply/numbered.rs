@@ -10,7 +10,7 @@ use super::context::{Context, Moment};
 use super::stop::Stop;
 use super::{
     Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, copy, delete,
-    drain, job, keep_time, key, life, member, rebuild, release, reservation, session, upload,
+    drain, job, keep_time, key, life, member, rebuild, release, reservation, session, upload, usage,
 };
 use crate::effect::Applied;
 use crate::fault::Fault;
@@ -166,6 +166,9 @@ fn dispatch<T: ReadTables>(
         Command::RecordSweep(command) => session::record_sweep(context, &command),
         Command::Reserve(command) => reservation::reserve(context, &command),
         Command::TrimReservation(command) => reservation::trim(context, &command),
+        Command::ReportUsage(command) => usage::report(context, &command),
+        Command::AddUsage(command) => usage::add(context, command),
+        Command::CordonBackend(command) => backend::cordon(context, command),
         Command::CreateBucket(command) => bucket::create(context, command),
         Command::DeleteBucket(command) => bucket::delete(context, &command),
         Command::SetVersioning(command) => bucket::set_versioning(context, &command),

@@ -29,6 +29,7 @@ impl Model {
             attached: self.now,
             state_index: self.moment.index,
             drain: None,
+            cordoned: false,
         };
         self.backends.insert(id, record);
         Ok(Outcome::BackendAttached(id))

@@ -195,6 +195,7 @@ impl Model {
             attached: self.now,
             state_index: index,
             drain: None,
+            cordoned: false,
         });
         if row.state == BackendState::Attaching {
             (row.state, row.state_index) = (BackendState::Active, index);

@@ -21,6 +21,7 @@ mod rebuild;
 mod reservations;
 mod sessions;
 mod uploads;
+mod usage;
 mod versions_listing;
 
 pub use backends::{backend, backend_by_name, backend_counters, backends};
@@ -46,6 +47,8 @@ pub use sessions::{outcome, session, sessions};
 pub use uploads::{
     UploadEntry, UploadPage, UploadStart, UploadsQuery, completion, list_parts, list_uploads, part, upload,
 };
+pub(crate) use usage::usage_key;
+pub use usage::{backend_usage, grant, usage_page};
 pub use versions_listing::{VersionListEntry, VersionPage, VersionStart, VersionsQuery, list_versions};
 
 #[cfg(test)]

@@ -67,3 +67,14 @@ record! {
         2 => blobs: Vec<BlobId>,
     }
 }
+
+record! {
+    /// Stops placing new replicas on a backend, or resumes it. Its replicas stay.
+    #[derive(Copy)]
+    pub struct CordonBackend {
+        /// The backend.
+        1 => backend: BackendId,
+        /// Whether it is cordoned from now on.
+        2 => cordoned: bool,
+    }
+}

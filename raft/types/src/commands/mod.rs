@@ -19,8 +19,11 @@ mod rebuild;
 mod reservation;
 mod session;
 mod upload;
+mod usage;
 
-pub use backend::{AbandonReplicas, ActivateBackend, AttachBackend, DrainBackend, SetBackendState};
+pub use backend::{
+    AbandonReplicas, ActivateBackend, AttachBackend, CordonBackend, DrainBackend, SetBackendState,
+};
 pub use backup::{BeginBackup, CompleteBackup};
 pub use blob::{
     AddReplica, ClearSuspect, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts, MarkSuspect, NewBlob,
@@ -48,6 +51,7 @@ pub use session::{
 pub use upload::{
     AbortUpload, CommitPart, CompleteUpload, CreateUpload, ExpireCompletions, PartsDigest, UploadTarget,
 };
+pub use usage::{AddUsage, ReportUsage, UsageEntry};
 
 use crate::address::BlobAttempt;
 use crate::codec::choice;
@@ -173,6 +177,13 @@ choice! {
         130 => AcceptRebuild(AcceptRebuild),
         /// Forgets findings of an accepted rebuild.
         131 => ForgetRebuild(ForgetRebuild),
+
+        /// Reports a session's use of a backend and renews its grant.
+        140 => ReportUsage(Box<ReportUsage>),
+        /// Adds to the usage of buckets and users.
+        141 => AddUsage(AddUsage),
+        /// Cordons a backend, or ends that.
+        142 => CordonBackend(CordonBackend),
     }
 }
 

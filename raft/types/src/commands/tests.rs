@@ -311,6 +311,52 @@ fn the_encoding_of_reservations_is_the_one_that_was_released() {
 }
 
 #[test]
+fn the_encoding_of_usage_and_cordons_is_stable() {
+    use crate::records::{Counts, Limit, Resource, Subject};
+
+    let (backend, counts) = (BackendId(1), |put| Counts {
+        put,
+        ..Counts::default()
+    });
+    let report = ReportUsage {
+        backend,
+        month: 2,
+        serial: 3,
+        client: counts(4),
+        housekeeping: counts(5),
+        need: counts(6),
+        wish: Counts::from_fn(|resource| u64::from(resource.number()) + 1),
+        limits: vec![Limit::new([Resource::Get], 7)],
+    };
+    let entries = vec![UsageEntry {
+        subject: Subject::User,
+        id: 2,
+        name: "a".to_owned(),
+        counts: counts(3),
+    }];
+    for (command, encoded) in [
+        (
+            Command::ReportUsage(Box::new(report)),
+            "e20828080110021803220208042a020805320208063a0e0801100218032004280530063807420408021007",
+        ),
+        (
+            Command::AddUsage(AddUsage { month: 1, entries }),
+            "ea080f0801120b080310021a016122020803",
+        ),
+        (
+            Command::CordonBackend(CordonBackend {
+                backend,
+                cordoned: true,
+            }),
+            "f2080408011001",
+        ),
+    ] {
+        assert_eq!(hex::encode(command.encode()), encoded);
+        assert_eq!(Command::decode(command.encode()).unwrap(), command);
+    }
+}
+
+#[test]
 fn the_encoding_of_drains_and_job_controls_is_the_one_that_was_released() {
     let backend = BackendId(1);
     let drain = DrainBackend {

@@ -28,13 +28,13 @@
 //! | `backends` | backend u32 | [`BackendRecord`](crate::records::BackendRecord) |
 //! | `backend_names` | name | backend id |
 //! | `backend_counters` | backend u32 | [`BackendCounters`](crate::records::BackendCounters), derived |
-//! | `usage` | month u32, subject u8, subject id u64, class u8 | with budgets |
+//! | `usage` | month u32, subject u8, subject id u64, class u8 | [`UsageRecord`](crate::records::UsageRecord) |
 //! | `native` | backend u32, native key raw | with imports |
 //! | `sessions` | session u64 | [`SessionRecord`](crate::records::SessionRecord) |
 //! | `outcomes` | session u64, number u64 | [`Outcome`](crate::Outcome) |
 //! | `epochs` | epoch u64 | [`EpochRecord`](crate::records::EpochRecord) |
 //! | `incarnations` | counter u32 | [`IncarnationRecord`](crate::records::IncarnationRecord) |
-//! | `grants` | session u64, backend u32, month u32 | with budgets |
+//! | `grants` | session u64, backend u32, month u32 | [`GrantRecord`](crate::records::GrantRecord) |
 //! | `reservations` | backend u32, epoch u64 | [`ReservationRecord`](crate::records::ReservationRecord) |
 //! | `keys` | bucket u64, key version u32 | [`KeyRecord`](crate::records::KeyRecord) |
 //! | `nodes` | node u64 | [`NodeRecord`](crate::records::NodeRecord) |

@@ -10,10 +10,10 @@ use crate::outcome::Outcome;
 use crate::records::{
     BackendCounters, BackendNameRecord, BackendRecord, BackupsRecord, BlobRecord, BucketCounters,
     BucketNameRecord, BucketRecord, ClockRecord, CompletionDueRecord, CompletionRecord, CountersRecord,
-    EpochRecord, FindingRecord, GarbageRecord, Identity, IncarnationRecord, IncidentRecord, JobRecord,
-    KeyRecord, KeyringRecord, ManifestRecord, NodeNameRecord, NodeRecord, PartRecord, RebuildRecord,
-    ReleaseRecord, ReservationRecord, RevisionRecord, SessionRecord, SettingsRecord, TokenRecord, WorkKind,
-    WorkRecord, WrapRecord,
+    EpochRecord, FindingRecord, GarbageRecord, GrantRecord, Identity, IncarnationRecord, IncidentRecord,
+    JobRecord, KeyRecord, KeyringRecord, ManifestRecord, NodeNameRecord, NodeRecord, PartRecord,
+    RebuildRecord, ReleaseRecord, ReservationRecord, RevisionRecord, SessionRecord, SettingsRecord,
+    TokenRecord, UsageRecord, WorkKind, WorkRecord, WrapRecord,
 };
 use crate::time::MillisUtc;
 
@@ -251,17 +251,18 @@ row_key! {
     holds BackendCounters
 }
 row_key! {
-    /// Use of a budget within a month.
+    /// The usage of a backend, bucket or user in one month.
     UsageKey in Usage {
         /// Months since January of year 0.
         month: u32,
-        /// 1: a backend, 2: a bucket.
+        /// The number of its [`Subject`](crate::records::Subject).
         subject: u8,
         /// Its id.
         id: u64,
-        /// Class of request or direction of bytes; 0 where there is none.
+        /// Always 0.
         class: u8,
     }
+    holds UsageRecord
 }
 row_key! {
     /// An imported object of a provider.
@@ -316,6 +317,7 @@ row_key! {
         /// Months since January of year 0.
         month: u32,
     }
+    holds GrantRecord
 }
 row_key! {
     /// A portion of a backend's quota.

@@ -49,6 +49,8 @@ record! {
         9 => state_index: u64,
         /// What an operator has asked for; only while it is draining.
         10 => drain: Option<Drain>,
+        /// Whether an operator has stopped new replicas from being placed on it.
+        11 => cordoned: bool,
     }
 }
 

@@ -14,6 +14,7 @@ mod rebuild;
 mod reservation;
 mod session;
 mod upload;
+mod usage;
 
 pub use backend::{BackendCounters, BackendNameRecord, BackendRecord, BackendState, Drain, DrainGoal};
 pub use blob::{
@@ -39,3 +40,4 @@ pub use rebuild::{FindingKind, FindingRecord, RebuildRecord};
 pub use reservation::ReservationRecord;
 pub use session::{Closing, EpochRecord, Seal, SealCause, SessionRecord, Sweep, SweepPass};
 pub use upload::{CompletionDueRecord, CompletionRecord, PartRecord, UploadRecord};
+pub use usage::{Counts, GrantRecord, Limit, Resource, Subject, UsageRecord};

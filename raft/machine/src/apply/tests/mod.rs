@@ -18,4 +18,5 @@ mod numbers;
 mod objects;
 mod reservations;
 mod uploads;
+mod usage;
 mod versions;

@@ -124,6 +124,7 @@ pub(super) fn backend(state: BackendState) -> BackendRecord {
         attached: MillisUtc(1),
         state_index: 1,
         drain: None,
+        cordoned: false,
     }
 }
 
