@@ -10,6 +10,7 @@ use raft_types::BackendName;
 
 use crate::body::BodyError;
 use crate::key::BackendKey;
+use crate::meter::Refusal;
 use crate::timeout::Stalled;
 
 /// The result of a backend call.
@@ -193,6 +194,16 @@ impl Error {
     /// Whether the key does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self.0.kind, ErrorKind::NotFound)
+    }
+
+    /// Why the meter did not let the request be sent, if that is the cause.
+    pub fn budget_refusal(&self) -> Option<&Refusal> {
+        self.source()?.downcast_ref()
+    }
+
+    /// Whether a monthly budget is spent.
+    pub fn is_over_budget(&self) -> bool {
+        matches!(self.budget_refusal(), Some(Refusal::Spent(_)))
     }
 
     /// Whether the same request is worth repeating at once. A timeout is not: the caller has waited long enough.

@@ -6,6 +6,7 @@
 //!   it.
 //! - Implementations: [`s3`] (a bucket at a provider), [`fs`] (a directory) and [`memory`] (for tests).
 //! - [`identity`]: the object that records which cluster owns a backend.
+//! - [`meter`]: charges each request to a monthly budget before it is sent.
 //! - [`budget`]: the memory budget for bodies in flight.
 //! - Decorators, each a [`Backend`] that wraps another: [`guard`] (identity check before destructive requests),
 //!   [`observe`] (metrics), [`limit`] (concurrency limit), [`timeout`] (idle timeout), [`count`] (request counts),
@@ -47,6 +48,7 @@ pub mod key;
 pub mod limit;
 pub mod listing;
 pub mod memory;
+pub mod meter;
 pub mod observe;
 pub mod port;
 pub mod s3;

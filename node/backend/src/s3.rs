@@ -47,6 +47,7 @@ use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::findings::{ChecksumSupport, Findings, Versioning};
 use crate::key::BackendKey;
 use crate::listing::{ListRequest, Page, Target};
+use crate::meter::{Meter, Tab};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
 /// Maximum size of one PutObject in Amazon S3. Other providers use the same limit.
@@ -63,6 +64,7 @@ pub struct S3Backend {
     client: aws_sdk_s3::Client,
     signer: direct::Signer,
     connector: connector::Connector,
+    tab: Tab,
     timeout: Duration,
     /// The timeout for each probe request, because no caller applies one.
     deadline: Option<Duration>,
@@ -119,6 +121,10 @@ impl S3Backend {
             client: client::build(&name, &options, keys, connector.clone()),
             signer,
             connector,
+            tab: Tab {
+                backend: Arc::clone(&name),
+                meter: None,
+            },
             deadline: None,
             name,
             options,
@@ -130,6 +136,13 @@ impl S3Backend {
             refused_batches: AtomicU32::default(),
             refused_puts: AtomicU32::default(),
         })
+    }
+
+    /// Charges every request to `meter`, if there is one.
+    #[must_use]
+    pub fn with_meter(mut self, meter: Option<Arc<dyn Meter>>) -> Self {
+        self.tab.meter = meter;
+        self
     }
 
     fn error(&self, kind: ErrorKind, operation: Operation) -> Error {
@@ -181,7 +194,8 @@ impl Backend for S3Backend {
 
     fn get<'a>(&'a self, key: &'a BackendKey, options: GetOptions) -> Reply<'a, Download> {
         Box::pin(async move {
-            self.read(key, options.range)
+            self.tab
+                .get(key, options.range, Box::pin(self.read(key, options.range)))
                 .await
                 .map_err(|error| error.with_key(key))
         })

@@ -1,11 +1,15 @@
 //! Definitions that the configuration, server and storage crates share, so that storage depends on neither of the
-//! other two: metric names, fatal errors and the replication settings.
+//! other two: metric names, fatal errors and the settings that storage applies.
 
+mod budget;
 mod failure;
+mod maintenance;
 pub mod names;
 #[cfg(test)]
 mod orchestrator_names;
 mod replication;
 
+pub use budget::{Billing, Budget, BudgetSettings, Price, UsageFlush};
 pub use failure::{Failure, chain};
+pub use maintenance::{BucketPolicy, MaintenanceSettings, RebalanceSettings, ScrubMode, ScrubSettings};
 pub use replication::{ReplicationSettings, Shortage};

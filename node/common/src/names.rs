@@ -86,6 +86,20 @@ pub const JOB_PAUSED: &str = "s3o_job_paused";
 pub const BLOBS_LOST: &str = "s3o_blobs_lost";
 pub const CONFIG_DRIFT: &str = "s3o_config_drift";
 pub const BLOBS_SHORT: &str = "s3o_replication_pending";
+pub const USAGE_REQUESTS: &str = "s3o_usage_api_requests";
+pub const USAGE_EGRESS: &str = "s3o_usage_egress_bytes";
+pub const USAGE_INGRESS: &str = "s3o_usage_ingress_bytes";
+pub const BUDGET_USED: &str = "s3o_usage_budget_ratio";
+pub const USAGE_REJECTIONS: &str = "s3o_usage_limit_rejections_total";
+pub const RATE_LIMIT_REJECTIONS: &str = "s3o_rate_limit_rejections_total";
+pub const ADMISSION_REJECTIONS: &str = "s3o_admission_rejections_total";
+pub const LOAD_SHED: &str = "s3o_load_shed_total";
+pub const REBALANCE_MOVED: &str = "s3o_rebalance_objects_moved_total";
+pub const REBALANCE_BYTES: &str = "s3o_rebalance_bytes_moved_total";
+pub const REBALANCE_RUNS: &str = "s3o_rebalance_runs_total";
+pub const REBALANCE_SKIPPED: &str = "s3o_rebalance_skipped_total";
+pub const REBALANCE_PENDING: &str = "s3o_rebalance_pending";
+pub const DEGRADED_READS: &str = "s3o_degraded_reads_total";
 pub const GARBAGE_STUCK: &str = "s3o_garbage_stuck";
 pub const WRITE_RETRIES: &str = "s3o_write_retries_total";
 pub const BLOBS_SUSPECT: &str = "s3o_blobs_suspect";
@@ -376,6 +390,72 @@ pub const CATALOGUE: &[Metric] = &[
         "Attempts pending deletion across all backends.",
     ),
     gauge(
+        USAGE_REQUESTS,
+        &["backend"],
+        "Requests to a backend in its current billing month, as reported by all nodes.",
+    ),
+    gauge(
+        USAGE_EGRESS,
+        &["backend"],
+        "Bytes read from a backend in its current billing month.",
+    ),
+    gauge(
+        USAGE_INGRESS,
+        &["backend"],
+        "Bytes written to a backend in its current billing month.",
+    ),
+    gauge(
+        BUDGET_USED,
+        &["backend", "budget"],
+        "Fraction of a monthly budget that is used or granted.",
+    ),
+    counter(
+        USAGE_REJECTIONS,
+        &["operation", "limit_type"],
+        "Client requests rejected because monthly budgets are spent; limit_type is read or write.",
+    ),
+    counter(
+        RATE_LIMIT_REJECTIONS,
+        &[],
+        "Requests rejected by the per-client rate limit.",
+    ),
+    counter(
+        ADMISSION_REJECTIONS,
+        &[],
+        "Requests rejected because too many were in flight.",
+    ),
+    counter(
+        LOAD_SHED,
+        &[],
+        "Requests rejected at random above the load shedding threshold.",
+    ),
+    counter(
+        REBALANCE_MOVED,
+        &["strategy", "status"],
+        "Replica moves by rebalancing; status is success or error.",
+    ),
+    counter(REBALANCE_BYTES, &["strategy"], "Bytes moved by rebalancing."),
+    counter(
+        REBALANCE_RUNS,
+        &["strategy", "status"],
+        "Finished rebalancing runs; status is success.",
+    ),
+    counter(
+        REBALANCE_SKIPPED,
+        &["reason"],
+        "Rebalancing runs that were skipped; reason is threshold.",
+    ),
+    gauge(
+        REBALANCE_PENDING,
+        &[],
+        "Estimated number of replicas that the current rebalancing run has left to move.",
+    ),
+    counter(
+        DEGRADED_READS,
+        &["operation"],
+        "Reads served from possibly stale metadata while there is no quorum.",
+    ),
+    gauge(
         GARBAGE_STUCK,
         &["backend"],
         "Attempts pending deletion on a backend where three or more passes in a row have failed.",
@@ -413,7 +493,7 @@ pub const CATALOGUE: &[Metric] = &[
     counter(
         INTEGRITY_CHECKS,
         &["operation"],
-        "Integrity checks of stored blobs; operation is read, since every blob is verified as it is read.",
+        "Integrity checks of stored blobs; operation is read, or scrub for background and requested verification.",
     ),
     counter(
         INTEGRITY_ERRORS,

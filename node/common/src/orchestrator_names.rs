@@ -21,10 +21,7 @@ enum MetricMapping {
 
 use MetricMapping::{Differs, Instead, Later, Same, Without};
 
-const BUDGETS: &str = "monthly budgets";
 const NO_RUNS: &str = "replicas are repaired continuously, not in runs";
-const LIMITS: &str = "request limits";
-const REBALANCING: &str = "rebalancing";
 
 /// Each: its name without `s3o_`, its labels, and what becomes of it.
 const ORCHESTRATOR: &[(&str, &[&str], MetricMapping)] = &[
@@ -68,33 +65,29 @@ const ORCHESTRATOR: &[(&str, &[&str], MetricMapping)] = &[
         &["backend"],
         Without("only the parts of an upload are stored on backends"),
     ),
-    ("usage_api_requests", &["backend"], Later(BUDGETS)),
-    ("usage_egress_bytes", &["backend"], Later(BUDGETS)),
-    ("usage_ingress_bytes", &["backend"], Later(BUDGETS)),
+    ("usage_api_requests", &["backend"], Same),
+    ("usage_egress_bytes", &["backend"], Same),
+    ("usage_ingress_bytes", &["backend"], Same),
+    ("usage_limit_rejections_total", &["operation", "limit_type"], Same),
+    ("rate_limit_rejections_total", &[], Same),
+    ("admission_rejections_total", &[], Same),
     (
-        "usage_limit_rejections_total",
-        &["operation", "limit_type"],
-        Later(BUDGETS),
+        "worker_admission_rejections_total",
+        &["worker"],
+        Without("jobs do not take admission slots"),
     ),
-    ("rate_limit_rejections_total", &[], Later(LIMITS)),
-    ("admission_rejections_total", &[], Later(LIMITS)),
-    ("worker_admission_rejections_total", &["worker"], Later(LIMITS)),
-    ("load_shed_total", &[], Later(LIMITS)),
+    ("load_shed_total", &[], Same),
     ("early_rejections_total", &[], Same),
+    ("rebalance_objects_moved_total", &["strategy", "status"], Same),
+    ("rebalance_bytes_moved_total", &["strategy"], Same),
+    ("rebalance_runs_total", &["strategy", "status"], Same),
     (
-        "rebalance_objects_moved_total",
-        &["strategy", "status"],
-        Later(REBALANCING),
+        "rebalance_duration_seconds",
+        &["strategy"],
+        Instead("`s3o_rebalance_pending`: a run can take days"),
     ),
-    ("rebalance_bytes_moved_total", &["strategy"], Later(REBALANCING)),
-    (
-        "rebalance_runs_total",
-        &["strategy", "status"],
-        Later(REBALANCING),
-    ),
-    ("rebalance_duration_seconds", &["strategy"], Later(REBALANCING)),
-    ("rebalance_skipped_total", &["reason"], Later(REBALANCING)),
-    ("rebalance_pending", &[], Later(REBALANCING)),
+    ("rebalance_skipped_total", &["reason"], Same),
+    ("rebalance_pending", &[], Same),
     ("replication_pending", &[], Same),
     ("replication_copies_created_total", &[], Same),
     ("replication_errors_total", &[], Same),
@@ -120,11 +113,7 @@ const ORCHESTRATOR: &[(&str, &[&str], MetricMapping)] = &[
     ("over_replication_duration_seconds", &[], Without(NO_RUNS)),
     ("circuit_breaker_state", &["name"], Same),
     ("circuit_breaker_transitions_total", &["name", "from", "to"], Same),
-    (
-        "degraded_reads_total",
-        &["operation"],
-        Later("reads without a quorum"),
-    ),
+    ("degraded_reads_total", &["operation"], Same),
     (
         "degraded_cache_hits_total",
         &[],

@@ -223,6 +223,7 @@ mod tests {
             attached: MillisUtc(0),
             state_index: 1,
             drain: None,
+            cordoned: false,
         };
         put(
             tables,

@@ -135,6 +135,7 @@ impl S3Backend {
 
     /// Sends a request and returns only the response headers.
     pub(super) async fn call_for_headers(&self, operation: Operation, call: Call<'_>) -> Result<HeaderMap> {
+        let charged = (operation, Some(call.key), call.body.len() as u64);
         let answered = async {
             let (head, body) = self.call(operation, call).await?.into_parts();
             // S3 may fail after it has sent a 200.
@@ -144,6 +145,7 @@ impl S3Backend {
             }
             Err(self.refused(operation, refusal))
         };
+        let answered = self.tab.send(charged, Box::pin(answered));
         let Some(deadline) = self.deadline else {
             return answered.await;
         };

@@ -150,6 +150,19 @@ impl S3Backend {
     where
         E: ProvideErrorMetadata + StdError + Send + Sync + 'static,
     {
+        self.tab
+            .send((operation, None, 0), self.unmetered_answer(operation, request))
+    }
+
+    /// Like [`answer`](Self::answer), for a request that the caller charges.
+    pub(super) fn unmetered_answer<T, E>(
+        &self,
+        operation: Operation,
+        request: impl Future<Output = Result<T, SdkError<E>>>,
+    ) -> impl Future<Output = Result<T, Error>>
+    where
+        E: ProvideErrorMetadata + StdError + Send + Sync + 'static,
+    {
         let request = Box::pin(request);
         async move { request.await.map_err(|failure| self.failed(operation, failure)) }
     }

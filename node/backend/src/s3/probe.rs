@@ -83,6 +83,7 @@ impl S3Backend {
             findings: Arc::clone(&self.findings),
             signer: self.signer.clone(),
             connector: self.connector.clone(),
+            tab: self.tab.clone(),
             deadline: Some(self.timeout),
             probing: Default::default(),
             names_versions: Default::default(),
@@ -345,7 +346,7 @@ impl<'a> Probe<'a> {
 /// Separates a definite rejection, `Ok(Some(_))`, from an inconclusive transient failure, `Err(_)`.
 fn refusal<T>(answer: Result<T>) -> Result<Option<Error>> {
     match answer {
-        Err(error) if error.class() == Class::Retry => Err(error),
+        Err(error) if error.class() == Class::Retry || error.budget_refusal().is_some() => Err(error),
         answer => Ok(answer.err()),
     }
 }
@@ -353,7 +354,11 @@ fn refusal<T>(answer: Result<T>) -> Result<Option<Error>> {
 /// Aborts the probe on throttling, because the provider has not evaluated the request.
 fn unthrottled<T>(answer: Result<T>) -> Result<Result<T>> {
     match answer {
-        Err(error) if matches!(error.kind(), ErrorKind::Throttled { .. }) => Err(error),
+        Err(error)
+            if matches!(error.kind(), ErrorKind::Throttled { .. }) || error.budget_refusal().is_some() =>
+        {
+            Err(error)
+        }
         answer => Ok(answer),
     }
 }

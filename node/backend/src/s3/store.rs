@@ -147,14 +147,15 @@ impl S3Backend {
                     },
                 )
             }
-            Content::Streamed(body) => {
-                let size = body.length();
+            Content::Streamed(mut body) => {
+                let (size, progress) = (body.length(), body.progress());
                 let (upload, pieces) = Upload::begin(body, hasher);
                 let request = self
                     .put_request(key)
                     .content_length(size.cast_signed())
                     .body(pieces);
-                let receipt = Box::pin(self.put_streamed(request, proof, options)).await;
+                let put = Box::pin(self.put_streamed(request, proof, options));
+                let receipt = self.tab.put((key, size), progress, put).await;
                 // A body that fails breaks the connection, which is not the provider's fault.
                 let sent = upload.end().transpose().map_err(failed)?;
                 let receipt = receipt?;
@@ -212,7 +213,7 @@ impl S3Backend {
             Payload::Signed => request.customize(),
             Payload::Unsigned => request.customize().disable_payload_signing(),
         };
-        let answer = self.answer(Operation::Put, request.send()).await?;
+        let answer = self.unmetered_answer(Operation::Put, request.send()).await?;
         Ok(Receipt {
             etag: answer.e_tag,
             checksum: answer.checksum_crc64_nvme,

@@ -7,13 +7,15 @@
 mod findings;
 mod page;
 mod policy;
+mod rebalance;
 mod step;
 mod suspicions;
 #[cfg(test)]
 mod tests;
 
 pub use findings::{Finding, Findings};
-pub use page::{Lane, Page, pending_backends, plan_page};
-pub use policy::Policy;
+pub use page::{Lane, Page, pending_backends, plan_page, plan_page_by_bucket};
+pub use policy::{Policies, Policy};
+pub use rebalance::{Balance, Load, Move};
 pub use step::{Obstacle, Step, next_step};
 pub use suspicions::{SUSPICION_WINDOW_MILLIS, Suspicions};

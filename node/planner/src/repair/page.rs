@@ -7,7 +7,7 @@ use raft_machine::{Fault, ReadTables};
 use raft_types::records::{BlobRecord, ReplicaState, WorkKind};
 use raft_types::{BackendId, BlobId, MillisUtc};
 
-use super::{Findings, Obstacle, Policy, next_step};
+use super::{Findings, Obstacle, Policies, Policy, next_step};
 
 /// Where blobs are looked for, the most urgent first. A blob is worked on by the first lane that lists it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,6 +60,24 @@ pub fn plan_page(
     after: Option<BlobId>,
     limit: usize,
 ) -> Result<Page, Fault> {
+    let policies = Policies {
+        default: policy.clone(),
+        buckets: BTreeMap::new(),
+    };
+    plan_page_by_bucket(tables, &policies, lane, after, limit)
+}
+
+/// Like [`plan_page`], with a policy per bucket.
+///
+/// # Errors
+/// The state could not be read.
+pub fn plan_page_by_bucket(
+    tables: &impl ReadTables,
+    policy: &Policies,
+    lane: Lane,
+    after: Option<BlobId>,
+    limit: usize,
+) -> Result<Page, Fault> {
     let kind = match lane {
         Lane::Suspect => WorkKind::Suspect,
         Lane::Missing => WorkKind::Missing,
@@ -70,7 +88,12 @@ pub fn plan_page(
     for (blob, work) in rows {
         page.work.push((work.since, blob));
         if let Some(record) = queries::blob(tables, blob)?.filter(|record| Lane::of(record) == lane) {
-            page.add(policy, blob, &record, &pending_backends(tables, blob, &record)?);
+            page.add(
+                policy.of(&record),
+                blob,
+                &record,
+                &pending_backends(tables, blob, &record)?,
+            );
         }
     }
     Ok(page)
@@ -78,7 +101,7 @@ pub fn plan_page(
 
 fn plan_walk(
     tables: &impl ReadTables,
-    policy: &Policy,
+    policy: &Policies,
     after: Option<BlobId>,
     limit: usize,
 ) -> Result<Page, Fault> {
@@ -86,7 +109,7 @@ fn plan_walk(
     let mut page = Page::of(&rows, limit);
     for (blob, record) in rows {
         match Lane::of(&record) {
-            Lane::Walk => page.add(policy, blob, &record, &[]),
+            Lane::Walk => page.add(policy.of(&record), blob, &record, &[]),
             Lane::Suspect | Lane::Missing => page.hold(Obstacle::AwaitsRepair),
         }
     }

@@ -1,7 +1,9 @@
 //! Replication policy: the target replica count and the eligible backends.
 
-use raft_types::BackendId;
+use std::collections::BTreeMap;
+
 use raft_types::records::{BackendState, BlobRecord, Replica, ReplicaState};
+use raft_types::{BackendId, BucketId};
 
 use crate::{Availability, Candidate, Domain, RoutingStrategy};
 
@@ -21,6 +23,37 @@ pub struct Policy {
     /// Backends that count as down but are still readable. They serve as sources, but their replicas never justify
     /// removing another.
     pub read_only: Vec<BackendId>,
+}
+
+/// The default policy, and those of the buckets that have their own.
+#[derive(Clone, Debug)]
+pub struct Policies {
+    /// The policy of all other buckets.
+    pub default: Policy,
+    /// A backend that a bucket must not use counts as draining in its policy.
+    pub buckets: BTreeMap<BucketId, Policy>,
+}
+
+impl Policies {
+    /// The policy of a blob.
+    pub fn of(&self, record: &BlobRecord) -> &Policy {
+        let own = record
+            .content
+            .as_ref()
+            .and_then(|content| self.buckets.get(&content.bucket));
+        own.unwrap_or(&self.default)
+    }
+
+    /// See [`Policy::differs_from`].
+    pub fn differs_from(&self, earlier: &Self) -> bool {
+        self.default.differs_from(&earlier.default)
+            || self.buckets.keys().ne(earlier.buckets.keys())
+            || self
+                .buckets
+                .values()
+                .zip(earlier.buckets.values())
+                .any(|(now, then)| now.differs_from(then))
+    }
 }
 
 impl Policy {

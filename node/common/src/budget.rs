@@ -1,0 +1,155 @@
+//! Monthly budgets, billing months and prices of a backend.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use raft_types::records::{Counts, Limit, Resource};
+
+/// Providers price by the gibibyte and call it GB.
+const GB: f64 = (1_u64 << 30) as f64;
+
+/// How a backend is billed and how much of it may be used.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct BudgetSettings {
+    /// Its monthly limits; may be empty.
+    pub budgets: Vec<Budget>,
+    /// When its months start.
+    pub billing: Billing,
+    /// What it costs, if the operator has said so.
+    pub price: Option<Price>,
+}
+
+/// One monthly limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Budget {
+    /// `requests`, `egress`, `ingress` or the name of a request class.
+    pub name: String,
+    /// What counts, and how much of it is allowed.
+    pub limit: Limit,
+}
+
+impl Budget {
+    /// The limit for ordinary traffic. The last 0.5% is reserved for deletes and system objects.
+    pub fn ordinary(&self) -> Limit {
+        let max = self.limit.max - self.limit.max / 200;
+        Limit { max, ..self.limit }
+    }
+}
+
+/// When billing months start. A month is numbered by the calendar month in which it starts, from January of year 0.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Billing {
+    /// The day of the month; in shorter months, their last day.
+    pub day: i8,
+    /// The zone in which that day starts.
+    pub zone: TimeZone,
+}
+
+impl Default for Billing {
+    fn default() -> Self {
+        Self {
+            day: 1,
+            zone: TimeZone::UTC,
+        }
+    }
+}
+
+impl Billing {
+    /// The month that contains a time, given in milliseconds since 1970.
+    pub fn month_at(&self, millis: u64) -> u32 {
+        let time = Timestamp::from_millisecond(millis.cast_signed()).unwrap_or(Timestamp::MAX);
+        let date = self.zone.to_datetime(time);
+        let month = u32::from(date.year().cast_unsigned()) * 12 + u32::from(date.month().cast_unsigned()) - 1;
+        month - u32::from(millis < self.start(month))
+    }
+
+    /// The start and end of a month, in milliseconds since 1970.
+    pub fn period(&self, month: u32) -> Range<u64> {
+        self.start(month)..self.start(month + 1)
+    }
+
+    fn start(&self, month: u32) -> u64 {
+        let start = || {
+            let first = Date::new((month / 12).try_into().ok()?, (month % 12 + 1) as i8, 1).ok()?;
+            let day = first
+                .with()
+                .day(self.day.min(first.days_in_month()))
+                .build()
+                .ok()?;
+            Some(day.to_zoned(self.zone.clone()).ok()?.timestamp().as_millisecond())
+        };
+        start().map_or(u64::MAX, |millis| millis.max(0).cast_unsigned())
+    }
+}
+
+/// The prices of a backend, in a currency of the operator's choice.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Price {
+    /// Per GB and month.
+    pub storage_gb: f64,
+    /// Per GB read.
+    pub egress_gb: f64,
+    /// Per GB written.
+    pub ingress_gb: f64,
+    /// Per request, in the order of [`Resource::REQUESTS`].
+    pub per_request: [f64; Resource::REQUESTS.len()],
+}
+
+impl Price {
+    /// The cost of requests and transfers.
+    pub fn of_traffic(&self, counts: &Counts) -> f64 {
+        let requests = Resource::REQUESTS.into_iter().zip(self.per_request);
+        let requests: f64 = requests
+            .map(|(resource, price)| counts[resource] as f64 * price)
+            .sum();
+        requests + (counts.egress as f64 * self.egress_gb + counts.ingress as f64 * self.ingress_gb) / GB
+    }
+
+    /// The cost of storing `bytes` for a month.
+    pub fn of_storage(&self, bytes: u64) -> f64 {
+        bytes as f64 / GB * self.storage_gb
+    }
+}
+
+/// How often a node reports its usage.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct UsageFlush {
+    /// The usual interval.
+    pub interval: Duration,
+    /// The interval for a backend that has used `threshold` of a budget.
+    pub fast_interval: Duration,
+    /// `None` if the interval does not adapt.
+    pub threshold: Option<f64>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn months_start_on_the_billing_day_in_the_billing_zone() {
+        let at = |text: &str| {
+            text.parse::<Timestamp>()
+                .unwrap()
+                .as_millisecond()
+                .cast_unsigned()
+        };
+        let billing = Billing {
+            day: 31,
+            zone: TimeZone::get("America/Los_Angeles").unwrap(),
+        };
+        let (february, march) = (at("2027-02-28T08:00Z"), at("2027-03-31T07:00Z"));
+        assert_eq!(billing.period(2027 * 12 + 1), february..march);
+        assert_eq!(
+            [february - 1, february, march].map(|time| billing.month_at(time) - 2027 * 12),
+            [0, 1, 2]
+        );
+        assert_eq!(
+            Billing::default().month_at(at("2026-12-31T23:59:59Z")),
+            2026 * 12 + 11
+        );
+    }
+}

@@ -1,0 +1,81 @@
+//! Settings of optional background work, and per-bucket policies.
+
+use std::time::Duration;
+
+use node_planner::RoutingStrategy;
+use raft_types::BackendName;
+
+/// Background work that an operator turns on. The default has all of it off.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct MaintenanceSettings {
+    /// Moving replicas between backends.
+    pub rebalance: RebalanceSettings,
+    /// Verifying stored replicas.
+    pub scrub: ScrubSettings,
+    /// The age at which a multipart upload is aborted.
+    pub stale_uploads: Option<Duration>,
+    /// The fraction of each budget above which scrubbing and scheduled rebalancing add no housekeeping traffic.
+    pub housekeeping_share: f64,
+}
+
+/// See the `rebalance` section of the configuration.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct RebalanceSettings {
+    /// The time between scheduled runs; `None` if it runs only on request.
+    pub interval: Option<Duration>,
+    /// The distribution to reach.
+    pub strategy: RoutingStrategy,
+    /// The imbalance from which a run moves anything.
+    pub threshold: f64,
+    /// Blobs that are planned at a time.
+    pub batch_size: usize,
+    /// Replicas that are moved concurrently.
+    pub concurrency: usize,
+    /// The limit on its speed.
+    pub bytes_per_sec: Option<u64>,
+}
+
+/// See the `integrity` section of the configuration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ScrubSettings {
+    /// The time between batches; `None` if it runs only on request.
+    pub interval: Option<Duration>,
+    /// Blobs per batch.
+    pub batch_size: usize,
+    /// How much of each replica is read.
+    pub mode: ScrubMode,
+}
+
+/// How much of a replica scrubbing reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ScrubMode {
+    /// A sample where egress is limited or priced, and everything elsewhere.
+    #[default]
+    Auto,
+    /// Everything.
+    Full,
+    /// One random chunk.
+    Sample,
+}
+
+/// Where a bucket differs from the cluster's defaults.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BucketPolicy {
+    /// Its replication factor.
+    pub factor: Option<u32>,
+    /// The only backends that may hold its data.
+    pub backends: Option<Vec<BackendName>>,
+    /// The limit on the logical bytes of its versions and parts.
+    pub quota: Option<u64>,
+    /// The limit on its multipart uploads in progress.
+    pub max_uploads: Option<u64>,
+}
+
+impl BucketPolicy {
+    /// Whether a backend may hold the bucket's data.
+    pub fn allows(&self, backend: &BackendName) -> bool {
+        self.backends
+            .as_ref()
+            .is_none_or(|allowed| allowed.contains(backend))
+    }
+}

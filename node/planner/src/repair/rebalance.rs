@@ -1,0 +1,227 @@
+//! Rebalancing: how many bytes each backend should hold, and which replica to move next.
+//!
+//! A move never takes a backend past its target in either direction. So every move brings the distribution closer to
+//! the targets, and no replica moves back.
+
+use std::cmp::Reverse;
+
+use raft_types::BackendId;
+use raft_types::records::{BackendState, BlobRecord};
+
+use super::{Findings, Policy, Step, next_step};
+use crate::RoutingStrategy;
+
+/// A backend that takes part in rebalancing.
+#[derive(Clone, Copy, Debug)]
+pub struct Load {
+    /// The backend.
+    pub backend: BackendId,
+    /// Bytes of its replicas, without garbage.
+    pub stored: u64,
+    /// Its quota.
+    pub quota: Option<u64>,
+}
+
+/// The move of one replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Move {
+    /// The backend that has it.
+    pub from: BackendId,
+    /// The backend that gets it.
+    pub to: BackendId,
+}
+
+/// How far each backend is from its target.
+#[derive(Clone, Debug)]
+pub struct Balance {
+    /// Stored bytes minus target bytes.
+    excess: Vec<(BackendId, i128)>,
+    /// For `spread`, the largest difference in utilization that moves can remove. For `pack`, the fraction of the
+    /// data that would move.
+    pub imbalance: f64,
+}
+
+impl Balance {
+    /// `loads` are in the order of the settings. `ceiling` is the most that one backend can hold: one replica of
+    /// everything.
+    pub fn new(strategy: RoutingStrategy, loads: &[Load], ceiling: u64) -> Self {
+        let total: u128 = loads.iter().map(|load| u128::from(load.stored)).sum();
+        // A backend without a quota weighs as much as the largest quota or, if there is none, the fullest backend.
+        let largest = loads.iter().filter_map(|load| load.quota).max();
+        let largest = largest
+            .or(loads.iter().map(|load| load.stored).max())
+            .unwrap_or(0)
+            .max(1);
+        let weight = |load: &Load| u128::from(load.quota.unwrap_or(largest).max(1));
+        let mut ordered = loads.to_vec();
+        if strategy == RoutingStrategy::Spread {
+            // The heaviest reach the ceiling first, and the others share the rest.
+            ordered.sort_by_key(|load| Reverse(weight(load)));
+        }
+        let (mut left, mut weights) = (total, loads.iter().map(weight).sum::<u128>());
+        let (mut excess, mut lowest, mut highest) = (Vec::new(), 0.0_f64, 0.0_f64);
+        for load in &ordered {
+            let share = match strategy {
+                RoutingStrategy::Pack => left,
+                RoutingStrategy::Spread => left.saturating_mul(weight(load)) / weights,
+            };
+            let target = share.min(load.quota.unwrap_or(u64::MAX).min(ceiling).into());
+            (left, weights) = (left - target, weights - weight(load));
+            let over = i128::from(load.stored) - target.cast_signed();
+            let utilization = over as f64 / weight(load) as f64;
+            (lowest, highest) = (lowest.min(utilization), highest.max(utilization));
+            excess.push((load.backend, over));
+        }
+        let mut balance = Self {
+            excess,
+            imbalance: 0.0,
+        };
+        balance.imbalance = match (balance.bytes_to_move(), strategy) {
+            (0, _) => 0.0,
+            (bytes, RoutingStrategy::Pack) => bytes as f64 / total as f64,
+            (_, RoutingStrategy::Spread) => highest - lowest,
+        };
+        balance
+    }
+
+    /// The bytes to move between pairs of backends, if no blob is held back by its size, bucket or failure domain.
+    pub fn flows(&self) -> Vec<(Move, u64)> {
+        let (mut rest, mut flows) = (self.clone(), Vec::new());
+        while let Some((step, bytes)) = rest.candidates(1).into_iter().next() {
+            rest.record(step, bytes);
+            flows.push((step, bytes));
+        }
+        flows
+    }
+
+    /// The sum of the flows.
+    pub fn bytes_to_move(&self) -> u64 {
+        self.flows().iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// Chooses a move for a blob that needs no repair, and counts it as done. `allows` can veto a move.
+    pub fn choose(
+        &mut self,
+        policy: &Policy,
+        record: &BlobRecord,
+        allows: impl Fn(Move) -> bool,
+    ) -> Option<Move> {
+        let stored = record.content.as_ref()?.stored;
+        let plan = |policy: &Policy| next_step(policy, record, &[], &Findings::default());
+        if plan(policy) != Ok(None) {
+            return None;
+        }
+        let keepers = policy.keepers(record);
+        let is_possible = |step: &Move| {
+            let others: Vec<_> = keepers
+                .iter()
+                .copied()
+                .filter(|kept| kept.backend != step.from)
+                .collect();
+            others.len() < keepers.len()
+                && !policy.shares_domain(step.to, &others)
+                && matches!(plan(&policy.moving(*step)), Ok(Some(Step::Copy { .. })))
+                && allows(*step)
+        };
+        let step = self
+            .candidates(stored)
+            .into_iter()
+            .map(|(step, _)| step)
+            .find(is_possible)?;
+        self.record(step, stored);
+        Some(step)
+    }
+
+    /// The pairs between which at least `bytes` are to move, with that amount, largest first.
+    fn candidates(&self, bytes: u64) -> Vec<(Move, u64)> {
+        let pairs = self.excess.iter().flat_map(|(from, over)| {
+            self.excess.iter().filter_map(move |(to, under)| {
+                let room = u64::try_from((*over).min(-under))
+                    .ok()
+                    .filter(|room| *room >= bytes)?;
+                Some((Move { from: *from, to: *to }, room))
+            })
+        });
+        let mut pairs: Vec<_> = pairs.collect();
+        pairs.sort_by_key(|(_, room)| Reverse(*room));
+        pairs
+    }
+
+    fn record(&mut self, step: Move, bytes: u64) {
+        for (backend, excess) in &mut self.excess {
+            *excess +=
+                i128::from(bytes) * (i128::from(*backend == step.to) - i128::from(*backend == step.from));
+        }
+    }
+}
+
+impl Policy {
+    /// The policy under which repair carries out a move: the source is draining, and only the target takes replicas.
+    /// So the source's replica is removed only after the new one is verified.
+    #[must_use]
+    pub fn moving(&self, step: Move) -> Self {
+        let mut policy = self.clone();
+        for candidate in &mut policy.backends {
+            if candidate.backend == step.from {
+                candidate.state = BackendState::Draining;
+            } else if candidate.backend != step.to {
+                policy.refusing.push(candidate.backend);
+            }
+        }
+        policy
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use RoutingStrategy::{Pack, Spread};
+
+    /// The stored bytes after all flows, and the imbalance before them in percent.
+    fn balanced(strategy: RoutingStrategy, loads: &[(u64, Option<u64>)], ceiling: u64) -> (Vec<u64>, u64) {
+        let load = |(id, &(stored, quota))| Load {
+            backend: BackendId(id),
+            stored,
+            quota,
+        };
+        let mut loads: Vec<_> = (0..).zip(loads).map(load).collect();
+        let balance = Balance::new(strategy, &loads, ceiling);
+        for (step, bytes) in balance.flows() {
+            loads[step.from.0 as usize].stored -= bytes;
+            loads[step.to.0 as usize].stored += bytes;
+        }
+        assert_eq!(
+            Balance::new(strategy, &loads, ceiling).flows(),
+            [],
+            "a second run moves nothing"
+        );
+        (
+            loads.iter().map(|load| load.stored).collect(),
+            (balance.imbalance * 100.0).round() as u64,
+        )
+    }
+
+    #[test]
+    fn spread_equalizes_utilization_up_to_one_replica_of_everything() {
+        assert_eq!(
+            balanced(Spread, &[(90, Some(100)), (0, Some(200))], 90),
+            (vec![30, 60], 90)
+        );
+        assert_eq!(
+            balanced(Spread, &[(90, None), (0, None), (0, None)], 90),
+            (vec![30, 30, 30], 100)
+        );
+        assert_eq!(
+            balanced(Spread, &[(50, Some(100)), (50, Some(900))], 50),
+            (vec![50, 50], 0)
+        );
+    }
+
+    #[test]
+    fn pack_fills_backends_in_order() {
+        assert_eq!(
+            balanced(Pack, &[(10, Some(50)), (20, None), (70, None)], 100),
+            (vec![50, 50, 0], 70)
+        );
+    }
+}
