@@ -68,7 +68,12 @@ impl BackendSecrets {
     pub fn update(&self, newer: &Self) {
         self.0.rcu(|known| {
             let mut secrets = BTreeMap::clone(known);
-            secrets.extend(BTreeMap::clone(&newer.0.load()));
+            for (backend, connection) in newer.0.load().iter() {
+                // An open backend cannot switch to the chain, so it keeps its latest key until the next start.
+                if self.get(backend).is_none() || matches!(connection.credentials, Credentials::Key(_)) {
+                    secrets.insert(backend.clone(), connection.clone());
+                }
+            }
             secrets
         });
     }

@@ -124,10 +124,6 @@ impl<'a> Check<'a> {
     fn present(&mut self, key: &'static Key, raw: &Raw, path: &str, voice: WarningScope) -> Value {
         let mut below = voice;
         match key.standing {
-            KeySupport::Gone(instead) => {
-                self.report(raw.tag(), path, instead.to_owned());
-                return Value::Invalid;
-            }
             KeySupport::NotBuilt { why, .. } if matches!(key.form, Form::Any) => {
                 self.report(raw.tag(), path, not_built(why, &[]));
                 return Value::Invalid;
@@ -143,7 +139,14 @@ impl<'a> Check<'a> {
             }
             KeySupport::Works | KeySupport::GoesWith(_) | KeySupport::NotBuilt { .. } => {}
         }
+        let reported = self.problems.len();
         let value = self.value(key.form, raw, path, below);
+        if below == WarningScope::Muted {
+            // A key without effect does not need its environment variable.
+            let mut own = self.problems.split_off(reported);
+            own.retain(|problem| !problem.message.contains("the environment variable"));
+            self.problems.extend(own);
+        }
         if let KeySupport::NotBuilt { harmless, why } = key.standing
             && value != Value::Invalid
             && !harmless
@@ -241,7 +244,7 @@ impl<'a> Check<'a> {
                     |text: String| read(form, &text).map_err(|why| format!("{text} is invalid: {why}"));
                 number_text(raw).map_or_else(|| Err(expected(form).to_owned()), read)
             }
-            (Form::Ratio, Raw::Num(_, number)) => {
+            (Form::Ratio | Form::Decimal, Raw::Num(_, number)) => {
                 let ratio = number
                     .to_f64()
                     .or_else(|| raw.to_u128().map(|whole| whole as f64));

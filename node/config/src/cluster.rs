@@ -9,7 +9,7 @@ use std::time::Duration;
 use node_backend::KeyPrefix;
 use node_backend::breaker::BreakerSettings;
 use node_backend::s3::S3Options;
-use node_common::{ReplicationSettings, Shortage};
+use node_common::{BucketPolicy, BudgetSettings, MaintenanceSettings, ReplicationSettings, Shortage};
 use node_planner::RoutingStrategy;
 use raft_types::{BackendName, BucketName, Feature};
 use zeroize::Zeroizing;
@@ -55,6 +55,14 @@ pub struct ClusterSettings {
     pub sessions: SessionSettings,
     /// Multipart uploads.
     pub uploads: UploadSettings,
+    /// Budgets, billing months and prices of every backend.
+    pub budgets: BTreeMap<BackendName, BudgetSettings>,
+    /// The buckets that differ from the defaults.
+    pub bucket_policies: BTreeMap<BucketName, BucketPolicy>,
+    /// Rebalancing, scrubbing and expiry of uploads.
+    pub maintenance: MaintenanceSettings,
+    /// Features that are needed because a key is present, whatever its value.
+    pub(super) features: Vec<Feature>,
     pub(super) statement: Statement,
     pub(super) document: Statement,
 }
@@ -150,6 +158,12 @@ pub enum EncryptionMode {
 }
 
 impl ClusterSettings {
+    /// The largest replication factor of any bucket.
+    pub fn largest_factor(&self) -> u32 {
+        let own = self.bucket_policies.values().filter_map(|policy| policy.factor);
+        own.fold(self.replication.factor, u32::max)
+    }
+
     /// What the feature level must have switched on, because earlier releases refuse such settings.
     pub fn features(&self) -> Vec<Feature> {
         let copies = self.replication.factor > 1
@@ -161,6 +175,7 @@ impl ClusterSettings {
         features.extend((!self.quotas().is_empty()).then_some(Feature::Quotas));
         let is_s3 = |backend: &BackendSettings| matches!(backend.kind, BackendKind::S3(_));
         features.extend(self.backends.iter().any(is_s3).then_some(Feature::S3Backends));
+        features.extend(&self.features);
         features
     }
 

@@ -149,8 +149,8 @@ pub fn data_dir(path: &Path) -> Result<PathBuf, Problems> {
     let root = RootKeys::from_section(&check.root(schema::ROOT));
     let mut problems = check.problems;
     problems.retain(|problem| problem.path == "data_dir");
-    match (root.data_dir.checked(), Problems::of(problems)) {
-        (Some(folder), None) => Ok(folder.clone()),
+    match (root.data_directory(), Problems::of(problems)) {
+        (Some(folder), None) => Ok(folder),
         (_, problems) => Err(problems.unwrap_or_else(Problems::unexplained)),
     }
 }

@@ -95,7 +95,7 @@ fn is_shown(key: &Key, origin: Origin, section: &Section) -> bool {
         _ if origin == Origin::Given => true,
         KeySupport::Works | KeySupport::NotBuilt { .. } => true,
         KeySupport::GoesWith(_) => section.keys.iter().any(|other| decides(other, section)),
-        KeySupport::NoEffect(_) | KeySupport::Gone(_) => false,
+        KeySupport::NoEffect(_) => false,
     }
 }
 

@@ -5,13 +5,14 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use node_common::Shortage;
+use node_common::{ScrubMode, Shortage};
 use node_planner::RoutingStrategy;
 
 use super::backend_secrets::CredentialSource;
 use super::cluster::{BackendType, EncryptionMode, Sharing};
 use super::forms::ListenAddr;
 use super::node::{HttpProtocols, LogFormat, LogLevel, RootAnswer, TlsVersion};
+use super::provider::Provider;
 use super::schema::Kind;
 use super::secret::Secret;
 use super::tree::{Section, Value};
@@ -199,6 +200,11 @@ field_types! {
     CredentialSource { "static" => Static, "default_chain" => DefaultChain } else Static;
     LogFormat { "json" => Json, "text" => Text } else Json;
     LogLevel { "trace" => Trace, "debug" => Debug, "info" => Info, "warn" => Warn, "error" => Error } else Info;
+    Provider {
+        "aws" => Aws, "r2" => R2, "b2" => B2, "oci" => Oci, "gcs" => Gcs, "wasabi" => Wasabi, "hetzner" => Hetzner,
+        "scaleway" => Scaleway, "minio" => Minio, "garage" => Garage
+    } else Aws;
+    ScrubMode { "auto" => Auto, "full" => Full, "sample" => Sample } else Auto;
     RoutingStrategy { "pack" => Pack, "spread" => Spread } else Pack;
     TlsVersion { "1.2" => V1_2, "1.3" => V1_3 } else V1_2;
 }

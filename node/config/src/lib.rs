@@ -24,12 +24,14 @@ mod effective;
 mod expand;
 mod field;
 mod forms;
+mod limits;
 mod master_key;
 mod nearest;
 mod node;
 mod peers;
 mod places;
 mod problem;
+mod provider;
 mod reference;
 mod schema;
 mod secret;
@@ -56,10 +58,14 @@ pub use document::data_dir;
 pub use effective::{Difference, Effective, REDACTED, TakesEffect};
 pub use forms::{ListenAddr, ListenHost};
 pub use forms::{is_host_name, parse_duration};
+pub use limits::RequestLimits;
 pub use master_key::MasterKeySource;
 pub use node::{HttpProtocols, LogFormat, LogLevel, MetricsConfig, NodeConfig, RootAnswer, TlsVersion};
 pub use node_backend::breaker::BreakerSettings;
-pub use node_common::{ReplicationSettings, Shortage};
+pub use node_common::{
+    Billing, BucketPolicy, Budget, BudgetSettings, MaintenanceSettings, ReplicationSettings, Shortage,
+    UsageFlush,
+};
 pub use node_planner::RoutingStrategy;
 pub use peers::{JoinConfig, PeerConfig, TokenSource};
 pub use places::Places;

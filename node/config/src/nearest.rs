@@ -31,12 +31,12 @@ pub(crate) fn nearest(name: &str, siblings: &[Key]) -> Option<String> {
     let mut elsewhere: Option<(Similarity, String)> = None;
     visit(ROOT, "", &mut |path, known| {
         let flattened = path.replace("[]", "").replace('.', "_");
-        let near = [likeness(&name, known), likeness(&name, &flattened)]
-            .into_iter()
-            .flatten()
-            .min();
+        let whole = likeness(&name, &flattened);
+        let near = likeness(&name, known).into_iter().chain(whole).min();
+        // An exact match of the whole path wins over a key of that name in some section.
         if let Some(near) = near
-            && elsewhere.as_ref().is_none_or(|(best, _)| near < *best)
+            && (whole == Some(Similarity::Edits(0))
+                || elsewhere.as_ref().is_none_or(|(best, _)| near < *best))
         {
             elsewhere = Some((near, path.to_owned()));
         }

@@ -1,13 +1,14 @@
 //! Node-local configuration: listeners, TLS, directories, logging and secrets.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use raft_types::NodeName;
 
 use super::backend_secrets::BackendSecrets;
 use super::forms::ListenAddr;
 use super::master_key::MasterKeySource;
-use super::{ClusterConfig, LoggingConfig, MetadataConfig, ServerConfig};
+use super::{ClusterConfig, LoggingConfig, MetadataConfig, RequestLimits, ServerConfig, UsageFlush};
 
 /// The node-local part of a configuration.
 #[derive(Clone, Debug)]
@@ -30,6 +31,14 @@ pub struct NodeConfig {
     pub backend_secrets: BackendSecrets,
     /// Cluster membership; `None` for a single node without a peer listener.
     pub cluster: Option<ClusterConfig>,
+    /// Rate limit and admission control.
+    pub limits: RequestLimits,
+    /// How often usage is reported.
+    pub usage_flush: UsageFlush,
+    /// For how long reads are served without a quorum; `None` if they are not.
+    pub max_staleness: Option<Duration>,
+    /// Whether the file has the `database` section of s3-orchestrator.
+    pub has_database: bool,
 }
 
 impl NodeConfig {

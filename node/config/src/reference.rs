@@ -115,6 +115,7 @@ fn form(form: Form) -> String {
         Form::Count(low, u64::MAX) => format!("number from {low}"),
         Form::Count(low, high) => format!("number, {low} to {high}"),
         Form::Ratio => "number, 0 to 1".to_owned(),
+        Form::Decimal => "decimal number".to_owned(),
         Form::Size(low, u64::MAX) => format!("size from {}", format_size(low)),
         Form::Size(low, high) => format!("size, {} to {}", format_size(low), format_size(high)),
         Form::Time(low, high) => format!("duration, {} to {}", format_duration(low), format_duration(high)),
@@ -165,7 +166,6 @@ fn standing(standing: KeySupport) -> String {
                 values.join(", ")
             )
         }
-        KeySupport::Gone(instead) => format!(" **Rejected**: {instead}."),
     }
 }
 

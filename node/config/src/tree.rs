@@ -149,6 +149,10 @@ pub(crate) fn read(form: Form, text: &str) -> Result<Value, String> {
             Ok(ratio) if (0.0..=1.0).contains(&ratio) => Value::Ratio(ratio),
             _ => return Err("expected a number from 0 to 1".to_owned()),
         },
+        Form::Decimal => match text.parse::<f64>() {
+            Ok(number) if (0.0..=1e9).contains(&number) => Value::Ratio(number.abs()),
+            _ => return Err(expected(form).to_owned()),
+        },
         Form::Size(low, high) => {
             let size = forms::parse_size(text)?;
             bound(
@@ -188,6 +192,7 @@ pub(crate) fn expected(form: Form) -> &'static str {
         Form::Flag => "expected true or false",
         Form::Count(..) => "expected a whole number",
         Form::Ratio => "expected a number from 0 to 1",
+        Form::Decimal => "expected a number from 0 to 1000000000, such as 0.09",
         Form::Size(..) => "expected a number of bytes, such as 10737418240, 256MB or 10GiB",
         Form::Time(..) => "expected a duration with a unit, such as 500ms, 30s, 5m or 1h30m",
         Form::Address => "expected a listen address, such as \":9000\" or \"127.0.0.1:9000\"",

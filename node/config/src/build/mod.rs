@@ -4,7 +4,9 @@
 //! are replaced by placeholders; the caller of [`build`] discards the result if there are problems.
 
 mod access;
+mod budgets;
 mod copies;
+mod maintenance;
 mod node;
 mod peers;
 mod s3;
@@ -14,7 +16,7 @@ pub(super) use node::reserved_names;
 
 use std::path::{Component, Path, PathBuf};
 
-use raft_types::InvalidName;
+use raft_types::{Feature, InvalidName};
 
 use super::document::document;
 use super::field::FromSection;
@@ -58,7 +60,7 @@ pub(super) fn build(tree: &Section, problems: Vec<Problem>) -> (Option<Config>, 
     let here = LocalContext {
         reserved: node::reserved_bucket_names(root),
         has_master_key: node.as_ref().is_some_and(|node| node.master_key.is_some()),
-        data_dir: root.data_dir.checked().cloned(),
+        data_dir: root.data_directory(),
     };
     let cluster = cluster(tree, root, &here, &mut findings);
     if peers::has_others(&root.cluster) {
@@ -102,14 +104,31 @@ fn cluster(
     if garbage.min_age > garbage.max_age {
         findings.problem(root.garbage.min_age.path(), "must not exceed garbage.max_age");
     }
+    let (region, domain) = (region(&root.server, findings), domain(&root.server, findings));
+    let backends = storage::backends(root, here.data_dir.as_deref(), findings);
+    let needs_budgets = root
+        .backends
+        .iter()
+        .any(|backend| budgets::needs_feature(backend));
+    let features = [
+        (Feature::Budgets, needs_budgets),
+        (Feature::Placement, maintenance::needs_feature(root)),
+    ];
     ClusterSettings {
-        region: region(&root.server, findings),
-        domain: domain(&root.server, findings),
+        region,
+        domain,
+        budgets: budgets::build(root, findings),
+        bucket_policies: maintenance::bucket_policies(root, &backends, findings),
+        maintenance: maintenance::build(root),
+        features: features
+            .into_iter()
+            .filter_map(|(feature, is_used)| is_used.then_some(feature))
+            .collect(),
         max_object_size: *root.server.max_object_size,
         backend_timeout: *root.server.backend_timeout,
         buckets,
         users,
-        backends: storage::backends(root, here.data_dir.as_deref(), findings),
+        backends,
         routing: *root.routing_strategy,
         encryption: storage::encryption(&root.encryption, here.has_master_key, findings),
         replication: copies::replication(root, findings),

@@ -12,7 +12,8 @@ use crate::schema::server::TlsKeys;
 use crate::tls::TlsFile;
 use crate::tls::listener as tls;
 use crate::{
-    ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, ServerConfig, TlsConfig, master_key,
+    ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, RequestLimits, ServerConfig,
+    TlsConfig, UsageFlush, master_key,
 };
 
 /// First path segments that the S3 listener reserves for its own endpoints.
@@ -32,7 +33,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
             ),
         );
     }
-    let data_dir = root.data_dir.value();
+    let data_dir = root.data_directory().unwrap_or_default();
     if climbs(&data_dir) {
         findings.problem(root.data_dir.path(), "must not contain `..`");
     }
@@ -48,13 +49,27 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
     };
     let cluster = peers::build(root, &local, findings);
     let backend_secrets = super::s3::secrets(root, findings);
+    let limits = RequestLimits::build(root, &mut findings.problems);
+    let mut logging = LoggingConfig::from_keys(&root.logging);
+    if !root.logging.level.is_given() {
+        logging.level = root.server.log_level.unwrap_or(logging.level);
+    }
+    let (flush, degraded) = (&root.usage_flush, &root.circuit_breaker);
     Some(NodeConfig {
+        limits,
+        usage_flush: UsageFlush {
+            interval: *flush.interval,
+            fast_interval: *flush.fast_interval,
+            threshold: flush.adaptive_enabled.then_some(*flush.adaptive_threshold),
+        },
+        max_staleness: degraded.degraded_reads.then_some(*degraded.max_staleness),
+        has_database: root.database.is_given(),
         name: name?,
         data_dir,
         metadata: MetadataConfig::from_keys(&root.metadata),
         server,
         metrics,
-        logging: LoggingConfig::from_keys(&root.logging),
+        logging,
         master_key,
         backend_secrets,
         cluster,

@@ -15,13 +15,12 @@ use super::storage::reject_fs_keys;
 use crate::backend_secrets::{Connection, CredentialSource, Credentials};
 use crate::cluster::BackendType;
 use crate::field::Entry;
+use crate::provider::Profile;
 use crate::schema::RootKeys;
 use crate::schema::storage::BackendKeys;
 use crate::{BackendSecrets, Secret};
 
 const REQUIRED: &str = "is required for a backend of type s3";
-/// What providers without regions accept.
-const DEFAULT_REGION: &str = "us-east-1";
 /// Leaves room for every key of ours within the 1,024 bytes of S3.
 const LONGEST_PREFIX: usize = 255;
 
@@ -45,13 +44,14 @@ pub(super) fn options(section: &BackendKeys, findings: &mut Diagnostics) -> Opti
     }
     let prefix = prefix(section, findings);
     let endpoint = endpoint(section, findings)?;
+    let profile = Profile::of(*section.provider);
     let is_unsigned = section.unsigned_payload.unwrap_or(!endpoint.is_plain());
     Some(S3Options {
         endpoint,
-        region: section.region.as_deref().unwrap_or(DEFAULT_REGION).to_owned(),
+        region: section.region.as_deref().unwrap_or(profile.region).to_owned(),
         bucket: section.bucket.value()?,
         prefix: prefix?,
-        addressing: if *section.force_path_style == Some(true) {
+        addressing: if section.force_path_style.unwrap_or(profile.path_style) {
             Addressing::Path
         } else {
             Addressing::VirtualHost
@@ -61,12 +61,12 @@ pub(super) fn options(section: &BackendKeys, findings: &mut Diagnostics) -> Opti
         } else {
             Payload::Signed
         },
-        checksums: if *section.disable_checksum == Some(true) {
+        checksums: if section.disable_checksum.unwrap_or(profile.plain_requests) {
             Checksums::Disabled
         } else {
             Checksums::Probed
         },
-        sdk_headers: if *section.strip_sdk_headers == Some(true) {
+        sdk_headers: if section.strip_sdk_headers.unwrap_or(profile.plain_requests) {
             SdkHeaders::Stripped
         } else {
             SdkHeaders::Kept
@@ -120,7 +120,10 @@ pub(super) fn secrets(root: &RootKeys, findings: &mut Diagnostics) -> BackendSec
             .and_then(|name| BackendName::new(name).ok());
         let connection = credentials(section, findings).map(|credentials| Connection {
             credentials,
-            max_connections: section.max_connections.and_then(NonZeroUsize::new),
+            max_connections: section
+                .max_connections
+                .or(Profile::of(*section.provider).max_connections)
+                .and_then(NonZeroUsize::new),
         });
         secrets.extend(name.zip(connection));
     }
@@ -143,7 +146,10 @@ fn credentials(section: &BackendKeys, findings: &mut Diagnostics) -> Option<Cred
                 "conflicts with `credential_source: default_chain`; remove one of them",
             );
         }
-        let region = section.region.as_deref().unwrap_or(DEFAULT_REGION);
+        let region = section
+            .region
+            .as_deref()
+            .unwrap_or(Profile::of(*section.provider).region);
         return Some(Credentials::Chain(KeySource::default_chain(region)));
     }
     for key in [id.missing_at(), secret.missing_at()].into_iter().flatten() {

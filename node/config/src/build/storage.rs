@@ -67,6 +67,7 @@ fn kind(
         section.bucket.given_at(),
         section.access_key_id.given_at(),
         section.secret_access_key.given_at(),
+        section.provider.given_at(),
         section.session_token.given_at(),
         section.credential_source.given_at(),
         section.max_connections.given_at(),

@@ -2,7 +2,7 @@
 
 use raft_types::{BucketName, PrincipalName};
 
-use super::{ANY_COUNT, Form, key};
+use super::{ANY_COUNT, ANY_SIZE, Form, key};
 use crate::field::List;
 use crate::{AllowedBuckets, BucketCreation, CredentialSettings, Secret};
 
@@ -12,9 +12,15 @@ section! {
         name: Option<String> = key(Form::Text).required();
         /// Credentials with full access to the objects in this bucket and to nothing else.
         credentials: List<CredentialKeys> = key(Form::Sections(CredentialKeys::KEYS));
-        /// Maximum number of multipart uploads in progress; 0 means no limit.
-        max_multipart_uploads =
-            key(ANY_COUNT).not_built(&["0"], "the number of multipart uploads cannot be limited yet");
+        /// Maximum number of multipart uploads in progress; 0 means no limit. Further ones get 503 SlowDown.
+        max_multipart_uploads: Option<u64> = key(ANY_COUNT);
+        /// Number of replicas of this bucket's objects, instead of `replication.factor`.
+        replication_factor: Option<u32> = key(Form::Count(1, 16));
+        /// Names of the only backends that may hold this bucket's objects. Replicas elsewhere are moved.
+        backends: Option<Vec<String>> = key(Form::Texts);
+        /// Maximum logical size of all versions and parts; 0 means no limit. Checked when a write starts, so concurrent
+        /// writes can exceed it by their size.
+        quota_bytes: Option<u64> = key(ANY_SIZE);
     }
 
     /// A bucket defined in the configuration.

@@ -10,22 +10,29 @@
 mod declare;
 
 pub(super) mod access;
+pub(super) mod budgets;
 pub(super) mod cluster;
 pub(super) mod jobs;
 mod later;
+pub(super) mod limits;
+pub(super) mod maintenance;
 pub(super) mod metadata;
 pub(super) mod server;
 pub(super) mod storage;
 pub(super) mod telemetry;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use node_planner::RoutingStrategy;
 
 use self::access::{BucketKeys, UserKeys};
+use self::budgets::UsageFlushKeys;
 use self::cluster::ClusterKeys;
 use self::jobs::{GarbageKeys, SessionKeys, UploadKeys};
+use self::later::DatabaseKeys;
+use self::limits::{DegradedKeys, RateLimitKeys};
+use self::maintenance::{CleanupKeys, HousekeepingKeys, IntegrityKeys, RebalanceKeys};
 use self::metadata::MetadataKeys;
 use self::server::ServerKeys;
 use self::storage::{BackendKeys, BreakerKeys, EncryptionKeys, ReplicationKeys};
@@ -68,6 +75,8 @@ pub(crate) enum Form {
     Count(u64, u64),
     /// A number from 0 to 1.
     Ratio,
+    /// A decimal number from 0 to a billion.
+    Decimal,
     /// A number of bytes between the two, both included.
     Size(u64, u64),
     /// A duration between the two, both included.
@@ -115,7 +124,7 @@ impl Form {
             Self::Secret => Kind::Secret,
             Self::Flag => Kind::Flag,
             Self::Count(..) | Self::Size(..) => Kind::Number,
-            Self::Ratio => Kind::Ratio,
+            Self::Ratio | Self::Decimal => Kind::Ratio,
             Self::Time(..) => Kind::Time,
             Self::Address | Self::Endpoint => Kind::Address,
             Self::Path => Kind::Path,
@@ -174,8 +183,6 @@ pub(crate) enum KeySupport {
         /// What is missing.
         why: &'static str,
     },
-    /// Permanently unsupported; holds the remedy.
-    Gone(&'static str),
 }
 
 /// Starts the declaration of a key: optional, cluster-wide, and applied at the next start.
@@ -267,11 +274,6 @@ impl Key {
         self
     }
 
-    const fn gone(mut self, instead: &'static str) -> Self {
-        self.standing = KeySupport::Gone(instead);
-        self
-    }
-
     /// The keys of the section or list of sections that this key names.
     pub(crate) const fn children(&self) -> &'static [Key] {
         match self.form {
@@ -350,21 +352,22 @@ section! {
         /// with no peer listener, and none of these keys is required.
         cluster: ClusterKeys = key(Form::Section(ClusterKeys::KEYS)).local().switch();
         /// Per-client request rate limits.
-        rate_limit = key(Form::Section(later::RATE_LIMIT));
+        rate_limit: RateLimitKeys = key(Form::Section(RateLimitKeys::KEYS));
         /// Behaviour while the metadata is unavailable.
-        circuit_breaker = key(Form::Section(later::CIRCUIT_BREAKER));
+        circuit_breaker: DegradedKeys = key(Form::Section(DegradedKeys::KEYS));
         /// The web interface.
         ui = key(Form::Section(later::UI))
             .no_effect("there is no web interface yet; nothing is served at its path");
-        /// How often usage counters are persisted.
-        usage_flush = key(Form::Section(later::USAGE_FLUSH))
-            .no_effect("usage is recorded with every commit; there is nothing to flush");
+        /// How often each node reports its usage to the cluster.
+        usage_flush: UsageFlushKeys = key(Form::Section(UsageFlushKeys::KEYS));
         /// Rebalancing of objects between backends.
-        rebalance = key(Form::Section(later::REBALANCE));
+        rebalance: RebalanceKeys = key(Form::Section(RebalanceKeys::KEYS));
         /// Queue of pending deletions.
-        cleanup_queue = key(Form::Section(later::CLEANUP_QUEUE));
+        cleanup_queue: CleanupKeys = key(Form::Section(CleanupKeys::KEYS));
         /// Integrity checks of stored data.
-        integrity = key(Form::Section(later::INTEGRITY));
+        integrity: IntegrityKeys = key(Form::Section(IntegrityKeys::KEYS));
+        /// The part of the monthly budgets that optional background work may use.
+        housekeeping: HousekeepingKeys = key(Form::Section(HousekeepingKeys::KEYS));
         /// In-memory object cache.
         cache = key(Form::Section(later::CACHE)).no_effect("there is no object cache yet");
         /// Object expiration rules.
@@ -381,12 +384,30 @@ section! {
         /// Scheduled metadata backups.
         backup =
             key(Form::Any).not_built(&[], "backups cannot be scheduled yet; run `holdfast admin backup`");
-        /// An external database.
-        database = key(Form::Any)
-            .gone("Holdfast needs no database: it stores its metadata in data_dir. Remove this section");
-        /// A shared cache of counters.
-        redis =
-            key(Form::Any).gone("Holdfast needs no Redis: nodes share state directly. Remove this section");
+        /// The database of s3-orchestrator. While this section is present, `admin status` reports backends that hold
+        /// objects of that program.
+        database: DatabaseKeys = key(Form::Section(DatabaseKeys::KEYS)).no_effect(
+            "Holdfast uses no database; objects that s3-orchestrator stored must be imported by copying them through \
+             S3. If `data_dir` is not set, set it before removing this section"
+        );
+        /// The shared counters of s3-orchestrator.
+        redis = key(Form::Any).no_effect("Holdfast uses no Redis; nodes share usage counters through the Raft log");
+    }
+}
+
+impl RootKeys {
+    /// `data_dir`, or its default beside a SQLite database; `None` if it is invalid.
+    pub(crate) fn data_directory(&self) -> Option<PathBuf> {
+        let sqlite = self
+            .database
+            .path
+            .as_deref()
+            .map(Path::new)
+            .filter(|path| path.is_absolute());
+        match sqlite.and_then(Path::parent) {
+            Some(folder) if !self.data_dir.is_given() => Some(folder.join("holdfast")),
+            _ => self.data_dir.checked().cloned(),
+        }
     }
 }
 

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use super::{ANY_COUNT, ANY_TIME, Form, POSITIVE_TIME, hours, key, seconds};
 use crate::field::FieldType;
-use crate::{HttpProtocols, ListenAddr, RootAnswer, TlsVersion};
+use crate::{HttpProtocols, ListenAddr, LogLevel, RootAnswer, TlsVersion};
 
 const BESIDE_FILES: &str = "requires cert_file and key_file, and is rejected without them";
-const ADMISSION: &str = "in-flight requests cannot be limited yet (see server.max_connections)";
 
 section! {
     struct ServerKeys {
@@ -55,18 +54,21 @@ section! {
         pub root: RootAnswer = key(Form::Flag).named("root_health").default("false").local();
         /// TLS for the S3 listener. The certificate and key are re-read on reload.
         tls: TlsKeys = key(Form::Section(TlsKeys::KEYS)).local();
-        /// Maximum requests in flight.
-        max_concurrent_requests = key(ANY_COUNT).not_built(&["0"], ADMISSION);
-        /// Maximum reads in flight.
-        max_concurrent_reads = key(ANY_COUNT).not_built(&["0"], ADMISSION);
-        /// Maximum writes in flight.
-        max_concurrent_writes = key(ANY_COUNT).not_built(&["0"], ADMISSION);
-        /// Fraction of the limit above which requests are shed at random.
-        load_shed_threshold = key(Form::Ratio).not_built(&["0"], ADMISSION);
-        /// How long a request waits for admission.
-        admission_wait = key(ANY_TIME).not_built(&["0s"], ADMISSION);
-        /// The log level.
-        log_level = key(Form::Any).gone("use logging.level instead");
+        /// Maximum S3 requests in flight; 0 means no limit. Excess requests get 503 SlowDown.
+        max_concurrent_requests: Option<u64> = key(ANY_COUNT).local();
+        /// Maximum GET and HEAD requests in flight. If set, they do not count against `max_concurrent_requests`.
+        max_concurrent_reads: Option<u64> = key(ANY_COUNT).local();
+        /// Maximum other requests in flight. If set, they do not count against `max_concurrent_requests`.
+        max_concurrent_writes: Option<u64> = key(ANY_COUNT).local();
+        /// Fraction of such a limit above which requests are rejected at random, more often the fuller it is; 0 turns
+        /// this off.
+        load_shed_threshold: f64 = key(Form::Ratio).default("0").local();
+        /// How long a request waits for a free slot.
+        admission_wait: Duration = key(ANY_TIME).default("0s").local();
+        /// Require a PROXY protocol header (version 1 or 2) on connections from `rate_limit.trusted_proxies`.
+        proxy_protocol: bool = key(Form::Flag).default("false").local().live();
+        /// Another name for `logging.level`, which takes precedence.
+        log_level: Option<LogLevel> = key(Form::Choice(LogLevel::WORDS)).local().live();
     }
 
     /// The S3 listener.

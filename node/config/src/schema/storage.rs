@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use raft_types::BackendName;
 
+use super::budgets::{PriceKeys, RequestLimitKeys};
 use super::{ANY_COUNT, ANY_SIZE, Form, POSITIVE_TIME, key};
 use crate::backend_secrets::CredentialSource;
 use crate::cluster::BackendType;
-use crate::field::{FieldType, Unparsed};
+use crate::field::{FieldType, List, Unparsed};
+use crate::provider::Provider;
 use crate::{BackendKind, EncryptionMode, Secret, Sharing, Shortage};
 
-const BUDGETS: &str = "monthly budgets are not enforced yet";
 const S3_ONLY: &str = "applies only to backends of type s3";
 
 section! {
@@ -62,12 +63,26 @@ section! {
         /// Storage quota in bytes; 0 means no limit. Counts stored data, pending deletions and reservations for
         /// writes.
         quota_bytes: Option<u64> = key(ANY_SIZE);
-        /// Maximum requests per month; 0 means no limit.
-        api_request_limit = key(ANY_COUNT).not_built(&["0"], BUDGETS);
-        /// Maximum bytes read per month; 0 means no limit.
-        egress_byte_limit = key(ANY_SIZE).not_built(&["0"], BUDGETS);
-        /// Maximum bytes written per month; 0 means no limit.
-        ingress_byte_limit = key(ANY_SIZE).not_built(&["0"], BUDGETS);
+        /// The provider's profile, which supplies its request classes and the defaults of `region`,
+        /// `force_path_style`, `disable_checksum`, `strip_sdk_headers` and `max_connections`.
+        provider: Option<Provider> = key(Form::Choice(Provider::WORDS)).goes_with(S3_ONLY);
+        /// Maximum requests per month from the whole cluster; 0 means no limit.
+        api_request_limit: Option<u64> = key(ANY_COUNT).live();
+        /// Maximum object bytes read per month; 0 means no limit.
+        egress_byte_limit: Option<u64> = key(ANY_SIZE).live();
+        /// Maximum object bytes written per month; 0 means no limit.
+        ingress_byte_limit: Option<u64> = key(ANY_SIZE).live();
+        /// Monthly limits by class of request; at most 16.
+        request_limits: List<RequestLimitKeys> = key(Form::Sections(RequestLimitKeys::KEYS)).live();
+        /// Operations that count against no request limit, named as in `request_limits`.
+        unmetered: Option<Vec<String>> = key(Form::Texts).live();
+        /// Day on which the billing month starts; defaults to 1. In shorter months it is their last day.
+        billing_day: Option<u32> = key(Form::Count(1, 31)).live();
+        /// Time zone of that day: a name such as `America/Los_Angeles`, or an offset such as `+05:30`. Defaults to UTC.
+        billing_timezone: Option<String> = key(Form::Text).live();
+        /// Prices in any one currency, for `admin usage`. Reads prefer the cheapest healthy replica; a backend without
+        /// prices counts as free.
+        price: PriceKeys = key(Form::Section(PriceKeys::KEYS)).live();
     }
 
     /// A storage backend.

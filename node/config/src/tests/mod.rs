@@ -1,4 +1,5 @@
 mod access;
+mod budgets;
 mod canary;
 mod copies;
 mod differences;

@@ -44,6 +44,9 @@ const PRINTED: &str = r#"server:
   drain_timeout: 20s
   presigned_v2: true
   root_health: false
+  load_shed_threshold: 0
+  admission_wait: 0s
+  proxy_protocol: false
 data_dir: /var/lib/holdfast
 node_name: node-1
 metadata:
@@ -104,8 +107,31 @@ logging:
 metrics:
   enabled: true
   path: /metrics
+rate_limit:
+  enabled: false
+  requests_per_sec: 100
+  burst: 200
+circuit_breaker:
+  degraded_reads: false
+  max_staleness: 5m
 usage_flush:
+  interval: 30s
+  adaptive_enabled: false
   adaptive_threshold: 0.8
+  fast_interval: 5s
+rebalance:
+  enabled: false
+  interval: 6h
+  batch_size: 100
+  threshold: 0.1
+  concurrency: 5
+integrity:
+  enabled: false
+  scrubber_interval: 10m
+  scrubber_batch_size: 100
+  scrubber_mode: auto
+housekeeping:
+  share: 0.05
 "#;
 
 #[test]

@@ -304,7 +304,7 @@ users: [{access_key: k, secret_key: short, allowed_buckets: ['a*']}]
 backends: [{name: disk}]
 encryption: {enabled: true}
 replication: {factor: 30}
-database: {driver: sqlite}
+backup: {interval: 1h}
 garbage: {min_age: '${NONE}'}
 ";
     let found = problems(yaml);
@@ -321,7 +321,7 @@ garbage: {min_age: '${NONE}'}
             "data_dir",
             "replication.factor",
             "garbage.min_age",
-            "database",
+            "backup",
             "node_name",
             "buckets[0].name",
             "buckets[1].name",

@@ -9,35 +9,35 @@ const IAM: &str = include_str!("seeds/iam-proxy.yaml");
 const ROTATION: &str = include_str!("seeds/key-rotation.yaml");
 
 #[test]
-fn the_orchestrators_systemd_example_is_refused_for_exactly_what_is_missing() {
+fn the_orchestrators_systemd_example_loads() {
+    // Its environment file does not define the variables of `ui`.
+    let loaded = load(&SYSTEMD.replace("${UI_", "${UNSET_")).unwrap_or_else(|problems| panic!("{problems}"));
+    let Config { node, cluster } = loaded.config;
+    assert_eq!(node.data_dir, Path::new("/var/lib/s3-orchestrator/holdfast"));
     assert_eq!(
-        problems(SYSTEMD),
-        [
-            "backends[0].api_request_limit: is not built yet: monthly budgets are not enforced yet. Remove this key or set it to 0",
-            "backends[0].egress_byte_limit: is not built yet: monthly budgets are not enforced yet. Remove this key or set it to 0",
-            "rate_limit.enabled: is not built yet: requests are not rate-limited yet. Remove this key or set it to false",
-            "database: Holdfast needs no database: it stores its metadata in data_dir. Remove this section",
-        ]
+        (node.limits.rate, node.limits.trusted_proxies.len()),
+        (Some((100.0, 200)), 4)
+    );
+    let budgets = cluster.budgets.values().flat_map(|settings| &settings.budgets);
+    let budgets: Vec<_> = budgets
+        .map(|budget| (budget.name.as_str(), budget.limit.max))
+        .collect();
+    assert_eq!(budgets, [("requests", 50_000), ("egress", 10 << 30)]);
+    assert_eq!(
+        loaded
+            .warnings
+            .iter()
+            .filter(|warning| warning.path.starts_with("database"))
+            .count(),
+        1
     );
 }
 
 #[test]
-fn the_orchestrators_nomad_template_is_refused_for_exactly_what_is_missing() {
+fn the_orchestrators_nomad_template_lacks_only_vault() {
     let found = problems(NOMAD);
-    let paths: Vec<_> = found
-        .iter()
-        .map(|line| line.split(": ").next().unwrap())
-        .collect();
-    assert_eq!(
-        paths,
-        [
-            "backends[0].api_request_limit",
-            "backends[0].egress_byte_limit",
-            "backends[1].api_request_limit",
-            "encryption.vault",
-            "rate_limit.enabled",
-            "database",
-        ],
+    assert!(
+        matches!(&found[..], [only] if only.starts_with("encryption.vault")),
         "{found:#?}"
     );
 }
@@ -111,16 +111,13 @@ fn key_rotation_is_refused_and_both_of_its_variables_are_looked_at() {
 
 #[test]
 fn a_section_that_has_no_effect_warns_once_and_is_still_checked() {
-    let yaml = &SYSTEMD[SYSTEMD.find("usage_flush:").unwrap()..SYSTEMD.find("telemetry:").unwrap()];
+    let warnings = minimal("cache: {enabled: true, ttl: 5m}\n").warnings;
     assert_eq!(
-        minimal(yaml).warnings[0].to_string(),
-        "usage_flush: has no effect: usage is recorded with every commit; there is nothing to flush"
+        warnings[0].to_string(),
+        "cache: has no effect: there is no object cache yet"
     );
     assert_eq!(
-        problems_beside_minimal("usage_flush: {interval: 30, fast: 5s}\n"),
-        [
-            "usage_flush.fast: is not a known key; did you mean fast_interval?",
-            "usage_flush.interval: expected a duration with a unit, such as 500ms, 30s, 5m or 1h30m",
-        ]
+        problems_beside_minimal("cache: {ttl: 30}\n"),
+        ["cache.ttl: expected a duration with a unit, such as 500ms, 30s, 5m or 1h30m"]
     );
 }

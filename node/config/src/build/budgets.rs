@@ -1,0 +1,158 @@
+//! Monthly budgets, billing months and prices of the backends.
+
+use std::collections::BTreeMap;
+
+use jiff::fmt::temporal::DateTimeParser;
+use jiff::tz::TimeZone;
+use node_common::{Billing, Budget, BudgetSettings, Price};
+use raft_types::BackendName;
+use raft_types::records::{Limit, Resource};
+
+use super::Diagnostics;
+use crate::field::Entry;
+use crate::provider::{CLASSES, Profile};
+use crate::schema::RootKeys;
+use crate::schema::storage::BackendKeys;
+
+const MAX_REQUEST_LIMITS: usize = 16;
+/// Operations that s3-orchestrator sends to providers and Holdfast does not.
+const NEVER_SENT: [&str; 7] = [
+    "CopyObject",
+    "CreateMultipartUpload",
+    "UploadPart",
+    "UploadPartCopy",
+    "CompleteMultipartUpload",
+    "AbortMultipartUpload",
+    "ListParts",
+];
+
+pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> BTreeMap<BackendName, BudgetSettings> {
+    let backends = root.backends.iter().filter_map(|section| {
+        let settings = BudgetSettings {
+            budgets: budgets(section, findings),
+            billing: billing(section, findings),
+            price: price(section),
+        };
+        Some((BackendName::new(section.name.as_deref()?).ok()?, settings))
+    });
+    backends.collect()
+}
+
+/// Whether the backend sets a key that needs `Feature::Budgets`.
+pub(super) fn needs_feature(section: &BackendKeys) -> bool {
+    let limits = [
+        &section.api_request_limit,
+        &section.egress_byte_limit,
+        &section.ingress_byte_limit,
+    ];
+    limits.iter().any(|limit| limit.is_some_and(|limit| limit > 0))
+        || section.provider.is_given()
+        || section.request_limits.is_given()
+        || section.unmetered.is_given()
+        || section.billing_day.is_given()
+        || section.billing_timezone.is_given()
+        || section.price.is_given()
+}
+
+fn budgets(section: &BackendKeys, findings: &mut Diagnostics) -> Vec<Budget> {
+    let unmetered = operations(&section.unmetered, findings).unwrap_or_default();
+    let budget = |name: &str, resources: &[Resource], max: Option<u64>| Budget {
+        name: name.to_owned(),
+        limit: Limit::new(
+            resources.iter().copied().filter(|one| !unmetered.contains(one)),
+            max.unwrap_or(0),
+        ),
+    };
+    let mut budgets = vec![
+        budget("requests", &Resource::REQUESTS, *section.api_request_limit),
+        budget("egress", &[Resource::Egress], *section.egress_byte_limit),
+        budget("ingress", &[Resource::Ingress], *section.ingress_byte_limit),
+    ];
+    if section.request_limits.len() > MAX_REQUEST_LIMITS {
+        findings.problem(
+            section.request_limits.path(),
+            format!("must have at most {MAX_REQUEST_LIMITS} entries"),
+        );
+    }
+    let classes = Profile::of(*section.provider).classes;
+    for class in section.request_limits.iter() {
+        let Some(name) = class.name.as_deref() else {
+            continue;
+        };
+        let known = CLASSES.iter().zip(classes).find(|(known, _)| **known == name);
+        let resources =
+            operations(&class.operations, findings).or(known.map(|(_, resources)| resources.to_vec()));
+        match resources.filter(|resources| !resources.is_empty() || class.operations.is_given()) {
+            _ if name.len() > 64 || budgets.iter().any(|other| other.name == name) => findings.problem(
+                class.name.path(),
+                "must be unique, at most 64 bytes long, and not requests, egress or ingress",
+            ),
+            Some(resources) => budgets.push(budget(name, &resources, *class.limit)),
+            None => findings.problem(
+                class.operations.path(),
+                "is required, because the provider has no class of this name",
+            ),
+        }
+    }
+    budgets.retain(|budget| budget.limit.max > 0);
+    budgets
+}
+
+fn operations(key: &Entry<Option<Vec<String>>>, findings: &mut Diagnostics) -> Option<Vec<Resource>> {
+    let mut resources = Vec::new();
+    for (place, name) in key.as_ref()?.iter().enumerate() {
+        resources.extend_from_slice(match name.as_str() {
+            "*" => &Resource::REQUESTS,
+            "PutObject" => &[Resource::Put],
+            "GetObject" => &[Resource::Get],
+            "HeadObject" => &[Resource::Head],
+            "DeleteObject" | "DeleteObjects" => &[Resource::Delete],
+            "ListObjects" | "ListObjectsV2" | "ListObjectVersions" => &[Resource::List],
+            name if NEVER_SENT.contains(&name) => &[],
+            _ => {
+                let message = "expected PutObject, GetObject, HeadObject, DeleteObject, ListObjects or *";
+                findings.problem(format!("{}[{place}]", key.path()), message);
+                &[]
+            }
+        });
+    }
+    Some(resources)
+}
+
+fn billing(section: &BackendKeys, findings: &mut Diagnostics) -> Billing {
+    let zone = section
+        .billing_timezone
+        .as_deref()
+        .map(|zone| DateTimeParser::new().parse_time_zone(zone));
+    if matches!(zone, Some(Err(_))) {
+        let message = "expected a time zone such as UTC, America/Los_Angeles or +05:30";
+        findings.problem(section.billing_timezone.path(), message);
+    }
+    Billing {
+        day: section.billing_day.unwrap_or(1) as i8,
+        zone: zone.and_then(Result::ok).unwrap_or(TimeZone::UTC),
+    }
+}
+
+fn price(section: &BackendKeys) -> Option<Price> {
+    let keys = &section.price;
+    let by_class = [
+        &keys.class_a_million,
+        &keys.class_b_million,
+        &keys.class_c_million,
+    ];
+    let per_request = |resource| {
+        let mut classes = Profile::of(*section.provider).classes.into_iter().zip(by_class);
+        classes
+            .find(|(class, _)| class.contains(&resource))
+            .and_then(|(_, price)| **price)
+            .unwrap_or(0.0)
+            / 1e6
+    };
+    keys.is_given().then(|| Price {
+        storage_gb: keys.storage_gb.unwrap_or(0.0),
+        egress_gb: keys.egress_gb.unwrap_or(0.0),
+        ingress_gb: keys.ingress_gb.unwrap_or(0.0),
+        per_request: Resource::REQUESTS.map(per_request),
+    })
+}

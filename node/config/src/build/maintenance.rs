@@ -1,0 +1,93 @@
+//! Optional background work and per-bucket policies.
+
+use std::collections::BTreeMap;
+
+use node_common::{BucketPolicy, MaintenanceSettings, RebalanceSettings, ScrubSettings};
+use raft_types::BucketName;
+
+use super::Diagnostics;
+use crate::BackendSettings;
+use crate::schema::RootKeys;
+
+pub(super) fn build(root: &RootKeys) -> MaintenanceSettings {
+    let (rebalance, integrity) = (&root.rebalance, &root.integrity);
+    let bounded = |count: usize, default, max: usize| if count == 0 { default } else { count.min(max) };
+    MaintenanceSettings {
+        rebalance: RebalanceSettings {
+            interval: rebalance.enabled.then_some(*rebalance.interval),
+            strategy: rebalance.strategy.unwrap_or(*root.routing_strategy),
+            threshold: *rebalance.threshold,
+            batch_size: bounded(*rebalance.batch_size, 100, 10_000),
+            concurrency: bounded(*rebalance.concurrency, 5, 256),
+            bytes_per_sec: rebalance.bytes_per_sec.filter(|rate| *rate > 0),
+        },
+        scrub: ScrubSettings {
+            interval: Some(*integrity.scrubber_interval)
+                .filter(|interval| *integrity.enabled && !interval.is_zero()),
+            batch_size: bounded(*integrity.scrubber_batch_size, 100, 10_000),
+            mode: *integrity.scrubber_mode,
+        },
+        stale_uploads: *root.cleanup_queue.multipart_stale_timeout,
+        housekeeping_share: *root.housekeeping.share,
+    }
+}
+
+/// Whether the settings have a value that needs `Feature::Placement`.
+pub(super) fn needs_feature(root: &RootKeys) -> bool {
+    let (rebalance, integrity) = (&root.rebalance, &root.integrity);
+    *rebalance.enabled
+        || rebalance.bytes_per_sec.is_given()
+        || *integrity.enabled
+        || (integrity.scrubber_interval.is_given() && !integrity.scrubber_interval.is_zero())
+        || integrity.scrubber_mode.is_given()
+        || root.cleanup_queue.multipart_stale_timeout.is_given()
+        || root.housekeeping.is_given()
+        || root.buckets.iter().any(|bucket| {
+            bucket.max_multipart_uploads.is_some_and(|max| max > 0)
+                || bucket.replication_factor.is_given()
+                || bucket.backends.is_given()
+                || bucket.quota_bytes.is_given()
+        })
+}
+
+pub(super) fn bucket_policies(
+    root: &RootKeys,
+    backends: &[BackendSettings],
+    findings: &mut Diagnostics,
+) -> BTreeMap<BucketName, BucketPolicy> {
+    let mut policies = BTreeMap::new();
+    for bucket in root.buckets.iter() {
+        let allowed = bucket.backends.as_ref().map(|names| {
+            let is_named =
+                |backend: &&BackendSettings| names.iter().any(|name| name == backend.name.as_str());
+            let allowed: Vec<_> = backends
+                .iter()
+                .filter(is_named)
+                .map(|backend| backend.name.clone())
+                .collect();
+            if allowed.is_empty() || allowed.len() < names.len() {
+                findings.problem(
+                    bucket.backends.path(),
+                    "must list one or more names from `backends`, each once",
+                );
+            }
+            allowed
+        });
+        let factor = bucket.replication_factor.unwrap_or(*root.replication.factor) as usize;
+        if (allowed.is_some() || bucket.replication_factor.is_some())
+            && factor > allowed.as_ref().map_or(backends.len(), Vec::len)
+        {
+            let message = "has fewer backends than replicas: its objects stay under-replicated";
+            findings.warning(bucket.path(), message);
+        }
+        let policy = BucketPolicy {
+            factor: *bucket.replication_factor,
+            backends: allowed,
+            quota: bucket.quota_bytes.filter(|quota| *quota > 0),
+            max_uploads: bucket.max_multipart_uploads.filter(|max| *max > 0),
+        };
+        let name = bucket.name.as_deref().and_then(|name| BucketName::new(name).ok());
+        policies.extend(name.zip(Some(policy).filter(|policy| *policy != BucketPolicy::default())));
+    }
+    policies
+}

@@ -1,0 +1,80 @@
+//! Provider profiles: request classes and connection defaults. They hold no prices, which would go stale.
+
+use raft_types::records::Resource::{self, Delete, Get, Head, List, Put};
+
+/// The `provider` key of a backend.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Provider {
+    Aws,
+    R2,
+    B2,
+    Oci,
+    Gcs,
+    Wasabi,
+    Hetzner,
+    Scaleway,
+    Minio,
+    Garage,
+}
+
+/// The names of the request classes, in the order of [`Profile::classes`].
+pub(crate) const CLASSES: [&str; 3] = ["class_a", "class_b", "class_c"];
+
+pub(crate) struct Profile {
+    /// The requests of each class. Those in no class are free.
+    pub(crate) classes: [&'static [Resource]; 3],
+    pub(crate) region: &'static str,
+    pub(crate) path_style: bool,
+    /// Whether it rejects checksum and SDK headers.
+    pub(crate) plain_requests: bool,
+    pub(crate) max_connections: Option<usize>,
+}
+
+const DEFAULT: Profile = Profile {
+    classes: [&[Put, List], &[Get, Head], &[]],
+    // Providers without regions accept this one.
+    region: "us-east-1",
+    path_style: false,
+    plain_requests: false,
+    max_connections: None,
+};
+
+impl Profile {
+    pub(crate) fn of(provider: Option<Provider>) -> Self {
+        match provider {
+            None | Some(Provider::Aws | Provider::Wasabi | Provider::Scaleway) => DEFAULT,
+            Some(Provider::R2) => Self {
+                region: "auto",
+                ..DEFAULT
+            },
+            Some(Provider::B2) => Self {
+                classes: [&[Put, Delete], &[Get, Head], &[List]],
+                ..DEFAULT
+            },
+            Some(Provider::Oci) => Self {
+                classes: [&Resource::REQUESTS, &[], &[]],
+                path_style: true,
+                ..DEFAULT
+            },
+            Some(Provider::Gcs) => Self {
+                region: "auto",
+                plain_requests: true,
+                ..DEFAULT
+            },
+            // It allows 256 per address; the rest is for batches of single deletes.
+            Some(Provider::Hetzner) => Self {
+                max_connections: Some(224),
+                ..DEFAULT
+            },
+            Some(Provider::Minio) => Self {
+                path_style: true,
+                ..DEFAULT
+            },
+            Some(Provider::Garage) => Self {
+                region: "garage",
+                path_style: true,
+                ..DEFAULT
+            },
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! Schema of a backend's `request_limits` and `price`, and of `usage_flush`.
+
+use std::time::Duration;
+
+use super::{ANY_COUNT, Form, POSITIVE_TIME, key};
+
+section! {
+    struct RequestLimitKeys {
+        /// Name of the class. `class_a`, `class_b` and `class_c` need no `operations`: they follow `provider`.
+        name: Option<String> = key(Form::Text).required();
+        /// Operations that count: `PutObject`, `GetObject`, `HeadObject`, `DeleteObject`, `ListObjects`, or `*`.
+        operations: Option<Vec<String>> = key(Form::Texts);
+        /// Maximum requests of this class per month; 0 means no limit.
+        limit: Option<u64> = key(ANY_COUNT).required();
+    }
+}
+
+section! {
+    struct PriceKeys {
+        /// Price per GiB stored for a month.
+        storage_gb: Option<f64> = key(Form::Decimal);
+        /// Price per GiB read.
+        egress_gb: Option<f64> = key(Form::Decimal);
+        /// Price per GiB written.
+        ingress_gb: Option<f64> = key(Form::Decimal);
+        /// Price per million class A requests.
+        class_a_million: Option<f64> = key(Form::Decimal);
+        /// Price per million class B requests.
+        class_b_million: Option<f64> = key(Form::Decimal);
+        /// Price per million class C requests.
+        class_c_million: Option<f64> = key(Form::Decimal);
+    }
+}
+
+section! {
+    struct UsageFlushKeys {
+        /// Time between a node's usage reports. Budgets hold at any interval.
+        interval: Duration = key(POSITIVE_TIME).default("30s").local();
+        /// Report more often for a backend that is near a limit.
+        adaptive_enabled: bool = key(Form::Flag).default("false").local();
+        /// Fraction of a limit from which `fast_interval` applies.
+        adaptive_threshold: f64 = key(Form::Ratio).default("0.8").local();
+        /// Time between reports near a limit.
+        fast_interval: Duration = key(POSITIVE_TIME).default("5s").local();
+    }
+}

@@ -1,0 +1,66 @@
+//! Schema of `rebalance`, `integrity`, `cleanup_queue` and `housekeeping`: optional background work.
+
+use std::time::Duration;
+
+use node_common::ScrubMode;
+use node_planner::RoutingStrategy;
+
+use super::{ANY_COUNT, ANY_SIZE, ANY_TIME, Form, POSITIVE_TIME, key};
+use crate::field::FieldType;
+
+const ALWAYS_VERIFIED: &str = "all data is always verified on write and on read";
+
+section! {
+    struct RebalanceKeys {
+        /// Rebalance at every `interval`. `holdfast admin rebalance` works either way.
+        enabled: bool = key(Form::Flag).default("false").live();
+        /// `spread` equalizes utilization. `pack` fills backends in file order. Defaults to `routing_strategy`.
+        strategy: Option<RoutingStrategy> = key(Form::Choice(RoutingStrategy::WORDS)).live();
+        /// Time from the end of one run to the start of the next.
+        interval: Duration = key(POSITIVE_TIME).default("6h").live();
+        /// Blobs planned at a time; 0 means the default, and at most 10000 are used.
+        batch_size: usize = key(ANY_COUNT).default("100").live();
+        /// A run is skipped below this imbalance: for `spread` the difference in utilization, for `pack` the fraction
+        /// of the data that would move.
+        threshold: f64 = key(Form::Ratio).default("0.1").live();
+        /// Replicas moved concurrently; 0 means the default, and at most 256 are used.
+        concurrency: usize = key(ANY_COUNT).default("5").live();
+        /// Maximum bytes moved per second; 0 means no limit. Moves also slow down when they delay clients.
+        bytes_per_sec: Option<u64> = key(ANY_SIZE).live();
+    }
+}
+
+section! {
+    struct IntegrityKeys {
+        /// Verify stored replicas in the background. Damaged ones are repaired.
+        enabled: bool = key(Form::Flag).default("false").live();
+        /// Verify data on read.
+        verify_on_read = key(Form::Flag).no_effect(ALWAYS_VERIFIED);
+        /// Verify data on replication.
+        verify_on_replicate = key(Form::Flag).no_effect(ALWAYS_VERIFIED);
+        /// Time between two batches; `0s` turns scrubbing off.
+        scrubber_interval: Duration = key(ANY_TIME).default("10m").live();
+        /// Blobs per batch; 0 means the default, and at most 10000 are used.
+        scrubber_batch_size: usize = key(ANY_COUNT).default("100").live();
+        /// `full` reads whole replicas. `sample` reads one random chunk of each. `auto` samples on backends with an
+        /// egress limit or price.
+        scrubber_mode: ScrubMode = key(Form::Choice(ScrubMode::WORDS)).default("auto").live();
+    }
+}
+
+section! {
+    struct CleanupKeys {
+        /// Concurrent deletions.
+        concurrency = key(ANY_COUNT).no_effect("deletions are batched by backend");
+        /// Age at which a multipart upload is aborted. If unset, uploads never expire.
+        multipart_stale_timeout: Option<Duration> = key(POSITIVE_TIME).live();
+    }
+}
+
+section! {
+    struct HousekeepingKeys {
+        /// Scrubbing and scheduled rebalancing stop using a backend once housekeeping has taken this fraction of one
+        /// of its monthly budgets.
+        share: f64 = key(Form::Ratio).default("0.05").live();
+    }
+}

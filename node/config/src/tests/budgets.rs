@@ -1,0 +1,65 @@
+//! Budgets, provider profiles and the feature level that they need.
+
+use raft_types::Feature;
+use raft_types::records::{Limit, Resource};
+
+use super::*;
+
+fn backend(keys: &str) -> String {
+    format!(
+        "backends: [{{name: a, endpoint: 'https://example.com', bucket: b, access_key_id: k, secret_access_key: s, {keys}}}]"
+    )
+}
+
+#[test]
+fn a_profile_supplies_request_classes_that_survive_replication() {
+    let keys = "provider: b2, unmetered: [HeadObject], billing_timezone: '+05:30', price: {class_c_million: 4.5}, \
+                request_limits: [{name: class_b, limit: 7}, {name: all, operations: ['*', UploadPart], limit: 0}]";
+    let settings = load(&backend(keys)).unwrap().config.cluster;
+    let own = settings.budgets.values().next().unwrap();
+    assert_eq!(
+        own.budgets,
+        [Budget {
+            name: "class_b".to_owned(),
+            limit: Limit::new([Resource::Get], 7)
+        }]
+    );
+    assert_eq!(own.price.unwrap().per_request, [0.0, 0.0, 0.0, 0.0, 4.5e-6]);
+    assert!(settings.features().contains(&Feature::Budgets));
+    let stored = ClusterSettings::read(str::from_utf8(settings.document()).unwrap()).unwrap();
+    assert_eq!(stored.budgets, settings.budgets);
+}
+
+#[test]
+fn mistakes_are_reported_at_their_keys() {
+    let keys = "billing_timezone: Mars/Olympus, request_limits: [{name: class_c, limit: 1}, \
+                {name: egress, operations: [Put], limit: 1}]";
+    let yaml = format!(
+        "{}\nbuckets: [{{name: photos, backends: [z]}}]\nrate_limit: {{trusted_proxies: [lan]}}",
+        backend(keys)
+    );
+    let mut paths: Vec<_> = problems(&yaml)
+        .iter()
+        .map(|line| line.split(": ").next().unwrap().to_owned())
+        .collect();
+    paths.sort();
+    assert_eq!(
+        paths,
+        [
+            "backends[0].billing_timezone",
+            "backends[0].request_limits[0].operations",
+            "backends[0].request_limits[1].name",
+            "backends[0].request_limits[1].operations[0]",
+            "buckets[0].backends",
+            "rate_limit.trusted_proxies[0]",
+        ]
+    );
+}
+
+#[test]
+fn settings_that_the_first_release_stored_need_no_new_feature() {
+    let document = "server: {max_concurrent_requests: 0}\nrate_limit: {enabled: false}\nrebalance: {enabled: false}\n\
+                    circuit_breaker: {degraded_reads: false}\nintegrity: {enabled: false, scrubber_interval: 0s}\n\
+                    backends: [{name: a, path: /a, api_request_limit: 0}]\nbuckets: [{name: abc, max_multipart_uploads: 0}]";
+    assert_eq!(ClusterSettings::read(document).unwrap().features(), []);
+}
