@@ -84,6 +84,11 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     /// Starts the barrier of one request and returns without waiting. Never does IO inline.
     fn begin(&self, request: &RequestInfo) -> Self::Barrier;
 
+    /// If the view was taken without a quorum, the period whose writes it may lack.
+    fn staleness(&self, _view: &Self::View) -> Option<std::time::Duration> {
+        None
+    }
+
     /// The credential this node knew for `access_key` before the barrier: good enough for
     /// arithmetic, not for a decision. Cheap and local.
     fn candidate(&self, access_key: &str) -> Option<Arc<Credential>>;

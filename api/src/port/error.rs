@@ -130,6 +130,9 @@ pub enum Error {
     /// The gateway does not implement the operation.
     #[error("not implemented")]
     NotImplemented,
+    /// Every backend that holds the object has spent its monthly budget.
+    #[error("the monthly budget is spent")]
+    BudgetSpent,
 }
 
 /// A condition of a request.

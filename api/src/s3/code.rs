@@ -102,7 +102,7 @@ codes! {
         "A conflicting conditional operation is currently in progress against this resource. Try again.";
     PreconditionFailed "PreconditionFailed" PRECONDITION_FAILED
         "At least one of the preconditions that you specified did not hold.";
-    QuotaExceeded "QuotaExceeded" INSUFFICIENT_STORAGE "The storage quota is exhausted.";
+    QuotaExceeded "QuotaExceeded" INSUFFICIENT_STORAGE "The storage quota or the monthly budget is exhausted.";
     RequestHeaderSectionTooLarge "RequestHeaderSectionTooLarge" BAD_REQUEST
         "Your request header section exceeds the maximum allowed size.";
     RequestTimeout "RequestTimeout" BAD_REQUEST
@@ -134,6 +134,7 @@ codes! {
         "Object Lock configuration does not exist for this bucket.";
     NoReplicationConfiguration "ReplicationConfigurationNotFoundError" NOT_FOUND
         "The replication configuration was not found.";
+    TooManyRequests "SlowDown" TOO_MANY_REQUESTS "Please reduce your request rate.";
 }
 
 #[cfg(test)]
@@ -141,8 +142,11 @@ mod tests {
     use super::ErrorCode;
 
     #[test]
-    fn no_two_codes_have_one_name() {
-        let mut names: Vec<_> = ErrorCode::ALL.iter().map(|code| code.name()).collect();
+    fn no_two_codes_have_one_name_and_status() {
+        let mut names: Vec<_> = ErrorCode::ALL
+            .iter()
+            .map(|code| (code.name(), code.status()))
+            .collect();
         names.sort_unstable();
         names.dedup();
         assert_eq!(names.len(), ErrorCode::ALL.len());

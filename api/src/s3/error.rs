@@ -178,6 +178,11 @@ impl From<port::Error> for S3Error {
             E::OperationAborted => ErrorCode::OperationAborted.into(),
             E::QuotaExceeded => ErrorCode::QuotaExceeded.into(),
             E::Body(error) => error.into(),
+            E::BudgetSpent => Self::with_message(
+                ErrorCode::TooManyRequests,
+                "The monthly budget of every backend that holds this object is spent.",
+            )
+            .retry_after(std::time::Duration::from_secs(60)),
             E::SlowDown { retry_after } => Self::new(ErrorCode::SlowDown).retry_after(retry_after),
             E::Unavailable { retry_after } => {
                 Self::new(ErrorCode::ServiceUnavailable).retry_after(retry_after)

@@ -6,7 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -124,12 +124,20 @@ impl<G: ObjectGateway> S3Service<G> {
             progress,
         );
         // A panic fails only this request. Its state is discarded and its connection closed.
-        let answering = AssertUnwindSafe(self.inner.answer(&parts, body, watch.record())).catch_unwind();
+        let mut staleness = None;
+        let answering =
+            AssertUnwindSafe(self.inner.answer(&parts, body, watch.record(), &mut staleness)).catch_unwind();
         let outcome = match answering.await {
             Ok(outcome) => outcome,
             Err(_) => Err(S3Error::new(ErrorCode::InternalError).close()),
         };
-        self.inner.finish(&parts, outcome, watch)
+        let mut response = self.inner.finish(&parts, outcome, watch);
+        if let Some(staleness) = staleness {
+            response
+                .headers_mut()
+                .insert(STALE, (staleness.as_secs() + 1).into());
+        }
+        response
     }
 }
 
@@ -155,6 +163,7 @@ impl<G: ObjectGateway> Inner<G> {
         parts: &Parts,
         body: Tracked<B>,
         record: &mut RequestRecord,
+        staleness: &mut Option<Duration>,
     ) -> Result<Reply<G::ReadBody>, S3Error>
     where
         B: Body<Data = Bytes> + Send + Unpin + 'static,
@@ -191,6 +200,7 @@ impl<G: ObjectGateway> Inner<G> {
         };
         let (view, caller, verified) = self.authenticate(&auth, &info, record).await?;
         drop(auth);
+        *staleness = self.gateway.staleness(&view);
 
         // Authenticate before validating headers, so anonymous callers cannot probe for supported features.
         let headers = Headers::new(&parts.headers, &query)?;
@@ -308,6 +318,7 @@ impl<G: ObjectGateway> Inner<G> {
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
+const STALE: HeaderName = HeaderName::from_static("x-holdfast-stale-seconds");
 const CLOSE: HeaderValue = HeaderValue::from_static("close");
 
 fn id_header(id: RequestId) -> HeaderValue {

@@ -14,3 +14,4 @@ mod telemetry;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod unavailable;
+pub mod usage;

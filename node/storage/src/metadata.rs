@@ -9,12 +9,13 @@ mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use api::port::Error;
+use api::port::{Error, Operation};
 use arc_swap::ArcSwap;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use raft::{
     BarrierError, ExecuteError, Leadership, MetadataHandle, OpenSessionError, ReadIndex, ReportError, Role,
     SessionOptions, StateCopy, View,
@@ -48,12 +49,29 @@ pub struct Metadata {
     session: Arc<ArcSwap<AnySession>>,
     applied: watch::Receiver<u64>,
     reads: Reads,
+    quorum: Arc<Mutex<Quorum>>,
+}
+
+/// What the periodic read probe has found.
+#[derive(Debug, Default)]
+struct Quorum {
+    /// When the last probe that succeeded was started. The local state has every write acknowledged before then.
+    confirmed: Option<Instant>,
+    is_lost: bool,
 }
 
 /// A barrier on its way, and the registration of the read that waits for it.
 pub struct Barrier {
     round: Round,
     guard: ReadGuard,
+    /// How stale a view this operation accepts if there is no quorum.
+    stale: Option<(Duration, Operation)>,
+}
+
+impl Barrier {
+    pub(crate) fn or_stale(self, stale: Option<(Duration, Operation)>) -> Self {
+        Self { stale, ..self }
+    }
 }
 
 enum Round {
@@ -66,6 +84,8 @@ enum Round {
 pub struct RequestView {
     tables: View,
     guard: Arc<ReadGuard>,
+    /// Set if the view was taken without a quorum: writes of this last period may be missing.
+    pub(crate) staleness: Option<Duration>,
 }
 
 impl Metadata {
@@ -77,6 +97,7 @@ impl Metadata {
             session: Arc::new(ArcSwap::from_pointee(session)),
             applied,
             reads,
+            quorum: Arc::default(),
         }
     }
 
@@ -95,7 +116,11 @@ impl Metadata {
         let guard = self.reads.register(self.applied_index());
         if let Some(index) = self.handle.barrier_now() {
             let round = Round::Done(Ok(index));
-            return Barrier { round, guard };
+            return Barrier {
+                round,
+                guard,
+                stale: None,
+            };
         }
         let handle = self.handle.clone();
         let mut waiting = async move { handle.barrier().await }.boxed();
@@ -104,12 +129,24 @@ impl Metadata {
             Some(answer) => Round::Done(answer),
             None => Round::Waiting(waiting),
         };
-        Barrier { round, guard }
+        Barrier {
+            round,
+            guard,
+            stale: None,
+        }
     }
 
     /// Waits for the barrier and takes the view after it.
     pub async fn view(&self, barrier: Barrier) -> Result<RequestView, Error> {
-        let Barrier { round, guard } = barrier;
+        let Barrier { round, guard, stale } = barrier;
+        let guard = Arc::new(guard);
+        // Without this shortcut every degraded read would first wait for its barrier to time out.
+        if stale.is_some()
+            && self.quorum.lock().is_lost
+            && let Some(view) = self.stale_view(&guard, stale)
+        {
+            return Ok(view);
+        }
         let confirmed = match round {
             Round::Done(answer) => answer,
             Round::Waiting(waiting) => waiting.await,
@@ -121,18 +158,38 @@ impl Metadata {
         match view {
             Ok(tables) => Ok(RequestView {
                 tables,
-                guard: Arc::new(guard),
+                guard,
+                staleness: None,
             }),
-            Err(error) => {
+            Err(error) => self.stale_view(&guard, stale).ok_or_else(|| {
                 tracing::warn!(error = &error as &dyn std::error::Error, "read barrier failed");
-                Err(unavailable())
-            }
+                unavailable()
+            }),
         }
+    }
+
+    fn stale_view(
+        &self,
+        guard: &Arc<ReadGuard>,
+        stale: Option<(Duration, Operation)>,
+    ) -> Option<RequestView> {
+        let (max, operation) = stale?;
+        let staleness = Some(self.quorum.lock().confirmed?.elapsed()).filter(|age| *age <= max)?;
+        metrics::counter!(node_common::names::DEGRADED_READS, "operation" => operation.name()).increment(1);
+        Some(RequestView {
+            staleness: Some(staleness),
+            ..self.view_now(Arc::clone(guard))
+        })
     }
 
     /// Whether a linearizable read is answered within `limit`.
     pub async fn can_serve_reads(&self, limit: Duration) -> bool {
-        matches!(timeout(limit, self.handle.read()).await, Ok(Ok(_)))
+        let started = Instant::now();
+        let is_answered = matches!(timeout(limit, self.handle.read()).await, Ok(Ok(_)));
+        let mut quorum = self.quorum.lock();
+        quorum.is_lost = !is_answered;
+        quorum.confirmed = quorum.confirmed.max(is_answered.then_some(started));
+        is_answered
     }
 
     /// This node's state as it is now, without a barrier: for jobs, and for rows that never change.
@@ -151,6 +208,7 @@ impl Metadata {
         RequestView {
             tables: self.handle.local_view(),
             guard,
+            staleness: None,
         }
     }
 
@@ -298,6 +356,7 @@ impl RequestView {
             let view = Self {
                 tables: tables.clone(),
                 guard: Arc::clone(&self.guard),
+                staleness: self.staleness,
             };
             query(&view, &context)
         });

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_machine::queries;
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
-use raft_types::records::{BackendRecord, JobRecord};
-use raft_types::{BackendId, Command, Feature, Outcome, Rejection};
+use raft_types::records::{BackendRecord, BlobRecord, Counts, JobRecord};
+use raft_types::{BackendId, BlobId, Command, Feature, Outcome, Rejection};
 
 use super::{JobError, Pass, Shared};
 use crate::replicas::AttachedBackend;
@@ -26,16 +26,22 @@ pub enum JobId {
     Replicate,
     /// Removes backends that are drained or abandoned.
     Drain,
+    /// Moves replicas towards the distribution of `rebalance.strategy`.
+    Rebalance,
+    /// Verifies stored replicas.
+    Scrub,
 }
 
 impl JobId {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 8] = [
         Self::Collect,
         Self::Release,
         Self::Sweep,
         Self::Repair,
         Self::Replicate,
         Self::Drain,
+        Self::Rebalance,
+        Self::Scrub,
     ];
 
     /// For operators and metrics, and the key of its row.
@@ -47,6 +53,8 @@ impl JobId {
             Self::Repair => "repair",
             Self::Replicate => "replicate",
             Self::Drain => "drain",
+            Self::Rebalance => "rebalance",
+            Self::Scrub => "scrub",
         }
     }
 
@@ -121,6 +129,22 @@ impl Shared {
                 outcome,
             }),
         }
+    }
+
+    /// Reads a page of the blob table off the threads that serve clients.
+    pub(super) async fn blobs_after(
+        &self,
+        after: Option<BlobId>,
+        limit: usize,
+    ) -> Result<Vec<(BlobId, BlobRecord)>, JobError> {
+        let view = self.metadata.local();
+        Ok(tokio::task::spawn_blocking(move || queries::blobs_after(&view, after, limit.max(1))).await??)
+    }
+
+    /// Whether optional work fits a backend's budgets, and keeps housekeeping within `share` of each.
+    pub(super) fn affords(&self, backend: BackendId, cost: Counts, share: f64) -> bool {
+        let account = self.backends.account(backend);
+        account.is_some_and(|account| account.affords(cost) && account.is_within_share(cost, share))
     }
 
     pub(super) fn begin_pass(&self, job: JobId, backend: Option<BackendId>) -> Pass {

@@ -8,6 +8,7 @@
 //! epoch or row does not block the others.
 
 mod abandon;
+mod abort_stale_uploads;
 mod activate;
 mod ages;
 mod collect;
@@ -21,10 +22,13 @@ mod keep_keyring;
 mod keep_session;
 mod local_status;
 mod per_backend;
+mod progress;
 mod prove_keys;
 mod repair;
 mod report;
+mod report_usage;
 mod runner;
+mod scrub;
 mod skip_unreachable;
 mod status_registry;
 #[cfg(any(test, feature = "testing"))]
@@ -39,25 +43,27 @@ mod watch_backends;
 
 pub use control::JobId;
 pub use local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
+pub use progress::Progress;
+pub use repair::RebalancePlan;
 pub(crate) use status_registry::JobStatusRegistry;
 #[cfg(any(test, feature = "testing"))]
 pub use steps::Steps;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use raft_types::{ClusterId, Incarnation, MillisUtc};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use ages::EntryAges;
-use node_common::Failure;
+use node_common::{Failure, UsageFlush};
 use status_registry::Pass;
 use stuck::Stuck;
 
 use crate::keys::{BucketKeys, KeysError};
 use crate::metadata::Metadata;
-use crate::replicas::{Backends, Discarded, Epochs, Suspicion};
+use crate::replicas::{Backends, BlobReader, Discarded, Epochs, Suspicion};
 
 /// Shutdown timeout for a job's current step. A job that hangs, or waits for a majority that is also stopping, is
 /// aborted; its work is repeated after the next start.
@@ -80,6 +86,7 @@ pub struct JobTimes {
     pub second_sweep_after: Duration,
     /// Silence after which the session of another node is sealed.
     pub silent_after: Duration,
+    pub usage_flush: UsageFlush,
 }
 
 impl Default for JobTimes {
@@ -92,6 +99,11 @@ impl Default for JobTimes {
             backup_hold: Duration::from_secs(48 * 60 * 60),
             second_sweep_after: Duration::from_secs(24 * 60 * 60),
             silent_after: Duration::from_secs(60 * 60),
+            usage_flush: UsageFlush {
+                interval: Duration::from_secs(30),
+                fast_interval: Duration::from_secs(5),
+                threshold: None,
+            },
         }
     }
 }
@@ -103,6 +115,7 @@ pub struct JobParts {
     pub backends: Arc<Backends>,
     pub epochs: Arc<Epochs>,
     pub keys: Arc<BucketKeys>,
+    pub reader: Arc<BlobReader>,
     pub local_status: Arc<LocalNodeStatus>,
     pub cluster: ClusterId,
     pub incarnation: Incarnation,
@@ -143,6 +156,9 @@ enum JobError {
     /// The keyring was not written.
     #[error(transparent)]
     Keys(#[from] KeysError),
+    /// Usage was not reported.
+    #[error(transparent)]
+    Usage(#[from] crate::usage::ReportError),
     /// The backend failed.
     #[error(transparent)]
     Backend(#[from] node_backend::Error),
@@ -183,6 +199,7 @@ struct Shared {
     backends: Arc<Backends>,
     epochs: Arc<Epochs>,
     keys: Arc<BucketKeys>,
+    reader: Arc<BlobReader>,
     local_status: Arc<LocalNodeStatus>,
     cluster: ClusterId,
     incarnation: Incarnation,
@@ -199,6 +216,7 @@ impl Shared {
             backends: parts.backends,
             epochs: parts.epochs,
             keys: parts.keys,
+            reader: parts.reader,
             local_status: parts.local_status,
             cluster: parts.cluster,
             incarnation: parts.incarnation,
@@ -220,6 +238,7 @@ impl Jobs {
             ($($job:expr,)+) => { $(tasks.spawn(runner::run($job, shared.clone(), stopped.clone()));)+ };
         }
         register! {
+            abort_stale_uploads::AbortStaleUploads::default(),
             activate::ActivateBackends,
             collect::Collect,
             collect::Reclaim,
@@ -230,9 +249,12 @@ impl Jobs {
             keep_keyring::KeepKeyring,
             keep_session::KeepSession(lost),
             prove_keys::ProveKeys::default(),
+            repair::Rebalance::new(&shared, &claims, &stopped),
             repair::Repair::new(&shared, &claims, &stopped),
             repair::Walk::new(&shared, &claims, &stopped),
             report::SendReports::default(),
+            report_usage::ReportUsage { clients_flushed: Instant::now() },
+            scrub::Scrub,
             skip_unreachable::SkipUnreachable::default(),
             suspect::MarkSuspects { queue: suspicions, next: None },
             sweep::Sweep::new(&shared),

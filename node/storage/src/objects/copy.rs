@@ -60,6 +60,8 @@ impl Gateway {
                     .await
                     .map(Some)
             } else {
+                let key = translate::object_key(&request.key);
+                self.check_bucket_quota(view.tables(), &bucket, key.as_ref(), source.info.size)?;
                 drop(view);
                 self.copy_reference(&caller, &bucket, &request, source).await
             };

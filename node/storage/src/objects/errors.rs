@@ -59,11 +59,18 @@ pub(crate) fn place_failed(error: PlaceError) -> Error {
     match error {
         PlaceError::Fault(fault) => state_fault(fault),
         PlaceError::NoCapacity { .. } => no_capacity(&error),
+        PlaceError::OverBudget => over_budget("PutObject", "write", Error::QuotaExceeded),
         PlaceError::TooFew { .. } => {
             tracing::warn!(%error, "write rejected");
             unavailable()
         }
     }
+}
+
+fn over_budget(operation: &'static str, limit_type: &'static str, error: Error) -> Error {
+    metrics::counter!(names::USAGE_REJECTIONS, "operation" => operation, "limit_type" => limit_type)
+        .increment(1);
+    error
 }
 
 fn no_capacity(error: &dyn std::error::Error) -> Error {
@@ -84,6 +91,9 @@ pub(crate) fn write_failed(error: WriteError) -> Error {
             );
             unavailable()
         }
+        WriteError::Backends {
+            source: Some(cause), ..
+        } if cause.is_over_budget() => over_budget("PutObject", "write", Error::QuotaExceeded),
         WriteError::Backends { .. } | WriteError::Key(_) => {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
@@ -103,6 +113,9 @@ pub(crate) fn write_failed(error: WriteError) -> Error {
 
 /// A body could not be read.
 pub(crate) fn read_failed(error: &ReadError) -> Error {
+    if matches!(error, ReadError::Replicas { last: Some(last), .. } if last.is_over_budget()) {
+        return over_budget("GetObject", "read", Error::BudgetSpent);
+    }
     tracing::error!(
         error = error as &dyn std::error::Error,
         "an object could not be read"

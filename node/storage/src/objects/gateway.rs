@@ -8,8 +8,9 @@ use api::port::{
     BucketInfo, BucketList, BucketName, BucketSettings, ByteRange, Caller, CompleteUpload, CompletedObject,
     Copied, CopyObject, CopyPart, CreateBucket, CreateUpload, CreatedUpload, Credential, DeleteObject,
     DeleteVersion, DeletedObject, Error, FindObject, Found, ListBuckets, ListObjects, ListPage, ListParts,
-    ListUploads, ListVersions, ObjectGateway, Owner, PartPage, PutObject, RequestInfo, StoredObject,
-    StoredPart, UploadPage, UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage, Versioning,
+    ListUploads, ListVersions, ObjectGateway, Operation, Owner, PartPage, PutObject, RequestInfo,
+    StoredObject, StoredPart, UploadPage, UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage,
+    Versioning,
 };
 use api::s3::body::BodyResources;
 use raft_types::IncarnationCounter;
@@ -32,6 +33,8 @@ pub struct ObjectLimits {
     pub completed_retention: Duration,
     /// Names that no bucket may bear, because the listener answers such paths itself.
     pub reserved_buckets: Vec<String>,
+    /// For how long reads are served without a quorum; `None` if they are not.
+    pub max_staleness: Option<Duration>,
 }
 
 /// What the use cases are made of.
@@ -77,8 +80,31 @@ impl ObjectGateway for Gateway {
     type Handle = ObjectHandle;
     type ReadBody = ObjectBody;
 
-    fn begin(&self, _request: &RequestInfo) -> Barrier {
-        self.parts.metadata.barrier()
+    fn begin(&self, request: &RequestInfo) -> Barrier {
+        use Operation::{
+            GetBucketLocation, GetObject, HeadBucket, HeadObject, ListBuckets, ListObjectVersions,
+            ListObjects, ListObjectsV2,
+        };
+        let is_read = matches!(
+            request.operation,
+            GetObject
+                | HeadObject
+                | HeadBucket
+                | GetBucketLocation
+                | ListBuckets
+                | ListObjects
+                | ListObjectsV2
+                | ListObjectVersions
+        );
+        let max_staleness = self.parts.limits.max_staleness.filter(|_| is_read);
+        self.parts
+            .metadata
+            .barrier()
+            .or_stale(max_staleness.zip(Some(request.operation)))
+    }
+
+    fn staleness(&self, view: &RequestView) -> Option<Duration> {
+        view.staleness
     }
 
     fn candidate(&self, access_key: &str) -> Option<Arc<Credential>> {

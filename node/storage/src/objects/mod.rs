@@ -12,6 +12,7 @@
 
 mod access;
 mod body;
+mod bucket_limits;
 mod buckets;
 mod complete;
 mod copy;

@@ -56,11 +56,13 @@ impl Gateway {
                 (self.clone(), caller, request),
                 |view, (gateway, caller, request)| {
                     let bucket = usable_bucket(&*gateway.policy(), view.tables(), caller, &request.bucket)?;
-                    Ok((bucket, gateway.place(view.tables(), 0)?.first_choice()))
+                    gateway.check_uploads(view.tables(), &bucket, 1)?;
+                    let backends = gateway.place(view.tables(), &bucket, 0)?.first_choice();
+                    Ok((bucket, backends))
                 },
             )
             .await?;
-        let UsableBucket { id, record } = bucket;
+        let UsableBucket { id, record } = &bucket;
         drop(view);
         let upload = upload_id::generate(SystemTime::now()).map_err(|error| {
             tracing::error!(%error, "failed to generate a random upload id");
@@ -70,12 +72,13 @@ impl Gateway {
             Some((algorithm, kind)) => (Some(translate::algorithm(algorithm)), translate::scope(kind)),
             None => (None, translate::scope(ChecksumType::Composite)),
         };
+        let target = UploadTarget {
+            bucket: *id,
+            key,
+            upload,
+        };
         let command = Command::CreateUpload(Box::new(commands::CreateUpload {
-            target: UploadTarget {
-                bucket: id,
-                key,
-                upload,
-            },
+            target: target.clone(),
             owner: Some(principal(&caller)?).filter(|user| *user != record.owner),
             headers: translate::system_headers(&request.metadata),
             metadata: translate::user_metadata(&request.metadata),
@@ -97,7 +100,13 @@ impl Gateway {
             }
             other => return Err(unexpected("CreateUpload", &other)),
         }
-        let encryption = if self.parts.keys.encrypts(&record) {
+        // Concurrent requests can all pass the first check. An upload beyond the limit is undone.
+        if let Err(error) = self.check_uploads(&self.parts.metadata.local(), &bucket, 0) {
+            let abort = Command::AbortUpload(AbortUpload { target });
+            self.parts.metadata.execute(abort).await.map_err(execute_failed)?;
+            return Err(error);
+        }
+        let encryption = if self.parts.keys.encrypts(record) {
             Encryption::ServerManaged
         } else {
             Encryption::None
@@ -122,8 +131,9 @@ impl Gateway {
                 (self.clone(), caller, request, body.length()),
                 |view, (gateway, caller, request, length)| {
                     let open = gateway.open_upload(view, caller, &request.upload)?;
+                    gateway.check_bucket_quota(view.tables(), &open.bucket, None, *length)?;
                     let route = gateway
-                        .place(view.tables(), *length)?
+                        .place(view.tables(), &open.bucket, *length)?
                         .pinned_to(&open.record.backends);
                     Ok((open, route))
                 },

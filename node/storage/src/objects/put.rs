@@ -140,7 +140,8 @@ impl Gateway {
         let bucket = usable_bucket(&*self.policy(), view.tables(), caller, &request.bucket)?;
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
         decide_early(view.tables(), bucket.id, &key, &request.conditions)?;
-        let route = self.place(view.tables(), length)?;
+        self.check_bucket_quota(view.tables(), &bucket, Some(&key), length)?;
+        let route = self.place(view.tables(), &bucket, length)?;
         Ok(AcceptedPut { bucket, key, route })
     }
 
@@ -212,8 +213,13 @@ impl Gateway {
     }
 
     /// Where a new body of `length` bytes goes.
-    pub(super) fn place(&self, tables: &impl ReadTables, length: u64) -> Result<Route, Error> {
-        Route::plan(&self.parts.backends, tables, length).map_err(place_failed)
+    pub(super) fn place(
+        &self,
+        tables: &impl ReadTables,
+        bucket: &UsableBucket,
+        length: u64,
+    ) -> Result<Route, Error> {
+        Route::plan(&self.parts.backends, tables, &bucket.record.name, length).map_err(place_failed)
     }
 
     pub(super) fn check_size(&self, size: u64) -> Result<(), Error> {

@@ -167,6 +167,37 @@ impl Attachment<'_> {
             });
         }
         let expected = self.expected(id, row.nonce);
+        let identified = self.identify(name, row.state, prefix.clone(), expected, Arc::clone(&adapter));
+        match identified.await {
+            Err(AttachError::Backend { source, .. })
+                if source.is_over_budget()
+                    && row.state != BackendState::Attaching
+                    && self.backends.get(id).is_none() =>
+            {
+                let attached = AttachedBackend::new(adapter, prefix, expected);
+                let mut attached = attached.map_err(|source| AttachError::Prefix {
+                    name: name.clone(),
+                    source,
+                })?;
+                attached.is_check_deferred = true;
+                self.backends.insert(attached);
+                tracing::info!(backend = %name, id = %id, "backend attached; its identity is checked when the budget allows");
+                Ok(())
+            }
+            identified => identified,
+        }
+    }
+
+    /// Writes the identity if the backend is new, reads it, and registers the backend.
+    async fn identify(
+        &self,
+        name: &BackendName,
+        state: BackendState,
+        prefix: KeyPrefix,
+        expected: BackendIdentity,
+        adapter: Arc<dyn Backend>,
+    ) -> Result<(), AttachError> {
+        let id = expected.backend;
         // Only the leader rewrites an identity. The other nodes see the new one at their next check.
         if expected.incarnation.counter > IncarnationCounter::FIRST && self.metadata.leads_once_known().await
         {
@@ -176,7 +207,7 @@ impl Attachment<'_> {
                 source,
             })?;
         }
-        if row.state == BackendState::Attaching {
+        if state == BackendState::Attaching {
             let written = write_identity(&*adapter, &prefix, &expected).await;
             written.map_err(|source| AttachError::Backend {
                 name: name.clone(),
@@ -190,12 +221,12 @@ impl Attachment<'_> {
         })?;
         let verdict = expected.judge(found);
         if verdict == Verdict::Ours
-            && row.state != BackendState::Attaching
+            && state != BackendState::Attaching
             && let Err(error) = remove_unfinished(&*adapter, &prefix).await
         {
             tracing::warn!(backend = %name, error = chain(&error), "cannot remove the leftovers of an unfinished identity write");
         }
-        if verdict == Verdict::Ours && row.state == BackendState::Attaching {
+        if verdict == Verdict::Ours && state == BackendState::Attaching {
             let readers = vec![self.metadata.session().id()];
             let activate = Command::ActivateBackend(ActivateBackend { backend: id, readers });
             match execute(self.metadata, name, activate).await? {

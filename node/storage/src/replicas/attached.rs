@@ -18,6 +18,7 @@ use super::policy::StoragePolicy;
 use super::quotas::Quotas;
 use super::retry_budget::RetryBudget;
 use crate::telemetry::copies;
+use crate::usage::Usage;
 
 /// A backend whose identity this node has read, with its adapter and key prefix.
 #[derive(Debug)]
@@ -35,6 +36,8 @@ pub struct AttachedBackend {
     not_ours_since: Mutex<Option<Instant>>,
     /// Whether the last identity check failed to reach the backend.
     is_cut_off: AtomicBool,
+    /// Whether a spent budget prevented the identity check at attachment. The guard checks before the first request.
+    pub(super) is_check_deferred: bool,
     pub(super) retries: RetryBudget,
 }
 
@@ -56,6 +59,7 @@ impl AttachedBackend {
             guard,
             not_ours_since: Mutex::default(),
             is_cut_off: AtomicBool::new(false),
+            is_check_deferred: false,
             retries: RetryBudget::default(),
         })
     }
@@ -76,7 +80,9 @@ impl AttachedBackend {
 
     /// Whether the identity matched at the last check, which permits writes.
     pub fn takes_writes(&self) -> bool {
-        self.guard.verdict() == Some(Verdict::Ours)
+        self.guard
+            .verdict()
+            .map_or(self.is_check_deferred, |verdict| verdict == Verdict::Ours)
     }
 
     /// How long the identity has been known not to match; `None` if it matches.
@@ -89,7 +95,14 @@ impl AttachedBackend {
     /// Probes the backend if its circuit breaker is due for a probe. The probe reads the identity, because a backend
     /// that recovers may point to different storage.
     pub(crate) async fn probe_if_due(&self) {
-        if let Err(error) = self.circuit.probe_if_due(self.check_identity()).await {
+        let probe = async {
+            match self.check_identity().await {
+                // Otherwise the circuit would stay open until the next month, and the backend would count as lost.
+                Err(error) if error.is_over_budget() => Ok(()),
+                checked => checked.map(drop),
+            }
+        };
+        if let Err(error) = self.circuit.probe_if_due(probe).await {
             tracing::info!(
                 backend = %self.backend.name(),
                 error = &error as &dyn std::error::Error,
@@ -117,6 +130,7 @@ pub struct Backends {
     by_id: ArcSwap<BTreeMap<BackendId, Arc<AttachedBackend>>>,
     policy: ArcSwap<StoragePolicy>,
     quotas: Quotas,
+    usage: Usage,
     /// Serializes the configuration of circuit breakers, so that none keeps outdated settings.
     configuring: Mutex<()>,
     /// When each unattached backend was first found to be missing on this node.
@@ -124,6 +138,10 @@ pub struct Backends {
 }
 
 impl Backends {
+    pub fn usage(&self) -> &Usage {
+        &self.usage
+    }
+
     /// The current storage policy.
     pub fn policy(&self) -> Arc<StoragePolicy> {
         self.policy.load_full()
@@ -140,6 +158,7 @@ impl Backends {
         for attached in self.all() {
             attached.circuit.configure(policy.breaker);
         }
+        self.usage.configure(&policy.budgets);
         self.policy.store(Arc::new(policy));
     }
 

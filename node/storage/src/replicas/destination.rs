@@ -210,6 +210,7 @@ impl Destination {
     fn failed(self, cause: Error) -> FailedReplica {
         // Do not count a failed client body, or a put above the backend's known size limit, against the backend.
         if !matches!(cause.kind(), ErrorKind::Body(_))
+            && cause.budget_refusal().is_none()
             && !self.backend.is_refusal_of_length(&cause, self.attempt.stored)
         {
             self.backend.circuit.write_failed();

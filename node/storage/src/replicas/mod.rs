@@ -9,6 +9,7 @@
 mod attach;
 mod attached;
 mod attempts;
+mod checked;
 mod claim;
 mod commit;
 mod destination;
@@ -29,10 +30,12 @@ mod route;
 #[cfg(test)]
 mod tests;
 mod ticket;
+mod verify;
 mod writer;
 
 pub use attach::{AttachError, Attachment, enter, was_removed};
 pub use attached::{AttachedBackend, Backends};
+pub(crate) use checked::CheckedBody;
 pub use commit::commit;
 pub(crate) use destination::{BeginError, Destination, VerifiedReplica};
 pub(crate) use epoch::{AdvanceError, EpochsError};
@@ -48,5 +51,6 @@ pub(crate) use ticket::Discarded;
 pub use ticket::Discards;
 #[cfg(test)]
 pub(crate) use ticket::Ticket;
+pub use verify::{Depth, Verification};
 pub use writer::{BlobWriter, frame};
 pub(crate) use writer::{BodyFacts, WriteError, WrittenBody};

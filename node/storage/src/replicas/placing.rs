@@ -1,16 +1,21 @@
 //! Builds the planner's view of the backends from rows, settings and health.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
+use node_backend::Operation;
 use node_backend::breaker::Outlook;
+use node_backend::capabilities::EvidenceSupport;
 use node_backend::identity::Verdict;
+use node_backend::meter::cost;
 use node_planner::{Availability, Candidate, Domain, Health};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::BackendId;
-use raft_types::records::{BackendState, Replica};
+use raft_types::records::{BackendRecord, BackendState, Counts, Replica};
 
 use super::attached::Backends;
+use crate::usage::Account;
 
 impl Backends {
     /// A backend's health as seen by this node. An unattached backend, or one whose identity does not match, is down.
@@ -42,9 +47,49 @@ impl Backends {
         })
     }
 
-    /// Sorts replicas, best first.
-    pub(crate) fn read_order(&self, replicas: &mut [Replica]) {
+    /// Sorts replicas for a read of `bytes`, best first: by health, then by price, then by latency.
+    pub(crate) fn read_order(&self, replicas: &mut [Replica], bytes: u64) {
         node_planner::read_order(replicas, |id| self.health(id));
+        let policy = self.policy();
+        if replicas.len() > 1 && policy.budgets.values().any(|settings| settings.price.is_some()) {
+            let price = |replica: &Replica| {
+                let price = self
+                    .get(replica.backend)
+                    .and_then(|attached| policy.budgets.get(&**attached.backend.name())?.price);
+                price.map_or(0.0, |price| price.of_traffic(&cost(Operation::Get, bytes)))
+            };
+            // The bits of non-negative floats sort like their values. Both sorts are stable.
+            replicas.sort_by_cached_key(|replica| price(replica).to_bits());
+            node_planner::read_order(replicas, |id| Health {
+                latency: None,
+                ..self.health(id)
+            });
+        }
+    }
+
+    /// The usage account of an attached backend.
+    pub(crate) fn account(&self, id: BackendId) -> Option<Arc<Account>> {
+        Some(self.usage().account(self.get(id)?.backend.name()))
+    }
+
+    /// Whether a backend's budgets seem to cover a client's put of `bytes`, and the HEAD that may have to confirm it.
+    pub(crate) fn affords_put(&self, id: BackendId, bytes: u64) -> bool {
+        self.affords_write(id, bytes, [Counts::default(), cost(Operation::Head, 0)])
+    }
+
+    /// Like [`affords_put`](Self::affords_put) for a job's copy, which is confirmed by a HEAD or by reading it back.
+    pub(crate) fn affords_copy(&self, id: BackendId, bytes: u64) -> bool {
+        self.affords_write(id, bytes, [cost(Operation::Head, 0), cost(Operation::Get, bytes)])
+    }
+
+    fn affords_write(&self, id: BackendId, bytes: u64, [with_evidence, without]: [Counts; 2]) -> bool {
+        self.get(id).is_none_or(|attached| {
+            let has_evidence = attached.backend.capabilities().evidence != EvidenceSupport::None;
+            let confirmation = if has_evidence { with_evidence } else { without };
+            self.usage()
+                .account(attached.backend.name())
+                .affords(cost(Operation::Put, bytes) + confirmation)
+        })
     }
 
     /// The backends with an open circuit or an identity mismatch on this node. An emptied backend fails no request and
@@ -72,6 +117,15 @@ impl Backends {
     /// # Errors
     /// The state could not be read.
     pub fn candidates(&self, tables: &impl ReadTables) -> Result<Vec<Candidate>, Fault> {
+        Ok(self
+            .survey(tables)?
+            .into_iter()
+            .map(|(candidate, _)| candidate)
+            .collect())
+    }
+
+    /// The [`candidates`](Self::candidates) with their records.
+    pub(crate) fn survey(&self, tables: &impl ReadTables) -> Result<Vec<(Candidate, BackendRecord)>, Fault> {
         let policy = self.policy();
         let mut candidates = Vec::new();
         for (backend, row) in queries::backends(tables)? {
@@ -84,7 +138,7 @@ impl Backends {
                 .writable(backend)
                 .map(|attached| attached.circuit.reading().writes);
             let counters = queries::backend_counters(tables, backend)?;
-            candidates.push(Candidate {
+            let candidate = Candidate {
                 backend,
                 state: row.state,
                 availability: outlook.map_or(Availability::Down, availability),
@@ -95,7 +149,8 @@ impl Backends {
                 max_put: self
                     .get(backend)
                     .map_or(u64::MAX, |attached| attached.backend.capabilities().max_put),
-            });
+            };
+            candidates.push((candidate, row));
         }
         Ok(candidates)
     }

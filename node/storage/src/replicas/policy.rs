@@ -1,16 +1,22 @@
 //! The cluster settings that control replica placement.
 
+use std::collections::BTreeMap;
+
 use node_backend::breaker::BreakerSettings;
-use node_common::ReplicationSettings;
+use node_common::{BucketPolicy, BudgetSettings, MaintenanceSettings, ReplicationSettings};
 use node_planner::{Domain, RoutingStrategy};
-use raft_types::BackendName;
+use raft_types::{BackendName, BucketName};
 
 /// The policy for using the backends. Replaced as a whole at run time.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct StoragePolicy {
     pub routing: RoutingStrategy,
     pub replication: ReplicationSettings,
     pub breaker: BreakerSettings,
+    pub maintenance: MaintenanceSettings,
+    pub budgets: BTreeMap<BackendName, BudgetSettings>,
+    /// Only the buckets that differ from the defaults.
+    pub buckets: BTreeMap<BucketName, BucketPolicy>,
     /// The backends in configured order. Unlisted backends receive no writes.
     pub backends: Vec<ListedBackend>,
 }

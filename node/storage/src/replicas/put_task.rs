@@ -54,7 +54,9 @@ impl Future for PutTask {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ended> {
         let ended = ready!(Pin::new(&mut self.task).poll(cx)).ok();
         // Log here instead of in the task, so that the line carries the request id.
-        if let Some(Err(FailedReplica { cause, .. })) = &ended {
+        if let Some(Err(FailedReplica { cause, .. })) = &ended
+            && !cause.is_over_budget()
+        {
             tracing::warn!(
                 backend = %cause.backend(),
                 error = cause as &dyn std::error::Error,

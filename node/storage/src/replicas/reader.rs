@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use node_backend::{ByteRange, Class, ErrorKind, GetOptions, ReadBody};
+use node_backend::{BackendKey, ByteRange, Class, ErrorKind, GetOptions, ReadBody};
 use node_crypto::frame::Decoder;
 use node_crypto::keys;
 use raft_types::address::{AttemptAddress, PhysicalKey};
@@ -63,6 +63,21 @@ pub(crate) enum ReplicaError {
     /// An internal error.
     #[error("failed to build the backend key")]
     Key(#[from] node_backend::KeyError),
+}
+
+impl ReplicaError {
+    /// Whether it suggests that the replica is missing or corrupt.
+    pub(super) fn is_evidence(&self) -> bool {
+        match self {
+            Self::Backend(error) => error.class() == Class::Suspect,
+            Self::Damaged(_) => true,
+            Self::NotAttached(_) | Self::UnknownIncarnation(_) | Self::Key(_) => false,
+        }
+    }
+
+    pub(crate) fn is_over_budget(&self) -> bool {
+        matches!(self, Self::Backend(error) if error.is_over_budget())
+    }
 }
 
 /// A report that a replica may be missing or corrupt.
@@ -143,7 +158,8 @@ impl BlobReader {
             .inspect_err(|error| count_open_failure(&piece, error))?;
         count_opened(&piece);
         let mut untried = piece.replicas.clone();
-        self.backends.read_order(&mut untried);
+        self.backends
+            .read_order(&mut untried, piece.range.end - piece.range.start);
         untried.reverse();
         let reader = Arc::clone(self);
         Ok(PieceStream {
@@ -165,6 +181,18 @@ impl BlobReader {
         address: &AttemptAddress,
         range: std::ops::Range<u64>,
     ) -> Result<ReadBody, ReplicaError> {
+        let (attached, key) = self.locate(blob, address)?;
+        let options = GetOptions {
+            range: ByteRange::new(range.start, range.end - range.start),
+        };
+        Ok(attached.backend.get(&key, options).await?.body)
+    }
+
+    pub(super) fn locate(
+        &self,
+        blob: BlobId,
+        address: &AttemptAddress,
+    ) -> Result<(Arc<AttachedBackend>, BackendKey), ReplicaError> {
         let attached = self.attached(address)?;
         let incarnation = self.incarnation(address.incarnation)?;
         let physical = PhysicalKey {
@@ -175,10 +203,7 @@ impl BlobReader {
             attempt: address.attempt,
         };
         let key = attached.key(&physical)?;
-        let options = GetOptions {
-            range: ByteRange::new(range.start, range.end - range.start),
-        };
-        Ok(attached.backend.get(&key, options).await?.body)
+        Ok((attached, key))
     }
 
     fn attached(&self, address: &AttemptAddress) -> Result<Arc<AttachedBackend>, ReplicaError> {
@@ -196,7 +221,7 @@ impl BlobReader {
     }
 
     /// Reports a suspect replica. Drops the report if the queue is full.
-    fn suspect(&self, blob: BlobId, address: AttemptAddress) {
+    pub(super) fn suspect(&self, blob: BlobId, address: AttemptAddress) {
         metrics::counter!("s3o_replicas_suspected_total").increment(1);
         let _ = self.suspicions.try_send(Suspicion { blob, address });
     }
@@ -232,7 +257,9 @@ impl PieceStream {
     /// Adds newly discovered replicas. Returns whether any of them has not been tried yet.
     pub(crate) fn add_replicas(&mut self, mut replicas: Vec<Replica>) -> bool {
         replicas.retain(|replica| !self.tried.contains(&replica.address()));
-        self.reader.backends.read_order(&mut replicas);
+        self.reader
+            .backends
+            .read_order(&mut replicas, self.piece.range.end - self.piece.range.start);
         replicas.reverse();
         self.untried = replicas;
         !self.untried.is_empty()
@@ -314,6 +341,11 @@ impl PieceStream {
     }
 
     fn note_failure(&mut self, replica: &Replica, error: ReplicaError) {
+        if error.is_over_budget() {
+            // Expected for the rest of the month, so not logged. Another replica's failure says more.
+            self.last.get_or_insert(error);
+            return;
+        }
         let address = replica.address();
         tracing::warn!(
             blob = %self.piece.blob,
@@ -321,13 +353,7 @@ impl PieceStream {
             error = &error as &dyn std::error::Error,
             "failed to read a replica"
         );
-        let in_doubt = match &error {
-            ReplicaError::Backend(error) => error.class() == Class::Suspect,
-            ReplicaError::Damaged(_) => true,
-            ReplicaError::NotAttached(_) | ReplicaError::UnknownIncarnation(_) | ReplicaError::Key(_) => {
-                false
-            }
-        };
+        let in_doubt = error.is_evidence();
         if let ReplicaError::Damaged(_) = &error {
             sealing::wrong_read();
             if let Some(operation) = opening(&self.piece) {

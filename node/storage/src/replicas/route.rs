@@ -7,7 +7,7 @@ use node_common::{ReplicationSettings, Shortage, names};
 use node_planner::{Availability, Candidate, Placement, Precedence, RoutingStrategy};
 use raft_machine::{Fault, ReadTables};
 use raft_types::records::BackendState;
-use raft_types::{BackendId, BlobId};
+use raft_types::{BackendId, BlobId, BucketName};
 
 use super::attached::{AttachedBackend, Backends};
 use super::claim::Claim;
@@ -18,6 +18,9 @@ use super::writer::REPLAY;
 /// Why a body is refused before its first byte.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PlaceError {
+    /// It would fit if the monthly budgets were not spent.
+    #[error("too few backends have monthly budget left")]
+    OverBudget,
     /// The state could not be read.
     #[error(transparent)]
     Fault(#[from] Fault),
@@ -66,17 +69,40 @@ impl Route {
     pub(crate) fn plan(
         backends: &Arc<Backends>,
         tables: &impl ReadTables,
+        bucket: &BucketName,
         bytes: u64,
     ) -> Result<Self, PlaceError> {
         let policy = backends.policy();
+        let own = policy.buckets.get(bucket);
+        let mut replication = policy.replication;
+        if let Some(factor) = own.and_then(|own| own.factor) {
+            // Under the default factor of 1, `write_copies` says nothing about a bucket with more replicas.
+            let write_copies = if replication.factor == 1 {
+                2
+            } else {
+                replication.write_copies
+            };
+            (replication.factor, replication.write_copies) = (factor, write_copies.min(factor));
+        }
+        let (mut candidates, mut over_budget) = (Vec::new(), 0);
+        for (candidate, row) in backends.survey(tables)? {
+            if row.cordoned || own.is_some_and(|own| !own.allows(&row.name)) {
+                continue;
+            }
+            if backends.affords_put(candidate.backend, bytes) {
+                candidates.push(candidate);
+            } else {
+                over_budget += usize::from(candidate.state == BackendState::Active);
+            }
+        }
         let route = Self {
             backends: Arc::clone(backends),
-            candidates: backends.candidates(tables)?,
+            candidates,
             excluded: Vec::new(),
             retryable: Vec::new(),
             replay_bytes: 0,
             strategy: policy.routing,
-            replication: policy.replication,
+            replication,
             bytes,
             longest_put: 0,
             to_come: 0,
@@ -91,6 +117,9 @@ impl Route {
             .active()
             .filter(|candidate| candidate.has_room(bytes))
             .count();
+        if with_room < needed && with_room + over_budget >= needed {
+            return Err(PlaceError::OverBudget);
+        }
         if with_room < needed && route.active().count() >= needed {
             return Err(PlaceError::NoCapacity { bytes });
         }

@@ -7,6 +7,7 @@ use api::port::{Caller, Credential, SecretKey};
 use api::s3::body::{BodyConfig, BodyResources};
 use node_backend::fault::{Faulty, Script};
 use node_backend::memory::MemoryBackend;
+use node_backend::meter::Metered;
 use node_backend::{Backend, BodyMemory};
 use node_crypto::EncryptionDisabled;
 use node_crypto::frame::ChunkSize;
@@ -239,6 +240,7 @@ impl World {
         let metadata = Metadata::new(node.handle(), wire.clone(), Reads::default());
         let identity = queries::identity(&metadata.local()).unwrap().unwrap();
         let attached = Arc::new(Backends::default());
+        attached.usage().connect(&metadata);
         let listed = backends.iter().map(|memory| ListedBackend {
             name: BackendName::clone(memory.name()),
             domain: None,
@@ -274,6 +276,7 @@ impl World {
         });
         let lives = lives.collect();
         let (reader, suspicions) = BlobReader::new(identity.cluster, lives, Arc::clone(&attached));
+        let reader = Arc::new(reader);
         let granted = Granted {
             revision: u64::MAX,
             policy: options
@@ -287,7 +290,7 @@ impl World {
             backends: Arc::clone(&attached),
             writer: BlobWriter::new(Arc::clone(&epochs), ChunkSize::from_bytes(CHUNK).unwrap())
                 .with_blobs_of(options.blob_bytes),
-            reader: Arc::new(reader),
+            reader: Arc::clone(&reader),
             keys: Arc::clone(&keys),
             budget: options.budget.clone(),
             bodies: bodies(),
@@ -298,6 +301,7 @@ impl World {
                 max_object_size: 1 << 30,
                 completed_retention: Duration::from_secs(24 * 3600),
                 reserved_buckets: Vec::new(),
+                max_staleness: None,
             },
         });
         let local_status = Arc::new(LocalNodeStatus::new(
@@ -314,6 +318,7 @@ impl World {
             local_status: Arc::clone(&local_status),
             cluster: identity.cluster,
             incarnation: identity.incarnation,
+            reader,
             discards: discarded,
             suspicions,
             times: options.times,
@@ -442,7 +447,10 @@ async fn attach(
     for (number, memory) in (1..).zip(memories) {
         let name = BackendName::new(format!("memory-{number}")).unwrap();
         let script = Script::seeded(number);
-        let adapter: Arc<dyn Backend> = Arc::new(Faulty::new(memory.clone(), script.clone()));
+        let adapter: Arc<dyn Backend> = Arc::new(Metered::new(
+            Faulty::new(memory.clone(), script.clone()),
+            Some(attached.usage().account(&name)),
+        ));
         let attacher = Attachment {
             metadata,
             identity,

@@ -6,10 +6,10 @@
 //! its node's leadership at worst creates a surplus replica.
 
 mod backoff;
-mod checked;
 mod claims;
 mod forecast;
 mod pace;
+mod rebalance;
 mod safety_stop;
 mod scan;
 mod task;
@@ -19,5 +19,7 @@ mod work;
 mod worker_pool;
 
 pub(super) use claims::Claims;
+pub(super) use rebalance::Rebalance;
+pub use rebalance::RebalancePlan;
 pub(super) use walk::Walk;
 pub(super) use work::Repair;

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use node_common::names;
 use node_planner::repair::{SUSPICION_WINDOW_MILLIS, Suspicions};
-use raft_machine::{Fault, queries};
+use raft_machine::{Fault, ReadTables, queries};
 use raft_types::{BlobId, Feature, MillisUtc};
 
 use crate::jobs::{JobError, JobId, Pass, Shared, now};
@@ -31,7 +31,7 @@ impl SafetyStop {
 
     /// Sets the gauge, on every node: an alert must not depend on who leads.
     pub(super) fn show(&self, shared: &Shared) -> Result<(), JobError> {
-        let has_paused = has_paused(shared)?;
+        let has_paused = has_paused(&shared.metadata.local())?;
         let leads = shared.metadata.leads();
         metrics::gauge!(names::MASS_SUSPICION).set(f64::from(has_paused || (leads && self.is_raised)));
         Ok(())
@@ -77,8 +77,8 @@ impl SafetyStop {
 }
 
 /// Whether `repair` is paused by the alarm, as opposed to an operator.
-pub(super) fn has_paused(shared: &Shared) -> Result<bool, JobError> {
-    let record = shared.job_record(JobId::Repair)?;
+pub(super) fn has_paused(tables: &impl ReadTables) -> Result<bool, Fault> {
+    let record = queries::job(tables, JobId::Repair.name())?;
     Ok(record.paused && record.cursor == RAISED)
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use node_planner::repair::{Lane, Page, plan_page};
+use node_planner::repair::{Lane, Page, plan_page_by_bucket};
 use raft_types::BlobId;
 
 use super::worker_pool::Context;
@@ -56,7 +56,8 @@ impl Scan {
             let began = Instant::now();
             let view = context.shared.metadata.local();
             let limit = context.settings().batch_size.max(1);
-            plan_page(&view, &context.policy(&view)?, lane, after, limit).map(|page| (page, began.elapsed()))
+            plan_page_by_bucket(&view, &context.policies(&view)?, lane, after, limit)
+                .map(|page| (page, began.elapsed()))
         });
         let (page, took) = read.await??;
         self.reading += took;

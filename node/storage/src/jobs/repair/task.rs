@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use node_backend::Class;
 use node_common::names;
-use node_planner::repair::{Finding, Findings, Lane, Obstacle, Step, next_step, pending_backends};
+use node_planner::repair::{Finding, Findings, Lane, Move, Obstacle, Step, next_step, pending_backends};
 use raft_machine::queries;
 use raft_types::commands::{ClearSuspect, EndShortage, RemoveReplica};
 use raft_types::records::{BackendState, Replica};
@@ -34,6 +34,8 @@ pub(super) struct RepairTask {
     pub(super) transfers: Arc<Semaphore>,
     pub(super) lane: Lane,
     pub(super) blob: BlobId,
+    /// The move to carry out, for rebalancing.
+    pub(super) moving: Option<Move>,
     pub(super) findings: Findings,
     /// The right to move bytes. Given back before each command, so that the next transfer does not wait for the log.
     pub(super) permit: Option<OwnedSemaphorePermit>,
@@ -67,11 +69,13 @@ impl RepairTask {
         let Some(record) = queries::blob(&view, blob)?.filter(|record| Lane::of(record) >= self.lane) else {
             return Ok(Flow::Break(None));
         };
-        let policy = context.policy(&view)?;
+        let policies = context.policies(&view)?;
+        let moving = self.moving.map(|step| policies.of(&record).moving(step));
+        let policy = moving.as_ref().unwrap_or(policies.of(&record));
         let pending = pending_backends(&view, blob, &record)?;
         drop(view);
         let (step, content) = match (
-            next_step(&policy, &record, &pending, &self.findings),
+            next_step(policy, &record, &pending, &self.findings),
             &record.content,
         ) {
             (Ok(Some(step)), Some(content)) => (step, content),
@@ -135,7 +139,15 @@ impl RepairTask {
         mut sources: Vec<Replica>,
         target: BackendId,
     ) -> Result<Flow, JobError> {
-        self.context.shared.backends.read_order(&mut sources);
+        let backends = &self.context.shared.backends;
+        // Checked before the source is opened, which costs egress.
+        if !backends.affords_copy(target, transfer.content.stored) {
+            self.findings.note_refusal(target);
+            return Ok(Flow::Continue(()));
+        }
+        // A move has been checked against the budgets of its own two backends only.
+        sources.retain(|source| self.moving.is_none_or(|step| step.from == source.backend));
+        backends.read_order(&mut sources, transfer.content.stored);
         let Some(source) = sources.first().map(Replica::address) else {
             return Ok(Flow::Break(Some(Obstacle::NoSource)));
         };
@@ -192,7 +204,7 @@ impl RepairTask {
         if backend.is_some_and(|backend| backend.state == BackendState::Draining) {
             metrics::counter!(names::COPIES_DRAINED).increment(1);
             metrics::counter!(names::DRAINED_BYTES).increment(stored);
-        } else {
+        } else if self.moving.is_none() {
             metrics::counter!(names::COPIES_REMOVED).increment(1);
             // A move was counted by its copy. A surplus has none.
             if !self.findings.has_written() {

@@ -8,11 +8,10 @@ use raft_machine::queries;
 use raft_types::records::BlobContent;
 use raft_types::{AttemptAddress, BackendId, BlobId, Incarnation, PhysicalKey};
 
-use super::checked::CheckedBody;
 use super::pace::Cost;
 use super::worker_pool::Context;
 use crate::jobs::JobError;
-use crate::replicas::{AttachedBackend, BeginError, Destination, VerifiedReplica};
+use crate::replicas::{AttachedBackend, BeginError, CheckedBody, Destination, VerifiedReplica};
 
 /// A blob up to this many bytes is verified before its put begins, and put in one piece. A streamed one holds more
 /// than that in buffers.

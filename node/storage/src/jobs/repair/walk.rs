@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use node_common::names;
-use node_planner::repair::{Lane, Policy};
+use node_planner::repair::{Lane, Policies};
 use raft_types::BlobId;
 use tokio::sync::watch;
 
@@ -41,7 +41,7 @@ pub(in crate::jobs) struct Walk {
     pause: Duration,
     due: Instant,
     /// The policy under which all blobs at risk were last taken in hand, and when those that failed get another turn.
-    rescued: Option<(Policy, Instant)>,
+    rescued: Option<(Policies, Instant)>,
 }
 
 impl Job for Walk {
@@ -84,7 +84,9 @@ impl Walk {
         if !self.pool.context.may_run() {
             self.pool.stand_by();
             metrics::gauge!(names::BLOBS_HELD, "job" => JobId::Replicate.name()).set(0.0);
-            if self.shared.may_run(JobId::Replicate) && safety_stop::has_paused(&self.shared)? {
+            if self.shared.may_run(JobId::Replicate)
+                && safety_stop::has_paused(&self.shared.metadata.local())?
+            {
                 self.shared
                     .begin_pass(JobId::Replicate, None)
                     .hold(safety_stop::ADVICE, 0);
@@ -144,7 +146,7 @@ impl Walk {
 
     /// Begins the visits of all blobs at risk, wherever the cursor stands: under each new policy, and at intervals.
     async fn rescue(&mut self, pass: &Arc<Pass>) -> Result<(), JobError> {
-        let policy = self.pool.context.policy(&self.shared.metadata.local())?;
+        let policy = self.pool.context.policies(&self.shared.metadata.local())?;
         if let Some((earlier, again)) = &self.rescued
             && !policy.differs_from(earlier)
             && Instant::now() < *again

@@ -1,14 +1,17 @@
 //! Worker pool for repair tasks: concurrency limit, backoff per blob and backend.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use node_backend::meter::housekeeping;
 use node_common::ReplicationSettings;
 use node_planner::Availability;
-use node_planner::repair::{Findings, Lane, Obstacle, Page, Policy};
+use node_planner::repair::{Findings, Lane, Move, Obstacle, Page, Policies, Policy};
 use parking_lot::Mutex;
 use raft::View;
-use raft_machine::Fault;
+use raft_machine::{Fault, queries};
+use raft_types::records::BackendState;
 use raft_types::{BackendId, BlobId};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore, watch};
 use tokio::task::{JoinError, JoinSet};
@@ -52,7 +55,7 @@ impl Context {
         // be read is reported by the turn of `repair`.
         !self.is_stopping()
             && self.shared.may_run(self.job)
-            && matches!(safety_stop::has_paused(&self.shared), Ok(false))
+            && matches!(safety_stop::has_paused(&self.shared.metadata.local()), Ok(false))
     }
 
     pub(super) fn is_stopping(&self) -> bool {
@@ -60,21 +63,29 @@ impl Context {
     }
 
     pub(super) fn settings(&self) -> ReplicationSettings {
-        self.shared.backends.policy().replication
+        let policy = self.shared.backends.policy();
+        match self.job {
+            JobId::Rebalance => ReplicationSettings {
+                concurrency: policy.maintenance.rebalance.concurrency,
+                ..policy.replication
+            },
+            _ => policy.replication,
+        }
     }
 
-    pub(super) fn policy(&self, view: &View) -> Result<Policy, Fault> {
+    pub(super) fn policies(&self, view: &View) -> Result<Policies, Fault> {
         let settings = self.shared.backends.policy();
-        let mut backends = self.shared.backends.candidates(view)?;
+        let (mut backends, rows): (Vec<_>, Vec<_>) = self.shared.backends.survey(view)?.into_iter().unzip();
         let (now, mut refusing) = (Instant::now(), Vec::new());
-        for candidate in &mut backends {
+        for (candidate, row) in backends.iter_mut().zip(&rows) {
             let backend = candidate.backend;
             // Candidates tell the outlook for writes. A full backend still serves as a source.
             let takes_no_writes = candidate.availability == Availability::Down;
             if takes_no_writes && self.shared.backends.is_usable(backend) {
                 candidate.availability = Availability::Doubted;
             }
-            if takes_no_writes || self.targets.lock().obstacle(backend, now).is_some() {
+            let is_closed = row.cordoned || !self.shared.backends.affords_copy(backend, 1);
+            if takes_no_writes || is_closed || self.targets.lock().obstacle(backend, now).is_some() {
                 refusing.push(backend);
             }
         }
@@ -83,7 +94,7 @@ impl Context {
             let away_for = self.shared.backends.health(*backend).away_for;
             away_for.is_some_and(|time| time >= settings.replication.unhealthy_threshold)
         };
-        Ok(Policy {
+        let default = Policy {
             factor: settings.replication.factor.max(1) as usize,
             strategy: settings.routing,
             away: ids().filter(is_away).collect(),
@@ -92,7 +103,25 @@ impl Context {
                 .filter(|backend| self.shared.backends.is_read_only(*backend))
                 .collect(),
             backends,
-        })
+        };
+        let mut buckets = BTreeMap::new();
+        for (name, own) in &settings.buckets {
+            let Some((bucket, _)) = queries::bucket_by_name(view, name)? else {
+                continue;
+            };
+            let mut policy = default.clone();
+            policy.factor = own.factor.map_or(policy.factor, |factor| factor as usize);
+            for (candidate, _) in policy
+                .backends
+                .iter_mut()
+                .zip(&rows)
+                .filter(|(_, row)| !own.allows(&row.name))
+            {
+                candidate.state = BackendState::Draining;
+            }
+            buckets.insert(bucket, policy);
+        }
+        Ok(Policies { default, buckets })
     }
 }
 
@@ -105,7 +134,7 @@ pub(super) struct WorkerPool {
     transfers: Arc<Semaphore>,
     concurrency: usize,
     /// The policy at the last look.
-    policy: Option<Policy>,
+    policy: Option<Policies>,
 }
 
 impl WorkerPool {
@@ -145,7 +174,7 @@ impl WorkerPool {
         if let Ok(mut pace) = pace.try_lock() {
             pace.observe();
         }
-        let policy = self.context.policy(&shared.metadata.local())?;
+        let policy = self.context.policies(&shared.metadata.local())?;
         let has_changed = self
             .policy
             .as_ref()
@@ -165,7 +194,9 @@ impl WorkerPool {
     }
 
     pub(super) fn sees_drain(&self) -> bool {
-        self.policy.as_ref().is_some_and(Policy::has_drain)
+        self.policy
+            .as_ref()
+            .is_some_and(|policies| policies.default.has_drain())
     }
 
     /// Starts a repair task for each due blob of the page, waiting for a free slot. Blobs in backoff are counted as
@@ -179,14 +210,24 @@ impl WorkerPool {
             }
             obstacle.is_none()
         });
-        self.follow_settings();
         for blob in &page.due {
-            while self.tasks.len() >= self.concurrency * TASKS_PER_TRANSFER
-                && let Some(ended) = self.tasks.join_next().await
-            {
-                note_end(ended);
-            }
-            self.begin(lane, *blob, pass);
+            self.wait_for_slot().await;
+            self.begin(lane, *blob, None, pass);
+        }
+    }
+
+    /// Starts a task that moves one replica, waiting for a free slot.
+    pub(super) async fn start_move(&mut self, blob: BlobId, step: Move, pass: &Arc<Pass>) {
+        self.wait_for_slot().await;
+        self.begin(Lane::Walk, blob, Some(step), pass);
+    }
+
+    async fn wait_for_slot(&mut self) {
+        self.follow_settings();
+        while self.tasks.len() >= self.concurrency * TASKS_PER_TRANSFER
+            && let Some(ended) = self.tasks.join_next().await
+        {
+            note_end(ended);
         }
     }
 
@@ -222,7 +263,7 @@ impl WorkerPool {
         }
     }
 
-    fn begin(&mut self, lane: Lane, blob: BlobId, pass: &Arc<Pass>) {
+    fn begin(&mut self, lane: Lane, blob: BlobId, moving: Option<Move>, pass: &Arc<Pass>) {
         let Some(claim) = self.claims.claim(blob) else {
             return;
         };
@@ -233,15 +274,18 @@ impl WorkerPool {
             transfers: Arc::clone(&self.transfers),
             lane,
             blob,
+            moving,
             findings: Findings::default(),
             permit: None,
             haste: None,
         };
         self.tasks.spawn(async move {
-            match Box::pin(visit.run()).await {
+            match housekeeping(Box::pin(visit.run())).await {
                 // A blob that waits for an upload costs no requests, and is due as soon as the upload's attempt is
                 // abandoned.
                 None | Some(Obstacle::Pending) => context.blobs.lock().succeed((lane, blob)),
+                // A failed move is tried again by the next run.
+                Some(_) if moving.is_some() => {}
                 Some(obstacle) => context.blobs.lock().fail((lane, blob), obstacle, Instant::now()),
             }
             drop(claim);

@@ -154,7 +154,7 @@ impl Cell {
     /// The backend from which the object would be read now.
     pub(super) fn first_source(&self) -> usize {
         let mut replicas: Vec<_> = self.replicas().into_iter().map(|(_, replica)| replica).collect();
-        self.world.attached.read_order(&mut replicas);
+        self.world.attached.read_order(&mut replicas, 0);
         self.index_of(replicas[0].backend)
     }
 

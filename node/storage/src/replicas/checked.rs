@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use node_backend::{Backend, BackendKey, Error, ErrorKind, GetOptions, Operation, ReadBody, Result};
+use node_backend::{
+    Backend, BackendKey, ByteRange, Download, Error, ErrorKind, GetOptions, Operation, ReadBody, Result,
+};
 use node_crypto::Crc64Nvme;
 use raft_types::BackendName;
 use raft_types::checksum::Crc64;
@@ -12,7 +14,7 @@ use raft_types::records::BlobContent;
 /// A replica being read. Its last piece comes only if all bytes were right, so a put that is fed from it never
 /// completes with wrong ones.
 #[derive(Debug)]
-pub(super) struct CheckedBody {
+pub(crate) struct CheckedBody {
     body: ReadBody,
     left: u64,
     found: Crc64Nvme,
@@ -22,8 +24,10 @@ pub(super) struct CheckedBody {
 }
 
 impl CheckedBody {
-    pub(super) async fn open(backend: &dyn Backend, key: BackendKey, content: &BlobContent) -> Result<Self> {
-        let body = backend.get(&key, GetOptions::default()).await?.body;
+    pub(crate) async fn open(backend: &dyn Backend, key: BackendKey, content: &BlobContent) -> Result<Self> {
+        // The range tells the meter the length in advance.
+        let range = ByteRange::new(0, content.stored);
+        let Download { head, body } = backend.get(&key, GetOptions { range }).await?;
         let opened = Self {
             left: body.length(),
             body,
@@ -32,17 +36,17 @@ impl CheckedBody {
             backend: Arc::clone(backend.name()),
             key,
         };
-        if opened.left != content.stored {
+        if head.size != content.stored {
             return Err(opened.corrupt(format!(
                 "found {} stored bytes, expected {}",
-                opened.left, content.stored
+                head.size, content.stored
             )));
         }
         Ok(opened)
     }
 
     /// The next piece; `None` after the last.
-    pub(super) async fn next(&mut self) -> Result<Option<Bytes>> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>> {
         let Some(piece) = self.body.next().await.transpose()? else {
             return Ok(None);
         };
@@ -51,7 +55,7 @@ impl CheckedBody {
     }
 
     /// All of it in one piece.
-    pub(super) async fn collect(mut self) -> Result<Bytes> {
+    pub(crate) async fn collect(mut self) -> Result<Bytes> {
         let body = std::mem::replace(&mut self.body, ReadBody::from_bytes(Bytes::new()));
         let bytes = body.collect().await?;
         self.check(&bytes)?;

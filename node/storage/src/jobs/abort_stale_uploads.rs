@@ -1,0 +1,84 @@
+//! Aborts multipart uploads that are older than `cleanup_queue.multipart_stale_timeout`.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use raft::View;
+use raft_machine::Fault;
+use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
+use raft_types::commands::{AbortUpload, UploadTarget};
+use raft_types::{Command, MillisUtc, Outcome};
+
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, millis, now};
+
+const LONGEST_INTERVAL: Duration = Duration::from_secs(10 * 60);
+/// Rows per page, and uploads aborted per step.
+const BATCH: usize = 1_000;
+
+#[derive(Default)]
+pub(super) struct AbortStaleUploads {
+    scanned: Option<Instant>,
+}
+
+impl Job for AbortStaleUploads {
+    const SCOPE: Scope = Scope::Leader("abort_stale_uploads");
+
+    async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
+        let Some(timeout) = shared.backends.policy().maintenance.stale_uploads else {
+            return Ok(());
+        };
+        let is_resting = self
+            .scanned
+            .is_some_and(|at| at.elapsed() < LONGEST_INTERVAL.min(timeout / 4));
+        if is_resting || !shared.metadata.tells_time() {
+            return Ok(());
+        }
+        let (view, before) = (
+            shared.metadata.local(),
+            MillisUtc(now().0.saturating_sub(millis(timeout))),
+        );
+        let stale = tokio::task::spawn_blocking(move || started_before(&view, before)).await??;
+        let is_last_batch = stale.len() < BATCH;
+        self.scanned = Some(Instant::now());
+        for target in stale.into_iter().take_while(|_| !*stopped.borrow()) {
+            let (bucket, upload) = (target.bucket, target.upload);
+            // A rejection means that the upload has ended meanwhile, or that a rebuild is pending.
+            if shared
+                .metadata
+                .execute(Command::AbortUpload(AbortUpload { target }))
+                .await?
+                == Outcome::Done
+            {
+                tracing::info!(%bucket, %upload, "aborted a stale multipart upload");
+                self.scanned = self.scanned.filter(|_| is_last_batch);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn started_before(view: &View, before: MillisUtc) -> Result<Vec<UploadTarget>, Fault> {
+    let mut stale = Vec::new();
+    for (bucket, _) in queries::buckets_after(view, None, usize::MAX)? {
+        let mut next = Some(UploadStart::Beginning);
+        while let Some(start) = next.filter(|_| stale.len() < BATCH) {
+            let query = UploadsQuery {
+                bucket,
+                prefix: Bytes::new(),
+                delimiter: Bytes::new(),
+                start,
+                limit: BATCH,
+            };
+            let page = queries::list_uploads(view, &query)?;
+            stale.extend(page.entries.into_iter().filter_map(|entry| match entry {
+                UploadEntry::Upload(key, upload, record) if record.initiated < before => {
+                    Some(UploadTarget { bucket, key, upload })
+                }
+                _ => None,
+            }));
+            next = page.next;
+        }
+    }
+    Ok(stale)
+}

@@ -1,0 +1,83 @@
+//! The replicated progress of a scheduled job, which lets a new leader resume a run and keep the schedule.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message;
+use raft_types::BlobId;
+use raft_types::records::JobRecord;
+
+use super::{JobError, JobId, Shared, millis, now};
+
+/// Stored in the job's cursor.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Progress {
+    /// Whether a run has started and not finished.
+    #[prost(bool, tag = "1")]
+    pub running: bool,
+    /// Whether an operator asked for that run.
+    #[prost(bool, tag = "2")]
+    pub requested: bool,
+    /// The last blob handled; empty at the start of the table.
+    #[prost(bytes = "bytes", tag = "3")]
+    after: Bytes,
+    /// When the last run finished, in milliseconds since 1970.
+    #[prost(uint64, tag = "4")]
+    pub finished_ms: u64,
+    /// How many run requests have been served.
+    #[prost(uint64, tag = "5")]
+    runs: u64,
+    /// Replicas handled in the current or last run.
+    #[prost(uint64, tag = "6")]
+    pub replicas: u64,
+    /// Their bytes.
+    #[prost(uint64, tag = "7")]
+    pub bytes: u64,
+}
+
+impl Progress {
+    pub fn of(record: &JobRecord) -> Self {
+        Self::decode(record.cursor.clone()).unwrap_or_default()
+    }
+
+    /// Whether a run is in progress or has been requested.
+    pub fn is_active(&self, record: &JobRecord) -> bool {
+        self.running || record.runs_requested > self.runs
+    }
+
+    /// The progress of the run that is in progress, requested or scheduled, if there is one.
+    pub(super) fn due(record: &JobRecord, interval: Option<Duration>) -> Option<Self> {
+        let mut progress = Self::of(record);
+        let since_last = now().0.saturating_sub(progress.finished_ms);
+        if !progress.is_active(record) && interval.is_none_or(|interval| since_last < millis(interval)) {
+            return None;
+        }
+        if !progress.running {
+            (progress.requested, progress.replicas, progress.bytes) = (false, 0, 0);
+        }
+        progress.requested |= record.runs_requested > progress.runs;
+        progress.runs = record.runs_requested;
+        Some(progress)
+    }
+
+    pub(super) fn after(&self) -> Option<BlobId> {
+        self.after.as_ref().try_into().ok().map(BlobId)
+    }
+
+    pub(super) fn set_after(&mut self, blob: Option<BlobId>) {
+        self.after = blob.map_or_else(Bytes::new, |blob| Bytes::copy_from_slice(&blob.0));
+    }
+
+    pub(super) fn finish(&mut self) {
+        (self.running, self.finished_ms) = (false, now().0);
+    }
+
+    /// Saves the progress. If another leader has saved its own meanwhile, either is a valid place to go on from.
+    pub(super) async fn save(&self, shared: &Shared, job: JobId) -> Result<(), JobError> {
+        let from = shared.job_record(job)?.cursor;
+        shared
+            .save_cursor(job, from, self.encode_to_vec().into())
+            .await
+            .map(drop)
+    }
+}

@@ -1,0 +1,238 @@
+//! The `rebalance` job: walks the blob table once per run and moves replicas towards the target distribution.
+//!
+//! A move is a repair task under [`Policy::moving`](node_planner::repair::Policy::moving), so it is paced, verified and
+//! committed like a drain.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use node_backend::Operation;
+use node_backend::meter::cost;
+use node_common::{MaintenanceSettings, names};
+use node_planner::repair::{Balance, Lane, Load, Move};
+use node_planner::{Availability, RoutingStrategy};
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::BackendId;
+use raft_types::records::{BackendState, Counts};
+use tokio::sync::watch;
+use tokio::time::sleep_until;
+
+use super::claims::Claims;
+use super::worker_pool::WorkerPool;
+use crate::jobs::runner::{Job, Scope, Turn};
+use crate::jobs::{JobError, JobId, Pass, Progress, Shared};
+use crate::replicas::Backends;
+
+/// How often the position is saved while nothing moves.
+const SAVE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// What a run would do now.
+#[derive(Debug)]
+pub struct RebalancePlan {
+    pub balance: Balance,
+    /// The mean size of a replica, for estimates.
+    pub mean_bytes: u64,
+    /// Whether the repair safety stop holds all moves.
+    pub is_held: bool,
+}
+
+impl RebalancePlan {
+    /// Backends that are cordoned, draining or down neither give nor take.
+    pub fn new(backends: &Backends, tables: &impl ReadTables) -> Result<Self, Fault> {
+        let (policy, mut survey) = (backends.policy(), backends.survey(tables)?);
+        survey.sort_by_key(|(candidate, _)| candidate.rank);
+        let (mut loads, mut bytes, mut replicas) = (Vec::new(), 0, 0);
+        for (candidate, row) in survey {
+            let counters = queries::backend_counters(tables, candidate.backend)?;
+            (bytes, replicas) = (bytes + counters.stored_bytes, replicas + counters.replicas);
+            if row.state == BackendState::Active
+                && !row.cordoned
+                && candidate.availability != Availability::Down
+            {
+                loads.push(Load {
+                    backend: candidate.backend,
+                    stored: counters.stored_bytes,
+                    quota: candidate.quota,
+                });
+            }
+        }
+        let ceiling = bytes.div_ceil(policy.replication.factor.max(1).into());
+        Ok(Self {
+            balance: Balance::new(policy.maintenance.rebalance.strategy, &loads, ceiling),
+            mean_bytes: (bytes / replicas.max(1)).max(1),
+            is_held: super::safety_stop::has_paused(tables)?,
+        })
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::jobs) struct Rebalance {
+    shared: Shared,
+    pool: WorkerPool,
+}
+
+impl Job for Rebalance {
+    const SCOPE: Scope = Scope::Controlled(JobId::Rebalance);
+
+    async fn wait(&mut self, shared: &Shared) {
+        tokio::time::sleep(shared.times.repair_tick).await;
+    }
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        let settings = self.settings().rebalance;
+        let Some(mut progress) = Progress::due(&self.shared.job_record(JobId::Rebalance)?, settings.interval)
+        else {
+            return Ok(());
+        };
+        let pass = Arc::new(self.shared.begin_pass(JobId::Rebalance, None));
+        if !progress.running && self.plan()?.balance.imbalance < settings.threshold {
+            metrics::counter!(names::REBALANCE_SKIPPED, "reason" => "threshold").increment(1);
+        } else if self.run(&mut progress, &pass, turn.stopped.clone()).await? {
+            metrics::counter!(names::REBALANCE_RUNS, "strategy" => self.strategy(), "status" => "success")
+                .increment(1);
+            tracing::info!(
+                replicas = progress.replicas,
+                bytes = progress.bytes,
+                "rebalancing finished"
+            );
+        } else {
+            return Ok(());
+        }
+        pass.set_remaining(0);
+        metrics::gauge!(names::REBALANCE_PENDING).set(0.0);
+        progress.set_after(None);
+        progress.finish();
+        progress.save(&self.shared, JobId::Rebalance).await
+    }
+
+    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+        metrics::gauge!(names::REBALANCE_PENDING).set(0.0);
+        Ok(())
+    }
+
+    async fn finish(mut self) {
+        self.pool.finish().await;
+    }
+}
+
+impl Rebalance {
+    pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+        Self {
+            shared: shared.clone(),
+            pool: WorkerPool::new(JobId::Rebalance, shared, claims, stopped),
+        }
+    }
+
+    fn settings(&self) -> MaintenanceSettings {
+        self.shared.backends.policy().maintenance
+    }
+
+    fn strategy(&self) -> &'static str {
+        match self.settings().rebalance.strategy {
+            RoutingStrategy::Pack => "pack",
+            RoutingStrategy::Spread => "spread",
+        }
+    }
+
+    fn plan(&self) -> Result<RebalancePlan, Fault> {
+        RebalancePlan::new(&self.shared.backends, &self.shared.metadata.local())
+    }
+
+    /// Returns `false` if the run was interrupted and is to be resumed.
+    async fn run(
+        &mut self,
+        progress: &mut Progress,
+        pass: &Arc<Pass>,
+        mut stopped: watch::Receiver<bool>,
+    ) -> Result<bool, JobError> {
+        let mut saved = Instant::now();
+        if !std::mem::replace(&mut progress.running, true) {
+            tracing::info!(strategy = self.strategy(), "rebalancing started");
+            progress.save(&self.shared, JobId::Rebalance).await?;
+        }
+        while self.pool.context.may_run() {
+            let settings = self.settings().rebalance;
+            // Every batch plans from the counters, so that failed moves and client writes are accounted for.
+            let RebalancePlan {
+                mut balance,
+                mean_bytes,
+                ..
+            } = self.plan()?;
+            let pending = balance.bytes_to_move().div_ceil(mean_bytes);
+            pass.set_remaining(pending);
+            metrics::gauge!(names::REBALANCE_PENDING).set(pending as f64);
+            let blobs = self
+                .shared
+                .blobs_after(progress.after(), settings.batch_size)
+                .await?;
+            if pending == 0 || blobs.is_empty() || !(progress.requested || settings.interval.is_some()) {
+                return Ok(true);
+            }
+            let policies = self.pool.context.policies(&self.shared.metadata.local())?;
+            let mut moves = Vec::new();
+            for (blob, record) in &blobs {
+                let Some(stored) = record.content.as_ref().map(|content| content.stored) else {
+                    continue;
+                };
+                let allows = |step| self.affords(step, stored, progress.requested, pass);
+                if Lane::of(record) == Lane::Walk
+                    && self.pool.context.may_run()
+                    && let Some(step) = balance.choose(policies.of(record), record, allows)
+                {
+                    let rate = settings.bytes_per_sec.map_or(f64::INFINITY, |rate| rate as f64);
+                    let next = Instant::now() + Duration::from_secs_f64(stored as f64 / rate);
+                    self.pool.start_move(*blob, step, pass).await;
+                    moves.push((*blob, step, stored));
+                    if rate.is_finite() {
+                        tokio::select! {
+                            () = sleep_until(next.into()) => {}
+                            _ = stopped.wait_for(|stopped| *stopped) => {}
+                        }
+                    }
+                }
+            }
+            self.pool.finish().await;
+            for (blob, step, stored) in &moves {
+                let record = queries::blob(&self.shared.metadata.local(), *blob)?;
+                let is_moved = record
+                    .is_some_and(|record| record.replicas.iter().any(|replica| replica.backend == step.to));
+                let (strategy, status) = (self.strategy(), if is_moved { "success" } else { "error" });
+                metrics::counter!(names::REBALANCE_MOVED, "strategy" => strategy, "status" => status)
+                    .increment(1);
+                if is_moved {
+                    metrics::counter!(names::REBALANCE_BYTES, "strategy" => strategy).increment(*stored);
+                    (progress.replicas, progress.bytes) = (progress.replicas + 1, progress.bytes + stored);
+                }
+            }
+            if self.pool.context.may_run() {
+                progress.set_after(blobs.last().map(|(blob, _)| *blob));
+            }
+            if !moves.is_empty() || saved.elapsed() >= SAVE_INTERVAL {
+                progress.save(&self.shared, JobId::Rebalance).await?;
+                saved = Instant::now();
+            }
+            // Leaves CPU to clients while nothing moves.
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        Ok(false)
+    }
+
+    /// A requested run may use what is left of the budgets, a scheduled one only the housekeeping share.
+    fn affords(&self, step: Move, stored: u64, requested: bool, pass: &Pass) -> bool {
+        let share = if requested {
+            1.0
+        } else {
+            self.settings().housekeeping_share
+        };
+        let affords = |backend: BackendId, cost: Counts| self.shared.affords(backend, cost, share);
+        let write = cost(Operation::Put, stored) + cost(Operation::Head, 0);
+        let is_affordable = affords(step.from, cost(Operation::Get, stored)) && affords(step.to, write);
+        if !is_affordable {
+            pass.hold(
+                "moves were skipped to stay within a monthly budget or housekeeping.share",
+                0,
+            );
+        }
+        is_affordable
+    }
+}

@@ -1,0 +1,87 @@
+//! Reports this node's usage to the Raft log, and exports the cluster's usage as metrics.
+
+use std::time::{Duration, Instant};
+
+use node_common::{UsageFlush, names};
+
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, Shared};
+use crate::usage::Account;
+
+/// How soon new limits are reported against and idle grants are returned.
+const TICK: Duration = Duration::from_millis(500);
+/// How long `admin status` shows that a budget did not cover a request.
+const REFUSAL_SHOWN: Duration = Duration::from_secs(300);
+/// The fraction of a budget at which only its reserve is left.
+const USED_UP: f64 = 0.995;
+
+pub(super) struct ReportUsage {
+    pub(super) clients_flushed: Instant,
+}
+
+impl Job for ReportUsage {
+    const SCOPE: Scope = Scope::EveryNode("usage");
+
+    async fn wait(&mut self, _: &Shared) {
+        tokio::time::sleep(TICK).await;
+    }
+
+    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+        let usage = shared.backends.usage();
+        let Some(metadata) = usage.ledger()? else {
+            return Ok(());
+        };
+        let UsageFlush {
+            interval,
+            fast_interval,
+            threshold,
+        } = shared.times.usage_flush;
+        for account in usage.accounts() {
+            export(&account)?;
+            let fullness = account.fullness()?;
+            // A budget that is used up is reported for the whole cluster instead.
+            let refused = account
+                .refused_within(REFUSAL_SHOWN)
+                .filter(|_| fullness < USED_UP);
+            let problem = refused.map(|budget| {
+                format!(
+                    "requests are too large for what is left of the monthly {budget} budget of backend {}; see \
+                     `holdfast admin usage`",
+                    account.name()
+                )
+            });
+            shared
+                .local_status
+                .set_problem(&format!("budget of {}", account.name()), problem);
+            let is_near_limit = threshold.is_some_and(|threshold| fullness >= threshold);
+            account
+                .flush(metadata, if is_near_limit { fast_interval } else { interval })
+                .await?;
+        }
+        if self.clients_flushed.elapsed() >= interval {
+            self.clients_flushed = Instant::now();
+            usage.clients.flush(metadata).await?;
+        }
+        Ok(())
+    }
+}
+
+fn export(account: &Account) -> Result<(), JobError> {
+    let Some(usage) = account.this_month()? else {
+        return Ok(());
+    };
+    let (used, backend) = (usage.client + usage.housekeeping, account.name().to_string());
+    for (name, amount) in [
+        (names::USAGE_REQUESTS, used.requests()),
+        (names::USAGE_EGRESS, used.egress),
+        (names::USAGE_INGRESS, used.ingress),
+    ] {
+        metrics::gauge!(name, "backend" => backend.clone()).set(amount as f64);
+    }
+    for budget in &account.settings().budgets {
+        let ratio = budget.limit.used(&usage.committed) as f64 / budget.limit.max as f64;
+        metrics::gauge!(names::BUDGET_USED, "backend" => backend.clone(), "budget" => budget.name.clone())
+            .set(ratio);
+    }
+    Ok(())
+}

@@ -1,0 +1,153 @@
+//! Tests of rebalancing, scrubbing, cordons and per-bucket policies.
+
+use api::port::Error;
+use node_common::{BucketPolicy, RebalanceSettings, ScrubMode, ScrubSettings};
+use node_planner::RoutingStrategy;
+use raft_types::commands::CordonBackend;
+use raft_types::{BackendName, BucketName};
+
+use super::*;
+use crate::jobs::Progress;
+
+fn set_bucket(world: &World, own: BucketPolicy) {
+    world.change_policy(|policy| policy.buckets = [(BucketName::new("bucket").unwrap(), own)].into());
+}
+
+/// Requests a run and waits for its end.
+async fn run(world: &World, job: JobId) -> Progress {
+    execute(world, job.control(JobChange::Run)).await;
+    until("the run", || async {
+        let record = job_record(world, job);
+        let progress = Progress::of(&record);
+        if progress.is_active(&record) {
+            Err(format!("{progress:?}"))
+        } else {
+            Ok(())
+        }
+    })
+    .await;
+    Progress::of(&job_record(world, job))
+}
+
+#[tokio::test]
+async fn rebalancing_spreads_replicas_across_domains_and_then_rests() {
+    let mut world = world(4, 2).await;
+    world.change_policy(|policy| {
+        policy.maintenance.rebalance = RebalanceSettings {
+            strategy: RoutingStrategy::Spread,
+            batch_size: 5,
+            concurrency: 2,
+            ..RebalanceSettings::default()
+        };
+        for (listed, domain) in policy.backends.iter_mut().zip(["a", "b", "a", "b"]) {
+            listed.domain = Some(domain.to_owned());
+        }
+    });
+    let blobs = put_many(&world, 10).await;
+    let jobs = Jobs::start(world.take_jobs());
+    assert_eq!(run(&world, JobId::Rebalance).await.replicas, 10);
+    let mut held = [0; 4];
+    for blob in blobs {
+        let backends = present(&world, blob);
+        assert!(
+            matches!(backends[..], [one, other] if one % 2 != other % 2),
+            "{backends:?}"
+        );
+        backends.into_iter().for_each(|backend| held[backend] += 1);
+    }
+    assert_eq!(held, [5; 4]);
+    assert_eq!(run(&world, JobId::Rebalance).await.replicas, 0);
+    jobs.stop().await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn scrubbing_hands_damaged_replicas_to_repair() {
+    for mode in [ScrubMode::Full, ScrubMode::Sample] {
+        let mut world = world(2, 2).await;
+        world.change_policy(|policy| {
+            policy.maintenance.scrub = ScrubSettings {
+                interval: None,
+                batch_size: 10,
+                mode,
+            }
+        });
+        let blob = put(&world, "key", 1_000).await;
+        let damaged = key_on(&world, blob, 1);
+        flip(&world, blob, 1);
+        let jobs = Jobs::start(world.take_jobs());
+        run(&world, JobId::Scrub).await;
+        until("the repair", || async {
+            let is_replaced = !world.attempts_on(1).contains(&damaged) && present(&world, blob) == [0, 1];
+            is_replaced
+                .then_some(())
+                .ok_or_else(|| format!("{:?}", world.blob(blob)))
+        })
+        .await;
+        jobs.stop().await;
+        world.finish().await;
+    }
+}
+
+#[tokio::test]
+async fn a_cordoned_backend_keeps_its_replicas_and_gets_no_new_ones() {
+    let world = world(2, 1).await;
+    let before = put(&world, "before", 100).await;
+    execute(
+        &world,
+        Command::CordonBackend(CordonBackend {
+            backend: world.backends[0].id,
+            cordoned: true,
+        }),
+    )
+    .await;
+    let after = put(&world, "after", 100).await;
+    world.jobs.replicate().await;
+    assert_eq!([present(&world, before), present(&world, after)], [[0], [1]]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_bucket_policy_applies_to_new_and_existing_objects() {
+    let mut world = world(3, 1).await;
+    let old = put(&world, "old", 100).await;
+    let backends = Some(
+        ["memory-2", "memory-3"]
+            .map(|name| BackendName::new(name).unwrap())
+            .into(),
+    );
+    set_bucket(
+        &world,
+        BucketPolicy {
+            factor: Some(2),
+            backends,
+            ..BucketPolicy::default()
+        },
+    );
+    let new = put(&world, "new", 100).await;
+    assert_eq!(present(&world, new), [1, 2]);
+    let jobs = Jobs::start(world.take_jobs());
+    until_present(&world, &[old, new], &[1, 2]).await;
+    jobs.stop().await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_full_bucket_takes_only_writes_that_do_not_grow_it() {
+    let world = world(1, 1).await;
+    set_bucket(
+        &world,
+        BucketPolicy {
+            quota: Some(150),
+            ..BucketPolicy::default()
+        },
+    );
+    for length in [100, 150] {
+        put(&world, "key", length).await;
+    }
+    assert!(matches!(
+        world.put("other", &bytes(1, 1)).await,
+        Err(Error::QuotaExceeded)
+    ));
+    world.finish().await;
+}

@@ -1,0 +1,438 @@
+//! This node's account for one backend: what it has used, and what it may still spend.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use futures_util::future::BoxFuture;
+use node_backend::meter::{Meter, Months, Purpose, Refusal};
+use node_common::{Budget, BudgetSettings, chain};
+use parking_lot::Mutex;
+use raft::{Clock, SystemClock};
+use raft_machine::{Fault, queries};
+use raft_types::commands::ReportUsage;
+use raft_types::records::{Counts, Limit, UsageRecord};
+use raft_types::{BackendId, BackendName, Command, Outcome, SessionId};
+use tokio::sync::Mutex as AsyncMutex;
+
+use super::ReportError;
+use crate::metadata::Metadata;
+
+/// A request this close to the boundary of two months is charged to both, because the provider's clock decides.
+const BOUNDARY_MILLIS: u64 = 30_000;
+/// A request that waits for a grant asks for this many more of its size, on top of the recent usage.
+const HEADROOM: u64 = 16;
+/// Once a budget is this full, a node returns its grant as soon as it is idle.
+const SCARCE: f64 = 0.9;
+const IDLE: Duration = Duration::from_millis(250);
+
+#[derive(Debug)]
+pub struct Account {
+    name: BackendName,
+    metadata: Arc<OnceLock<Metadata>>,
+    state: Mutex<State>,
+    /// Held during a report, so that one request asks for a grant and the others wait for it. Holds the last serial.
+    reporting: AsyncMutex<u64>,
+}
+
+#[derive(Debug)]
+struct State {
+    settings: Arc<BudgetSettings>,
+    /// The last month looked up, and the times that are safely inside it.
+    current: (u32, Range<u64>),
+    months: BTreeMap<u32, Month>,
+    /// The session under which the totals were reported.
+    session: Option<SessionId>,
+    spent_at: Instant,
+    /// `None` if a report is due at once.
+    flushed_at: Option<Instant>,
+    /// The budget that last did not cover a request, and when.
+    refused: Option<(String, Instant)>,
+}
+
+#[derive(Debug, Default)]
+struct Month {
+    client: Counts,
+    housekeeping: Counts,
+    /// The two totals as last reported.
+    reported: (Counts, Counts),
+    /// What may be spent without asking. Only limited resources have a balance.
+    balance: Counts,
+    /// Whether the log may hold a grant that a report would return.
+    has_grant: bool,
+    /// Usage since the last periodic report, which sizes the next grant.
+    recent: Counts,
+}
+
+impl Month {
+    fn total(&mut self, purpose: Purpose) -> &mut Counts {
+        match purpose {
+            Purpose::Client => &mut self.client,
+            Purpose::Housekeeping | Purpose::Essential => &mut self.housekeeping,
+        }
+    }
+
+    fn is_settled(&self) -> bool {
+        !self.has_grant && self.reported == (self.client, self.housekeeping)
+    }
+}
+
+impl State {
+    fn months_at(&mut self, now: u64) -> Months {
+        if !self.current.1.contains(&now) {
+            let billing = &self.settings.billing;
+            let months = billing.month_at(now.saturating_sub(BOUNDARY_MILLIS))
+                ..=billing.month_at(now + BOUNDARY_MILLIS);
+            if months.start() != months.end() {
+                return months;
+            }
+            let period = billing.period(*months.start());
+            self.current = (
+                *months.start(),
+                period.start + BOUNDARY_MILLIS..period.end - BOUNDARY_MILLIS,
+            );
+        }
+        self.current.0..=self.current.0
+    }
+
+    /// The part of `counts` that is under some budget.
+    fn limited(&self, counts: Counts) -> Counts {
+        let is_limited = |resource| {
+            self.settings
+                .budgets
+                .iter()
+                .any(|budget| budget.limit.covers(resource))
+        };
+        Counts::from_fn(|resource| if is_limited(resource) { counts[resource] } else { 0 })
+    }
+
+    fn covers(&mut self, month: u32, cost: Counts) -> bool {
+        (self.limited(cost) - self.months.entry(month).or_default().balance).is_zero()
+    }
+
+    /// Records a charge, or with `refund` corrects one.
+    fn book(&mut self, month: u32, purpose: Purpose, cost: Counts, refund: Counts) {
+        let (taken, returned) = (self.limited(cost), self.limited(refund));
+        let month = self.months.entry(month).or_default();
+        month.balance = month.balance + returned - taken;
+        month.recent = month.recent + cost - refund;
+        let total = month.total(purpose);
+        *total = *total + cost - refund;
+        self.spent_at = Instant::now();
+    }
+
+    fn try_spend(&mut self, month: u32, purpose: Purpose, cost: Counts) -> bool {
+        let is_covered = self.covers(month, cost);
+        if is_covered {
+            self.book(month, purpose, cost, Counts::default());
+        }
+        is_covered
+    }
+
+    /// A new session starts its totals with what the old one has not reported. The old grants are forfeited.
+    fn follow_session(&mut self, session: SessionId) {
+        if self.session.replace(session).is_some_and(|old| old != session) {
+            for month in self.months.values_mut() {
+                *month = Month {
+                    client: month.client - month.reported.0,
+                    housekeeping: month.housekeeping - month.reported.1,
+                    ..Month::default()
+                };
+            }
+        }
+    }
+}
+
+impl Account {
+    pub(super) fn new(name: BackendName, metadata: Arc<OnceLock<Metadata>>) -> Self {
+        let state = State {
+            settings: Arc::default(),
+            current: (0, 0..0),
+            months: BTreeMap::new(),
+            session: None,
+            spent_at: Instant::now(),
+            flushed_at: Some(Instant::now()),
+            refused: None,
+        };
+        Self {
+            name,
+            metadata,
+            state: Mutex::new(state),
+            reporting: AsyncMutex::default(),
+        }
+    }
+
+    pub fn name(&self) -> &BackendName {
+        &self.name
+    }
+
+    pub fn settings(&self) -> Arc<BudgetSettings> {
+        Arc::clone(&self.state.lock().settings)
+    }
+
+    /// New settings void the grants, which were given under the old limits.
+    pub(super) fn configure(&self, settings: &BudgetSettings) {
+        let mut state = self.state.lock();
+        if *state.settings != *settings {
+            (state.settings, state.current, state.flushed_at) = (Arc::new(settings.clone()), (0, 0..0), None);
+            state.refused = None;
+            state
+                .months
+                .values_mut()
+                .for_each(|month| month.balance = Counts::default());
+        }
+    }
+
+    /// Whether the budgets seem to cover an ordinary request. A hint for routing: the charge decides.
+    pub(crate) fn affords(&self, cost: Counts) -> bool {
+        let mut state = self.state.lock();
+        if state.settings.budgets.is_empty() {
+            return true;
+        }
+        let (settings, months) = (Arc::clone(&state.settings), state.months_at(SystemClock.now().0));
+        let uncovered: Vec<_> = months.filter(|month| !state.covers(*month, cost)).collect();
+        drop(state);
+        uncovered.into_iter().all(|month| match self.seen(month) {
+            Ok(Some((_, usage))) => spent(&settings, Budget::ordinary, &usage.committed, &cost)
+                .inspect(|budget| self.note_refusal(budget))
+                .is_none(),
+            _ => true,
+        })
+    }
+
+    fn note_refusal(&self, budget: &Budget) {
+        self.state.lock().refused = Some((budget.name.clone(), Instant::now()));
+    }
+
+    /// The budget that has turned a request away within `time`.
+    pub(crate) fn refused_within(&self, time: Duration) -> Option<String> {
+        let refused = self.state.lock().refused.clone();
+        refused
+            .filter(|(_, at)| at.elapsed() < time)
+            .map(|(budget, _)| budget)
+    }
+
+    /// Whether housekeeping stays within `share` of every budget with `cost` added.
+    pub(crate) fn is_within_share(&self, cost: Counts, share: f64) -> bool {
+        let settings = self.settings();
+        let of_share = |budget: &Budget| Limit {
+            max: (budget.limit.max as f64 * share) as u64,
+            ..budget.limit
+        };
+        settings.budgets.is_empty()
+            || matches!(self.this_month(), Ok(Some(usage)) if spent(&settings, of_share, &usage.housekeeping, &cost).is_none())
+    }
+
+    /// The usage of the current month; see [`seen`](Self::seen).
+    pub fn this_month(&self) -> Result<Option<UsageRecord>, Fault> {
+        let month = self.settings().billing.month_at(SystemClock.now().0);
+        Ok(self.seen(month)?.map(|(_, usage)| usage))
+    }
+
+    /// The usage row as it would be if this node reported now and returned its grant. `None` if the backend has no
+    /// record.
+    fn seen(&self, month: u32) -> Result<Option<(BackendId, UsageRecord)>, Fault> {
+        let Some(metadata) = self.metadata.get() else {
+            return Ok(None);
+        };
+        let (view, session) = (metadata.local(), metadata.session().id());
+        let Some((backend, _)) = queries::backend_by_name(&view, &self.name)? else {
+            return Ok(None);
+        };
+        let mut usage = queries::backend_usage(&view, backend, month)?;
+        let grant = queries::grant(&view, session, backend, month)?;
+        let mut state = self.state.lock();
+        state.follow_session(session);
+        let own = state.months.get(&month).map(|own| (own.client, own.housekeeping));
+        let (client, housekeeping) = own.unwrap_or((grant.client, grant.housekeeping));
+        usage.client = usage.client - grant.client + client;
+        usage.housekeeping = usage.housekeeping - grant.housekeeping + housekeeping;
+        usage.committed = usage.committed - grant.granted + client + housekeeping;
+        Ok(Some((backend, usage)))
+    }
+
+    /// The fraction of the fullest budget that is committed.
+    pub(crate) fn fullness(&self) -> Result<f64, Fault> {
+        let settings = self.settings();
+        if settings.budgets.is_empty() {
+            return Ok(0.0);
+        }
+        let committed = self.this_month()?.unwrap_or_default().committed;
+        let fractions = settings
+            .budgets
+            .iter()
+            .map(|Budget { limit, .. }| limit.used(&committed) as f64 / limit.max as f64);
+        Ok(fractions.fold(0.0, f64::max))
+    }
+
+    /// Reports if `interval` has passed, or if other nodes may need this node's idle grant. A busy node gets a new
+    /// grant unless `interval` is zero.
+    pub(crate) async fn flush(&self, metadata: &Metadata, interval: Duration) -> Result<(), ReportError> {
+        let is_scarce = self.fullness()? >= SCARCE;
+        let (months, renews) = {
+            let mut state = self.state.lock();
+            let is_idle = state.spent_at.elapsed() >= IDLE;
+            if state.flushed_at.is_some_and(|at| at.elapsed() < interval) && !(is_scarce && is_idle) {
+                return Ok(());
+            }
+            state.flushed_at = Some(Instant::now());
+            // A long download may still correct last month's totals.
+            let oldest = state.months_at(SystemClock.now().0).start().saturating_sub(1);
+            state
+                .months
+                .retain(|month, own| *month >= oldest || !own.is_settled());
+            let unsettled = state.months.iter().filter(|(_, own)| !own.is_settled());
+            (
+                unsettled.map(|(month, _)| *month).collect::<Vec<_>>(),
+                !is_idle && !interval.is_zero(),
+            )
+        };
+        for month in months {
+            let mut serial = self.reporting.lock().await;
+            let Some((backend, _)) = self.seen(month)? else {
+                continue;
+            };
+            let recent = std::mem::take(&mut self.state.lock().months.entry(month).or_default().recent);
+            let wish = if renews { recent } else { Counts::default() };
+            let ask = Ask {
+                backend,
+                month,
+                need: Counts::default(),
+                wish,
+                limit: Budget::ordinary,
+            };
+            self.report(metadata, &mut serial, ask).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the balance, reports the totals and takes the new grant.
+    async fn report(&self, metadata: &Metadata, serial: &mut u64, ask: Ask) -> Result<(), ReportError> {
+        let Ask {
+            backend,
+            month,
+            need,
+            wish,
+            limit,
+        } = ask;
+        *serial += 1;
+        let (session, settings);
+        let command = {
+            let mut state = self.state.lock();
+            (session, settings) = (metadata.session(), Arc::clone(&state.settings));
+            state.follow_session(session.id());
+            let (need, wish) = (state.limited(need), state.limited(wish));
+            let own = state.months.entry(month).or_default();
+            (own.balance, own.has_grant) = (Counts::default(), true);
+            let limits = settings.budgets.iter().map(limit).collect();
+            ReportUsage {
+                backend,
+                month,
+                serial: *serial,
+                client: own.client,
+                housekeeping: own.housekeeping,
+                need,
+                wish,
+                limits,
+            }
+        };
+        let reported = (command.client, command.housekeeping);
+        let granted = match session.execute(Command::ReportUsage(Box::new(command))).await? {
+            Outcome::Granted(granted) => *granted,
+            outcome => return Err(ReportError::Unexpected(Box::new(outcome))),
+        };
+        let mut state = self.state.lock();
+        let is_valid = Arc::ptr_eq(&state.settings, &settings);
+        if state.session == Some(session.id()) {
+            let own = state.months.entry(month).or_default();
+            (own.reported, own.has_grant) = (reported, !granted.is_zero());
+            if is_valid {
+                own.balance = own.balance + granted;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gets a grant for a request that the balance does not cover, and charges it.
+    async fn spend_slowly(&self, month: u32, purpose: Purpose, cost: Counts) -> Result<(), Refusal> {
+        let mut serial = self.reporting.lock().await;
+        while !self.state.lock().try_spend(month, purpose, cost) {
+            let seen = self
+                .seen(month)
+                .map_err(|fault| Refusal::NoGrant(chain(&fault)))?;
+            let (Some(metadata), Some((backend, usage))) = (self.metadata.get(), seen) else {
+                // The identity check that precedes the backend's record. It is reported once the record exists.
+                self.state.lock().book(month, purpose, cost, Counts::default());
+                return Ok(());
+            };
+            // Deciding on the local state first keeps refused requests out of the log.
+            let (settings, whole) = (self.settings(), |budget: &Budget| budget.limit);
+            let recent = self.state.lock().months.entry(month).or_default().recent;
+            let wish = recent + Counts::from_fn(|resource| cost[resource].saturating_mul(HEADROOM));
+            let mut ask = Ask {
+                backend,
+                month,
+                need: cost,
+                wish,
+                limit: Budget::ordinary,
+            };
+            if let Some(budget) = spent(&settings, Budget::ordinary, &usage.committed, &cost) {
+                if purpose != Purpose::Essential || spent(&settings, whole, &usage.committed, &cost).is_some()
+                {
+                    self.note_refusal(budget);
+                    return Err(Refusal::Spent(budget.name.clone()));
+                }
+                (ask.wish, ask.limit) = (Counts::default(), whole);
+            }
+            // If another node was faster, the next round sees that in the local state.
+            let report = self.report(metadata, &mut serial, ask).await;
+            report.map_err(|error| Refusal::NoGrant(chain(&error)))?;
+        }
+        Ok(())
+    }
+}
+
+/// What a report asks for.
+struct Ask {
+    backend: BackendId,
+    month: u32,
+    need: Counts,
+    wish: Counts,
+    limit: fn(&Budget) -> Limit,
+}
+
+/// The first budget that does not admit `cost`.
+fn spent<'a>(
+    settings: &'a BudgetSettings,
+    limit: impl Fn(&Budget) -> Limit,
+    used: &Counts,
+    cost: &Counts,
+) -> Option<&'a Budget> {
+    settings
+        .budgets
+        .iter()
+        .find(|budget| !limit(budget).admits(used, cost))
+}
+
+impl Meter for Account {
+    fn charge(&self, cost: Counts, purpose: Purpose) -> BoxFuture<'_, Result<Months, Refusal>> {
+        Box::pin(async move {
+            let months = self.state.lock().months_at(SystemClock.now().0);
+            for month in months.clone() {
+                if !self.state.lock().try_spend(month, purpose, cost)
+                    && let Err(refusal) = Box::pin(self.spend_slowly(month, purpose, cost)).await
+                {
+                    self.correct(*months.start()..=month - 1, purpose, cost, Counts::default());
+                    return Err(refusal);
+                }
+            }
+            Ok(months)
+        })
+    }
+
+    fn correct(&self, months: Months, purpose: Purpose, charged: Counts, actual: Counts) {
+        let mut state = self.state.lock();
+        months.for_each(|month| state.book(month, purpose, actual, charged));
+    }
+}

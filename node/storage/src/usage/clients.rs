@@ -1,0 +1,140 @@
+//! Client traffic per bucket and user, by calendar month in UTC.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use api::s3::{ErrorCode, RequestObserver, RequestRecord};
+use node_common::Billing;
+use parking_lot::Mutex;
+use raft::{Clock, ExecuteError, SystemClock};
+use raft_machine::queries;
+use raft_types::commands::{AddUsage, UsageEntry};
+use raft_types::limits::USAGE_ENTRIES;
+use raft_types::records::{Counts, Resource, Subject};
+use raft_types::{BucketName, Command, Outcome};
+use sha2::{Digest, Sha256};
+
+use super::ReportError;
+use crate::metadata::Metadata;
+
+/// Buckets, and users, that are counted between two reports.
+const MAX_NAMES: usize = 100_000;
+
+#[derive(Debug, Default)]
+pub struct ClientUsage {
+    buckets: Mutex<HashMap<String, Counts>>,
+    users: Mutex<HashMap<String, Counts>>,
+}
+
+struct Counting(Arc<ClientUsage>, Arc<dyn RequestObserver>);
+
+impl RequestObserver for Counting {
+    fn finished(&self, record: &RequestRecord) {
+        self.0.count(record);
+        self.1.finished(record);
+    }
+}
+
+impl ClientUsage {
+    /// An observer that counts each authenticated request and passes it on to `next`.
+    pub fn counting(self: &Arc<Self>, next: Arc<dyn RequestObserver>) -> Arc<dyn RequestObserver> {
+        Arc::new(Counting(Arc::clone(self), next))
+    }
+
+    fn count(&self, record: &RequestRecord) {
+        let Some(user) = &record.user else { return };
+        let resource = match (
+            record.method.as_str(),
+            record.operation.map(|operation| operation.name()),
+        ) {
+            ("DELETE", _) | (_, Some("DeleteObjects")) => Resource::Delete,
+            ("HEAD", _) => Resource::Head,
+            ("GET", Some(name)) if name.starts_with("List") => Resource::List,
+            ("GET", _) => Resource::Get,
+            _ => Resource::Put,
+        };
+        let mut counts = Counts {
+            egress: record.bytes_out,
+            ingress: record.bytes_in,
+            ..Counts::default()
+        };
+        counts[resource] = 1;
+        self.add(Subject::User, user, counts);
+        let is_of_bucket = !matches!(
+            record.error,
+            Some(ErrorCode::NoSuchBucket | ErrorCode::AccessDenied)
+        );
+        if let Some(bucket) = record.bucket.as_ref().filter(|_| is_of_bucket) {
+            self.add(Subject::Bucket, bucket.as_str(), counts);
+        }
+    }
+
+    fn of(&self, subject: Subject) -> &Mutex<HashMap<String, Counts>> {
+        if subject == Subject::User {
+            &self.users
+        } else {
+            &self.buckets
+        }
+    }
+
+    fn add(&self, subject: Subject, name: &str, counts: Counts) {
+        let mut all = self.of(subject).lock();
+        if let Some(total) = all.get_mut(name) {
+            *total = *total + counts;
+        } else if all.len() < MAX_NAMES {
+            all.insert(name.to_owned(), counts);
+        }
+    }
+
+    /// Reports the counts. Those of a command with an unknown outcome are dropped rather than risk counting twice.
+    pub(crate) async fn flush(&self, metadata: &Metadata) -> Result<(), ReportError> {
+        let mut entries = Vec::new();
+        for subject in [Subject::Bucket, Subject::User] {
+            let taken = std::mem::take(&mut *self.of(subject).lock());
+            for (name, counts) in taken {
+                // Clients can name any bucket, so only those that exist get a row.
+                if subject == Subject::User || exists(metadata, &name)? {
+                    let id = Sha256::digest(&name)
+                        .first_chunk()
+                        .map_or(0, |bytes| u64::from_be_bytes(*bytes));
+                    entries.push(UsageEntry {
+                        subject,
+                        id,
+                        name,
+                        counts,
+                    });
+                }
+            }
+        }
+        let month = Billing::default().month_at(SystemClock.now().0);
+        while !entries.is_empty() {
+            let batch = entries.split_off(entries.len().saturating_sub(USAGE_ENTRIES));
+            let error = match metadata
+                .execute(Command::AddUsage(AddUsage {
+                    month,
+                    entries: batch.clone(),
+                }))
+                .await
+            {
+                Ok(Outcome::Done) => continue,
+                Ok(outcome) => ReportError::Unexpected(Box::new(outcome)),
+                Err(error) => error.into(),
+            };
+            if matches!(error, ReportError::Execute(ExecuteError::NotApplied(_))) {
+                entries.extend(batch);
+            }
+            entries
+                .iter()
+                .for_each(|entry| self.add(entry.subject, &entry.name, entry.counts));
+            return Err(error);
+        }
+        Ok(())
+    }
+}
+
+fn exists(metadata: &Metadata, bucket: &str) -> Result<bool, ReportError> {
+    let Ok(name) = BucketName::new(bucket) else {
+        return Ok(false);
+    };
+    Ok(queries::bucket_by_name(&metadata.local(), &name)?.is_some())
+}

@@ -1,0 +1,196 @@
+use api::port::Error;
+use node_backend::Operation;
+use node_backend::meter::{Meter, Purpose, cost};
+use node_common::{Budget, BudgetSettings, Price};
+use raft_machine::queries;
+use raft_types::BackendName;
+use raft_types::records::{Limit, Resource};
+
+use crate::testing::{Options, World, bytes};
+
+fn name(backend: usize) -> BackendName {
+    BackendName::new(format!("memory-{}", backend + 1)).unwrap()
+}
+
+fn limit(world: &World, backend: usize, resources: &[Resource], max: u64) {
+    let limit = Limit::new(resources.iter().copied(), max);
+    let budgets = vec![Budget {
+        name: "test".to_owned(),
+        limit,
+    }];
+    world.change_policy(|policy| {
+        policy.budgets.insert(
+            name(backend),
+            BudgetSettings {
+                budgets,
+                ..BudgetSettings::default()
+            },
+        );
+    });
+}
+
+fn client_gets(world: &World, backend: usize) -> u64 {
+    world
+        .attached
+        .usage()
+        .account(&name(backend))
+        .this_month()
+        .unwrap()
+        .unwrap()
+        .client
+        .get
+}
+
+#[tokio::test]
+async fn a_budget_is_spent_in_few_commits_and_keeps_a_reserve_for_deletes() {
+    let world = World::new().await;
+    limit(&world, 0, &Resource::REQUESTS, 10_000);
+    let account = world.attached.usage().account(&name(0));
+    let (before, applied) = (
+        account.this_month().unwrap().unwrap().committed.requests(),
+        world.metadata.applied_index(),
+    );
+    let mut spent = before;
+    for (operation, purpose, total) in [
+        (Operation::Get, Purpose::Client, 9_950),
+        (Operation::Delete, Purpose::Essential, 10_000),
+    ] {
+        while account.charge(cost(operation, 0), purpose).await.is_ok() {
+            spent += 1;
+        }
+        assert_eq!(spent, total);
+    }
+    assert!(world.metadata.applied_index() - applied < 150);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_lowered_limit_voids_the_grant_in_hand() {
+    let world = World::new().await;
+    let account = world.attached.usage().account(&name(0));
+    let head = || account.charge(cost(Operation::Head, 0), Purpose::Client);
+    limit(&world, 0, &[Resource::Head], 1_000_000);
+    head().await.unwrap();
+    limit(&world, 0, &[Resource::Head], 1);
+    head().await.unwrap_err();
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn writes_overflow_to_the_next_backend_until_none_is_left() {
+    let world = World::with(Options {
+        backends: 2,
+        ..Options::default()
+    })
+    .await;
+    for backend in [0, 1] {
+        limit(&world, backend, &[Resource::Ingress], 150_000);
+    }
+    for key in ["first", "second"] {
+        world.put(key, &bytes(1, 100_000)).await.unwrap();
+    }
+    assert_eq!([0, 1].map(|backend| world.attempts_on(backend).len()), [1, 1]);
+    assert!(matches!(
+        world.put("third", &bytes(1, 100_000)).await,
+        Err(Error::QuotaExceeded)
+    ));
+    world.delete("first").await.unwrap();
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn reads_use_the_other_replica_until_no_egress_is_left() {
+    let world = World::with(Options::two_copies()).await;
+    world.put("key", &bytes(1, 100_000)).await.unwrap();
+    for backend in [0, 1] {
+        limit(&world, backend, &[Resource::Egress], 150_000);
+    }
+    for _ in 0..2 {
+        world.get("key").await.unwrap();
+    }
+    assert!(matches!(world.get("key").await, Err(Error::BudgetSpent)));
+    assert_eq!([0, 1].map(|backend| client_gets(&world, backend)), [1, 1]);
+    for backend in [0, 1] {
+        limit(&world, backend, &[Resource::Egress], u64::MAX);
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_put_whose_body_breaks_off_is_charged_the_bytes_taken() {
+    use node_backend::{
+        Backend, BackendKey, Body, PutMode, PutOptions, memory::MemoryBackend, meter::Metered,
+    };
+
+    let world = World::new().await;
+    let account = world.attached.usage().account(&name(0));
+    let ingress = || account.this_month().unwrap().unwrap().committed.ingress;
+    let (before, backend) = (
+        ingress(),
+        Metered::new(MemoryBackend::new(name(0)), Some(account.clone())),
+    );
+    let (mut writer, body) = Body::channel(1 << 20);
+    let (key, options) = (
+        BackendKey::parse("key").unwrap(),
+        PutOptions {
+            mode: PutMode::Replace,
+            checksum: None,
+        },
+    );
+    let write = async move { writer.write(vec![0; 100].into()).await.unwrap() };
+    tokio::join!(backend.put(&key, body, options), write)
+        .0
+        .unwrap_err();
+    assert_eq!(ingress() - before, 100);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn reads_prefer_the_cheapest_replica() {
+    let world = World::with(Options::two_copies()).await;
+    world.put("key", &bytes(1, 100)).await.unwrap();
+    let price = Some(Price {
+        egress_gb: 0.09,
+        ..Price::default()
+    });
+    world.change_policy(|policy| {
+        policy.budgets.insert(
+            name(0),
+            BudgetSettings {
+                price,
+                ..BudgetSettings::default()
+            },
+        );
+    });
+    world.get("key").await.unwrap();
+    assert_eq!([0, 1].map(|backend| client_gets(&world, backend)), [0, 1]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn usage_is_reported_once_across_a_change_of_session() {
+    let world = World::new().await;
+    let (usage, month) = (
+        world.attached.usage(),
+        node_common::Billing::default().month_at(raft::Clock::now(&raft::SystemClock).0),
+    );
+    let account = usage.account(&name(0));
+    account
+        .charge(cost(Operation::Get, 7), Purpose::Client)
+        .await
+        .unwrap();
+    usage.flush().await.unwrap();
+    account
+        .charge(cost(Operation::Get, 7), Purpose::Client)
+        .await
+        .unwrap();
+    world.seal_session().await;
+    usage.flush().await.unwrap_err();
+    world.metadata.open_another_session().await.unwrap();
+    usage.flush().await.unwrap();
+    let client = queries::backend_usage(&world.metadata.local(), world.backends[0].id, month)
+        .unwrap()
+        .client;
+    assert_eq!((client.get, client.egress), (2, 14));
+    world.shutdown().await;
+}
