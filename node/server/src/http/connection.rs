@@ -1,6 +1,7 @@
 //! Serves one connection.
 
 use std::future::{Future, poll_fn};
+use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -16,6 +17,7 @@ use tokio::time::{Instant, Sleep, sleep_until, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
 use super::activity::{Activity, Multiplexing, Overdue};
+use super::client_address::read_proxy_header;
 use super::phase::{CROWDED_WAIT, NEWCOMER_WAIT, Phase, after};
 use super::request::{Shared, answer};
 use super::server::ServerOptions;
@@ -42,7 +44,7 @@ const GOODBYE: Duration = Duration::from_secs(5);
 /// Serves one connection until it ends, is overdue, or the server says so.
 pub(super) async fn serve<S: S3Surface>(
     shared: Arc<Shared<S>>,
-    stream: TcpStream,
+    mut stream: TcpStream,
     tls: Option<Arc<ReloadableTls>>,
     options: ServerOptions,
 ) {
@@ -52,8 +54,24 @@ pub(super) async fn serve<S: S3Surface>(
         tracing::debug!(%error, "connection setup failed");
         return;
     }
+    let Ok(mut peer) = stream.peer_addr().map(|peer| peer.ip().to_canonical()) else {
+        return;
+    };
+    if shared.routes.limits().expects_proxy_header(peer) {
+        let header = tokio::select! {
+            header = timeout(options.patience.head, read_proxy_header(&mut stream)) => header,
+            () = in_the_way(&mut phases, Instant::now()) => return,
+        };
+        match header {
+            Ok(Ok(client)) => peer = client.unwrap_or(peer),
+            Ok(Err(error)) if error.kind() == std::io::ErrorKind::InvalidData => {
+                return tracing::warn!(%peer, "server.proxy_protocol is on, but this trusted proxy sent no valid header");
+            }
+            Ok(Err(_)) | Err(_) => return,
+        }
+    }
     let Some(tls) = tls else {
-        return http1(shared, stream, phases, &options).await;
+        return http1(shared, stream, peer, phases, &options).await;
     };
     let begun = Instant::now();
     let accepted = TlsAcceptor::from(tls.current()).accept(stream);
@@ -64,8 +82,8 @@ pub(super) async fn serve<S: S3Surface>(
     };
     match handshake {
         Ok(Ok(stream)) => match stream.get_ref().1.alpn_protocol() {
-            Some(b"h2") => http2(shared, stream, phases, &options).await,
-            _ => http1(shared, stream, phases, &options).await,
+            Some(b"h2") => http2(shared, stream, peer, phases, &options).await,
+            _ => http1(shared, stream, peer, phases, &options).await,
         },
         Ok(Err(error)) => {
             shared.counters.tls_failures.increment(1);
@@ -96,6 +114,7 @@ async fn in_the_way(phases: &mut watch::Receiver<Phase>, begun: Instant) {
 async fn http1<S, IO>(
     shared: Arc<Shared<S>>,
     socket: IO,
+    peer: IpAddr,
     phases: watch::Receiver<Phase>,
     options: &ServerOptions,
 ) where
@@ -106,7 +125,7 @@ async fn http1<S, IO>(
     let socket = Watched::new(socket, Arc::clone(&activity), options.write_timeout);
     let service = {
         let activity = Arc::clone(&activity);
-        service_fn(move |request| answer(Arc::clone(&shared), Arc::clone(&activity), request))
+        service_fn(move |request| answer(Arc::clone(&shared), Arc::clone(&activity), peer, request))
     };
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -130,6 +149,7 @@ async fn http1<S, IO>(
 async fn http2<S, IO>(
     shared: Arc<Shared<S>>,
     socket: IO,
+    peer: IpAddr,
     phases: watch::Receiver<Phase>,
     options: &ServerOptions,
 ) where
@@ -140,7 +160,7 @@ async fn http2<S, IO>(
     let socket = Watched::new(socket, Arc::clone(&activity), options.write_timeout);
     let service = {
         let activity = Arc::clone(&activity);
-        service_fn(move |request| answer(Arc::clone(&shared), Arc::clone(&activity), request))
+        service_fn(move |request| answer(Arc::clone(&shared), Arc::clone(&activity), peer, request))
     };
     let headers = u32::try_from(options.max_header_bytes).unwrap_or(u32::MAX);
     let connection = http2::Builder::new(TokioExecutor::new())

@@ -1,6 +1,7 @@
 //! Handles one request: dispatches to the listener's own routes or to S3, and catches panics.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use http_body::Body;
 use hyper::body::Incoming;
-use tokio::sync::SetOnce;
+use tokio::sync::{OwnedSemaphorePermit, SetOnce};
 use tokio::time::timeout;
 
 use super::activity::Activity;
@@ -34,18 +35,24 @@ pub(super) struct Shared<S> {
 }
 
 /// Counts a request as running until it is dropped.
-pub(super) struct Counted(metrics::Gauge);
+pub(super) struct Counted {
+    gauge: metrics::Gauge,
+    _slot: Option<OwnedSemaphorePermit>,
+}
 
 impl Counted {
-    pub(super) fn new(gauge: &metrics::Gauge) -> Self {
+    pub(super) fn new(gauge: &metrics::Gauge, slot: Option<OwnedSemaphorePermit>) -> Self {
         gauge.increment(1.0);
-        Self(gauge.clone())
+        Self {
+            gauge: gauge.clone(),
+            _slot: slot,
+        }
     }
 }
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        self.0.decrement(1.0);
+        self.gauge.decrement(1.0);
     }
 }
 
@@ -64,13 +71,31 @@ enum Answered {
 pub(super) async fn answer<S: S3Surface>(
     shared: Arc<Shared<S>>,
     activity: Arc<Activity>,
+    peer: IpAddr,
     mut request: Request<Incoming>,
 ) -> Result<Response<AnswerBody<S::Body>>, Infallible> {
     let in_flight = activity.begin();
     let version = request.version();
     let has_body = !request.body().is_end_stream();
     let mut answered = Answered::ByListener;
-    let own = shared.routes.answer(&request);
+    let (mut own, mut slot) = (shared.routes.answer(&request), None);
+    // Health checks and metrics are never limited.
+    if own.is_none() {
+        let (limits, method) = (shared.routes.limits(), request.method().clone());
+        let admitted = match limits.check_rate(peer, request.headers()) {
+            Ok(()) => limits.admit(&method).await,
+            Err(rejection) => Err(rejection),
+        };
+        match admitted {
+            Ok(taken) => slot = taken,
+            Err(rejection) => {
+                let id = shared.ids.next();
+                let response = shared.routes.slow_down(&rejection, id, request.uri().path());
+                answered_for_the_surface(id, &method, response.status());
+                own = Some(response);
+            }
+        }
+    }
     let surface = match (&own, shared.surface.get()) {
         (None, None) => timeout(shared.start_wait, shared.surface.wait()).await.ok(),
         (_, surface) => surface,
@@ -84,7 +109,7 @@ pub(super) async fn answer<S: S3Surface>(
             answer.map(|body| AnswerBody::own(body, in_flight))
         }
         (None, Some(surface)) => {
-            let counted = Counted::new(shared.counters.in_flight(request.method()));
+            let counted = Counted::new(shared.counters.in_flight(request.method()), slot);
             let id = shared.ids.next();
             let path = request.uri().clone();
             request.extensions_mut().insert(id);

@@ -11,9 +11,10 @@ use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::service::Service;
-use node_config::{Config, RootAnswer};
+use node_config::{Config, RequestLimits, RootAnswer};
 
 use super::health::Health;
+use super::limits::{Limits, Rejection};
 use crate::lifecycle::Readiness;
 use crate::telemetry::Metrics;
 
@@ -25,6 +26,7 @@ const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 pub struct Routes(Arc<Inner>);
 
 struct Inner {
+    limits: Limits,
     health: Health,
     metrics: Option<(String, Metrics)>,
     root: RootAnswer,
@@ -76,7 +78,13 @@ impl Routes {
             .as_ref()
             .filter(|settings| settings.address.is_none() == (place == Place::Shared))
             .map(|settings| (settings.path.clone(), metrics.clone()));
+        let unlimited = RequestLimits::default();
         Self(Arc::new(Inner {
+            limits: Limits::new(if place == Place::Shared {
+                &config.node.limits
+            } else {
+                &unlimited
+            }),
             health,
             metrics,
             root,
@@ -96,6 +104,45 @@ impl Routes {
                 "We encountered an internal error. Please try again.",
             ),
         };
+        let retry_after = (status == StatusCode::SERVICE_UNAVAILABLE).then_some(1);
+        self.error_document((status, code, message), retry_after, id, path)
+    }
+
+    pub(super) fn limits(&self) -> &Limits {
+        &self.0.limits
+    }
+
+    /// Applies a reloaded rate limit and list of trusted proxies.
+    pub(crate) fn reload(&self, limits: &RequestLimits) {
+        self.0.limits.reload(limits);
+    }
+
+    /// The response to a request that a limit has turned away.
+    pub(super) fn slow_down(
+        &self,
+        rejection: &Rejection,
+        id: RequestId,
+        path: &str,
+    ) -> Response<Full<Bytes>> {
+        let (status, seconds) = match rejection {
+            Rejection::RateLimited(wait) => (StatusCode::TOO_MANY_REQUESTS, wait.as_secs() + 1),
+            Rejection::Overloaded => (StatusCode::SERVICE_UNAVAILABLE, 1),
+        };
+        self.error_document(
+            (status, "SlowDown", "Please reduce your request rate."),
+            Some(seconds),
+            id,
+            path,
+        )
+    }
+
+    fn error_document(
+        &self,
+        (status, code, message): (StatusCode, &str, &str),
+        retry_after: Option<u64>,
+        id: RequestId,
+        path: &str,
+    ) -> Response<Full<Bytes>> {
         // What else XML minds cannot stand in a path.
         let resource = path.replace('&', "&amp;");
         let host = &self.0.host_id;
@@ -109,10 +156,8 @@ impl Routes {
                 response.headers_mut().insert(name, value);
             }
         }
-        if status == StatusCode::SERVICE_UNAVAILABLE {
-            response
-                .headers_mut()
-                .insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        if let Some(seconds) = retry_after {
+            response.headers_mut().insert(RETRY_AFTER, seconds.into());
         }
         response
     }

@@ -125,6 +125,7 @@ pub(crate) async fn run_with<A: Assemble>(
     let options = ServerOptions::from(&node.server);
     let address = s3_listener.address();
     let routes = Routes::of_s3_listener(&loaded.config, health.clone(), &metrics);
+    let s3_routes = routes.clone();
     let server = Server::start(s3_listener, tls.clone(), options, routes, Arc::clone(&surface));
     let routes = Routes::of_metrics_listener(&loaded.config, health.clone(), &metrics);
     let _metrics_server = metrics_listener.map(|listener| serve_metrics(listener, options, routes));
@@ -151,6 +152,7 @@ pub(crate) async fn run_with<A: Assemble>(
 
     let running = Running {
         started_with: loaded.effective,
+        routes: s3_routes,
         backend_secrets: node.backend_secrets.clone(),
         lifecycle,
         reload,

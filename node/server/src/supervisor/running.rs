@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::Reload;
 use super::announce::Announcer;
 use super::signals::{Signal, Signals};
+use crate::http::Routes;
 use crate::http::tls::ReloadableTls;
 use crate::lifecycle::{Failure, Lifecycle};
 use crate::telemetry::{Logs, names};
@@ -27,6 +28,7 @@ pub(super) struct Running<'a> {
     pub(super) backend_secrets: BackendSecrets,
     pub(super) lifecycle: Arc<dyn Lifecycle>,
     pub(super) reload: Reload,
+    pub(super) routes: Routes,
     pub(super) tls: Option<Arc<ReloadableTls>>,
     pub(super) logs: Option<&'a Logs>,
     pub(super) announcer: Announcer,
@@ -94,6 +96,7 @@ impl Running<'_> {
             tracing::error!(%error, "reload failed; keeping the current settings");
             return Err(error.to_string());
         }
+        self.routes.reload(&loaded.config.node.limits);
         if let Some(logs) = self.logs {
             logs.set_level(loaded.config.node.logging.level);
         }

@@ -206,3 +206,21 @@ async fn a_request_its_handler_and_its_body_have_one_id_and_no_two_requests_the_
     }
     assert_ne!(seen[0], seen[1]);
 }
+
+#[tokio::test]
+async fn the_rate_limit_follows_the_proxied_client_and_spares_health_checks() {
+    let limits = "server: {proxy_protocol: true}\n\
+                  rate_limit: {enabled: true, requests_per_sec: 0.01, burst: 1, trusted_proxies: [127.0.0.1]}\n";
+    let running = start_with(PATIENT, limits, None);
+    for address in ["192.0.2.1", "192.0.2.2"] {
+        let mut client = Raw::connect(running.address).await;
+        client
+            .send(format!("PROXY TCP4 {address} 127.0.0.1 1 2\r\n"))
+            .await;
+        assert_eq!(client.get("/bucket/key").await.status(), 200);
+        let refused = client.get("/bucket/key").await;
+        assert_eq!(refused.status(), 429);
+        assert!(refused.header("retry-after").is_some());
+        assert_eq!(client.get("/health").await.status(), 200);
+    }
+}
