@@ -123,10 +123,31 @@ impl AdminService {
 
     async fn drain(&self, backend: &Named, goal: DrainGoal) -> Result<(), Error> {
         if backend.row.state == BackendState::Active {
+            self.check_buckets(backend)?;
             self.check_capacity(backend)?;
         }
         self.begin_drain(backend, goal, self.backends.policy().replication.factor)
             .await
+    }
+
+    /// Refuses a drain that would leave a bucket with its own policy too few backends.
+    fn check_buckets(&self, backend: &Named) -> Result<(), Error> {
+        let (policy, mut staying) = (
+            self.backends.policy(),
+            queries::backends(&self.metadata.local()).map_err(fault)?,
+        );
+        staying.retain(|(id, row)| *id != backend.id && row.state == BackendState::Active);
+        for (bucket, own) in &policy.buckets {
+            let factor = own.factor.unwrap_or(policy.replication.factor) as usize;
+            let left = staying.iter().filter(|(_, row)| own.allows(&row.name)).count();
+            if own.allows(&backend.row.name) && left < factor {
+                return Err(backend.refuse(&format!(
+                    "cannot be drained: bucket {bucket} needs {factor} backends and would have {left}; change its \
+                     `backends` or `replication_factor` first"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Refuses a drain if the quotas of the active backends cannot absorb it together with the other drains.
@@ -226,6 +247,10 @@ impl AdminService {
                 Ok(Ok(())) => Err(backend.refuse(
                     "is still responding: use `backends drain --remove` to remove it without data loss",
                 )),
+                Ok(Err(error)) if error.budget_refusal().is_some() => Err(backend.refuse(&format!(
+                    "may still be responding: raise its budget so that it can be checked ({})",
+                    chain(&error)
+                ))),
                 _ => Ok(()),
             };
         }

@@ -24,10 +24,12 @@ mod garbage;
 mod gateway;
 mod incidents;
 mod jobs;
+mod legacy_objects;
 mod local;
 mod losses;
 mod nodes;
 mod objects;
+mod placement;
 mod probe;
 mod quarantine;
 mod rebuild;
@@ -39,6 +41,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod upgrade;
+mod usage;
 
 use std::time::Duration;
 

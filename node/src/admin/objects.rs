@@ -18,7 +18,11 @@ impl AdminService {
     }
 }
 
-fn stat(tables: &impl ReadTables, cluster: ClusterId, request: &StatObject) -> Result<ObjectStat, Error> {
+/// The version that a request names, with its bucket and key.
+pub(super) fn lookup(
+    tables: &impl ReadTables,
+    request: &StatObject,
+) -> Result<(BucketId, ObjectKey, ObjectRecord), Error> {
     let invalid = |error: &dyn std::fmt::Display| Error::Invalid(error.to_string());
     let bucket = BucketName::new(request.bucket.as_str()).map_err(|error| invalid(&error))?;
     let key = ObjectKey::new(request.key.clone()).map_err(|error| invalid(&error))?;
@@ -30,6 +34,11 @@ fn stat(tables: &impl ReadTables, cluster: ClusterId, request: &StatObject) -> R
         .map_err(fault)?
         .ok_or_else(|| Error::NotFound(format!("there is no bucket {bucket}")))?;
     let object = find(tables, id, &key, version.as_ref())?;
+    Ok((id, key, object))
+}
+
+fn stat(tables: &impl ReadTables, cluster: ClusterId, request: &StatObject) -> Result<ObjectStat, Error> {
+    let (id, key, object) = lookup(tables, request)?;
     let current = queries::current(tables, id, &key).map_err(fault)?;
     let range = request.from..object.size;
     let spans =
@@ -37,7 +46,7 @@ fn stat(tables: &impl ReadTables, cluster: ClusterId, request: &StatObject) -> R
     let end = spans.last().map(PieceSpan::end);
     let blobs = spans.iter().map(|span| blob(tables, cluster, span));
     Ok(ObjectStat {
-        bucket: bucket.to_string(),
+        bucket: request.bucket.clone(),
         key: request.key.clone(),
         version: VersionName::of(object.version, object.is_null).to_string(),
         is_current: current.is_some_and(|current| current.version == object.version),

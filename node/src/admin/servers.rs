@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::admin::proto::buckets_server::BucketsServer;
+use api::admin::proto::placement_server::PlacementServer;
+use api::admin::proto::usage_server::UsageServer;
 use api::admin::{AdminStream, serve_with_routes};
 use futures_util::{Stream, stream};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -23,7 +25,10 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 
 /// The services that every listener serves in addition to `Admin`: one per `.proto` file.
 fn topic_services(administrator: &Administrator) -> Routes {
-    Routes::default().add_service(BucketsServer::new(administrator.clone()))
+    Routes::default()
+        .add_service(BucketsServer::new(administrator.clone()))
+        .add_service(PlacementServer::new(administrator.clone()))
+        .add_service(UsageServer::new(administrator.clone()))
 }
 
 /// The admin listeners. Dropping this stops accepting connections.

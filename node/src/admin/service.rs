@@ -11,13 +11,14 @@ use raft_types::records::{BackendRecord, Identity, NodeRecord};
 use raft_types::{BackendId, BackendName, Feature, NodeId};
 use tokio::time::timeout;
 
+use super::legacy_objects::LegacyObjects;
 use crate::backup::Backup;
 use crate::jobs::LocalNodeStatus;
 use crate::keys::BucketKeys;
 use crate::lifecycle::chain;
 use crate::metadata::Metadata;
 use crate::node_report::NodeReport;
-use crate::replicas::Backends;
+use crate::replicas::{Backends, BlobReader};
 use crate::settings::agreement::Agreement;
 
 /// Timeout for one query of the metadata disk.
@@ -33,6 +34,9 @@ pub(crate) struct AdminService {
     pub(crate) backends: Arc<Backends>,
     pub(crate) local_status: Arc<LocalNodeStatus>,
     pub(crate) backup: Backup,
+    pub(crate) reader: Arc<BlobReader>,
+    /// `None` unless the configuration file comes from s3-orchestrator.
+    pub(crate) legacy_objects: Option<LegacyObjects>,
 }
 
 /// A node's latest report to the leader, and its age.

@@ -49,7 +49,8 @@ impl AdminService {
     }
 
     pub(super) async fn status(&self) -> Result<ClusterStatus, Error> {
-        let overview = self.settled_overview().await;
+        let (overview, legacy_objects) =
+            tokio::join!(self.settled_overview(), Box::pin(self.legacy_object_problems()));
         let leadership = self.metadata.leadership();
         let view = self.metadata.local();
         let own = self
@@ -78,6 +79,13 @@ impl AdminService {
             .extend(super::losses::too_few_backends(&facts.backends, factor));
         status.problems.extend(super::jobs::problems(&view)?);
         status.problems.extend(super::rebuild::problem(&view)?);
+        status
+            .problems
+            .extend(super::usage::problems(&view, &self.backends.policy())?);
+        status
+            .problems
+            .extend(super::placement::problems(&facts.backends));
+        status.problems.extend(legacy_objects);
         Ok(status)
     }
 }
@@ -316,8 +324,8 @@ impl Facts<'_> {
             let (_, row) = self.backends.iter().find(|(id, _)| Some(id.0) == job.backend)?;
             let why = job.failing.as_ref().filter(|_| row.state != BackendState::Removed)?;
             Some(format!(
-                "garbage on backend {} cannot be deleted; check the bucket's Object Lock retention and the key's \
-                 permissions. The last pass {why}",
+                "garbage on backend {} cannot be deleted; check the bucket's Object Lock retention, the key's \
+                 permissions and the monthly budget. The last pass {why}",
                 row.name
             ))
         });

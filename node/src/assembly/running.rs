@@ -23,7 +23,7 @@ use crate::keys::BucketKeys;
 use crate::lifecycle::{Failure, Lifecycle, Readiness, ReconfigureError};
 use crate::metadata::Metadata;
 use crate::peering::Peers;
-use crate::replicas::Epochs;
+use crate::replicas::{Backends, Epochs};
 use crate::settings::adopted::{Adopted, KeepAdopted};
 use crate::settings::agreement::Agreed;
 
@@ -49,6 +49,7 @@ pub struct RunningNode {
     pub(super) epochs: Arc<Epochs>,
     pub(super) keys: Arc<BucketKeys>,
     pub(super) local_status: Arc<LocalNodeStatus>,
+    pub(super) backends: Arc<Backends>,
     pub(super) reads: ReadProbe,
     pub(super) digests: Digests,
     /// Taken when the node stops.
@@ -126,6 +127,12 @@ impl RunningNode {
     }
 
     async fn end_session(&self) {
+        if let Err(error) = self.backends.usage().flush().await {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "cannot report the final usage"
+            );
+        }
         // Fence the epoch now if it has no running attempts, so that its sweep need not wait for the next start.
         self.epochs.rotate();
         if let Err(error) = self.epochs.advance().await {

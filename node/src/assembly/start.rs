@@ -106,8 +106,14 @@ impl NodeAssembly {
         let store = open_store(local, fatal).await?;
         // This process now holds the lock on the data directory.
         admins.listen_locally(&local.data_dir);
-        let node = unless_failed(failed.clone(), Box::pin(enter_cluster(&config, store, peering))).await?;
+        let backends = Arc::new(Backends::default());
+        let node = unless_failed(
+            failed.clone(),
+            Box::pin(enter_cluster(&config, store, peering, &backends)),
+        )
+        .await?;
         let started = Started {
+            backends,
             local,
             own,
             failed: failed.clone(),
@@ -131,6 +137,7 @@ impl NodeAssembly {
 }
 
 struct Started<'a> {
+    backends: Arc<Backends>,
     local: &'a NodeConfig,
     /// The cluster settings in this node's configuration file.
     own: &'a ClusterSettings,
@@ -151,6 +158,7 @@ struct NodeComponents {
     metadata: Metadata,
     settings: Arc<Adopted>,
     local_status: Arc<LocalNodeStatus>,
+    backends: Arc<Backends>,
     following: KeepAdopted,
     epochs: Arc<Epochs>,
     keys: Arc<BucketKeys>,
@@ -166,6 +174,7 @@ impl NodeComponents {
             metadata,
             settings,
             local_status,
+            backends,
             following,
             epochs,
             keys,
@@ -192,6 +201,7 @@ impl NodeComponents {
             epochs,
             keys,
             local_status,
+            backends,
             digests: Digests::default(),
             parts,
             fatal: failed,
@@ -207,6 +217,7 @@ impl Started<'_> {
         observer: Arc<dyn RequestObserver>,
     ) -> Result<(S3Service<Gateway>, NodeComponents), AssembleError> {
         let Self {
+            backends,
             local,
             own,
             failed,
@@ -250,7 +261,7 @@ impl Started<'_> {
         };
 
         let memory = BodyMemory::new(local.server.body_memory);
-        let backends = Arc::new(Backends::default());
+        backends.usage().connect(&metadata);
         backends.set_policy(storage_policy(settings));
         // No quota is granted under revision 0. `Adopted` sets the real revision later.
         backends.quotas().adopt(0, settings.quotas());
@@ -299,6 +310,7 @@ impl Started<'_> {
         ));
         let (reader, suspicions) =
             BlobReader::new(identity.cluster, incarnations(&metadata)?, Arc::clone(&backends));
+        let reader = Arc::new(reader);
         let chunk = ChunkSize::from_bytes(u64::from(settings.encryption.chunk_size))
             .ok_or("encryption.chunk_size is not a power of two from 2^12 to 2^20")?;
         // The settings may have changed since they were read. Revision 0 makes the first lookup reload them.
@@ -326,7 +338,7 @@ impl Started<'_> {
             access,
             backends: Arc::clone(&backends),
             writer: BlobWriter::new(Arc::clone(&epochs), chunk),
-            reader: Arc::new(reader),
+            reader: Arc::clone(&reader),
             keys: Arc::clone(&keys),
             budget: BodyBudget::new(memory.clone()),
             bodies: bodies.clone(),
@@ -337,9 +349,11 @@ impl Started<'_> {
                 max_object_size: settings.max_object_size,
                 completed_retention: settings.uploads.completed_retention,
                 reserved_buckets: local.reserved_bucket_names(),
+                max_staleness: local.max_staleness,
             },
         });
         let jobs = Jobs::start(JobParts {
+            reader: Arc::clone(&reader),
             metadata: metadata.clone(),
             backends: Arc::clone(&backends),
             epochs: Arc::clone(&epochs),
@@ -349,7 +363,7 @@ impl Started<'_> {
             incarnation: identity.incarnation,
             discards: discarded,
             suspicions,
-            times: job_times(settings),
+            times: job_times(settings, local),
         });
         let config = S3Config {
             domain: settings.domain.clone(),
@@ -372,6 +386,7 @@ impl Started<'_> {
         };
         let mut options = S3Options::default();
         options.presigned_v2 = local.server.presigned_v2;
+        let observer = backends.usage().clients.counting(observer);
         let s3 = S3Service::with_options(gateway, config, options, bodies, observer);
         wait_until_active(&metadata, &backends).await?;
         let attaching = KeepAttaching::start(&attach, Arc::clone(&agreement), &settings.backends);
@@ -382,6 +397,8 @@ impl Started<'_> {
             memory,
         });
         administrator.open(AdminService {
+            reader,
+            legacy_objects: local.has_database.then(Default::default),
             backup: Backup::new(metadata.clone(), Arc::clone(&agreement.secret)),
             metadata: metadata.clone(),
             identity,
@@ -395,6 +412,7 @@ impl Started<'_> {
             NodeComponents {
                 metadata,
                 local_status,
+                backends: attach.backends,
                 following: KeepAdopted::start(Arc::clone(&adopted)),
                 settings: adopted,
                 epochs,
@@ -507,9 +525,10 @@ async fn enter_cluster(
     config: &Config,
     store: Store,
     peers: Option<Peering>,
+    backends: &Arc<Backends>,
 ) -> Result<raft::Node, AssembleError> {
     let local = &config.node;
-    let cluster_check = ExistingClusterCheck::on_backends_of(config);
+    let cluster_check = ExistingClusterCheck::on_backends_of(config, backends);
     let running = NodeOptions {
         compaction: compaction(&local.metadata),
         leader_wait: local
@@ -660,8 +679,9 @@ fn epoch_limits(settings: &ClusterSettings) -> EpochLimits {
     }
 }
 
-fn job_times(settings: &ClusterSettings) -> JobTimes {
+fn job_times(settings: &ClusterSettings, local: &NodeConfig) -> JobTimes {
     JobTimes {
+        usage_flush: local.usage_flush,
         tick: settings.garbage.interval,
         repair_tick: settings.garbage.interval.min(JobTimes::default().repair_tick),
         min_age: settings.garbage.min_age,

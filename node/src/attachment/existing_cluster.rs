@@ -5,12 +5,14 @@
 //! it empty and a backup could not be restored into the data directory.
 
 use std::pin::pin;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use node_backend::identity::Found;
+use node_backend::meter::Meter;
 use node_backend::{ErrorKind, backoff};
 use raft::Witness;
 use tokio::time::{sleep, timeout};
@@ -18,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use crate::attachment::open::found_on;
 use crate::config::{BackendKind, BackendSecrets, BackendSettings, Config};
 use crate::lifecycle::chain;
-use crate::replicas::AttachError;
+use crate::replicas::{AttachError, Backends};
 
 /// How long to wait for the remaining backends once one is known to be unowned, so that a hung backend cannot block
 /// cluster creation.
@@ -29,6 +31,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub(crate) struct ExistingClusterCheck {
     backends: Vec<BackendSettings>,
     secrets: BackendSecrets,
+    /// Counts the requests. Weak, because the metadata keeps this check and the accounts keep the metadata.
+    attached: Weak<Backends>,
     /// Timeout for each backend.
     limit: Duration,
 }
@@ -44,8 +48,9 @@ enum BackendOwner {
 }
 
 impl ExistingClusterCheck {
-    pub(crate) fn on_backends_of(config: &Config) -> Self {
+    pub(crate) fn on_backends_of(config: &Config, attached: &Arc<Backends>) -> Self {
         Self {
+            attached: Arc::downgrade(attached),
             backends: config.cluster.backends.clone(),
             secrets: config.node.backend_secrets.clone(),
             limit: config.cluster.backend_timeout,
@@ -53,10 +58,7 @@ impl ExistingClusterCheck {
     }
 
     async fn look(&self) -> Option<String> {
-        let asked = self
-            .backends
-            .iter()
-            .map(|backend| check_owner(backend, &self.secrets, self.limit));
+        let asked = self.backends.iter().map(|backend| check_owner(backend, self));
         let mut words: FuturesUnordered<_> = asked.collect();
         let mut patience = pin!(sleep(PATIENCE));
         let mut is_one_free = false;
@@ -87,13 +89,15 @@ impl Witness for ExistingClusterCheck {
     }
 }
 
-async fn check_owner(backend: &BackendSettings, secrets: &BackendSecrets, limit: Duration) -> BackendOwner {
+async fn check_owner(backend: &BackendSettings, check: &ExistingClusterCheck) -> BackendOwner {
     let name = &backend.name;
+    let meter = || Some(check.attached.upgrade()?.usage().account(name) as Arc<dyn Meter>);
     let is_provider = matches!(backend.kind, BackendKind::S3(_));
     let mut failures = 0;
     // A provider outage ends without an operator, so wait for it. A missing disk is reported at once.
     let found = loop {
-        let (why, retry_after) = match timeout(limit, found_on(backend, secrets)).await {
+        let (why, retry_after) = match timeout(check.limit, found_on(backend, &check.secrets, meter())).await
+        {
             Ok(Err(error)) if is_provider && error.is_outage() => (chain(&error), error.retry_after()),
             Ok(found) => break found,
             Err(_) if is_provider => ("no response".to_owned(), None),

@@ -178,6 +178,11 @@ async fn attach(parts: &AttachParts, settings: &BackendSettings) -> Result<(), A
         return Err(AttachError::Removed(settings.name.clone()));
     }
     // No timeout, so that a hung disk blocks one thread instead of one more on every retry.
-    found_on(settings, &parts.secrets).await?;
+    found_on(
+        settings,
+        &parts.secrets,
+        Some(parts.backends.usage().account(&settings.name)),
+    )
+    .await?;
     parts.attacher().attach(settings).await
 }

@@ -9,6 +9,7 @@ use node_backend::fs::{FsBackend, FsOptions, RootPolicy};
 use node_backend::identity::{Found, read_identity};
 use node_backend::limit::{Limit, LimitOptions};
 use node_backend::memory::MemoryBackend;
+use node_backend::meter::{Meter, Metered};
 use node_backend::observe::Observe;
 use node_backend::s3::{S3Backend, S3Options};
 use node_backend::timeout::Timeout;
@@ -84,7 +85,9 @@ impl Attacher<'_> {
                     let row = queries::backend_by_name(&self.metadata.local(), &settings.name)?;
                     let was_in_use = row.is_some_and(|(_, row)| row.state != BackendState::Attaching);
                     let refuses = was_in_use && matches!(error, AttachError::Backend { .. });
-                    is_provider_away |= is_provider && (error.is_outage() || refuses);
+                    let is_over_budget =
+                        matches!(&error, AttachError::Backend { source, .. } if source.is_over_budget());
+                    is_provider_away |= is_over_budget || (is_provider && (error.is_outage() || refuses));
                     first.get_or_insert(error);
                 }
                 Err(error) => return Err(error),
@@ -111,7 +114,8 @@ impl Attacher<'_> {
     /// # Errors
     /// The backend is unusable. If only its identity object is missing, it is still attached for reads.
     pub(crate) async fn attach(&self, settings: &BackendSettings) -> Result<(), AttachError> {
-        let adapter = open(settings, self.timeout, self.memory, self.secrets).await?;
+        let meter = self.backends.usage().account(&settings.name);
+        let adapter = open(settings, self.timeout, self.memory, self.secrets, Some(meter)).await?;
         let attachment = Attachment {
             metadata: self.metadata,
             identity: self.identity,
@@ -149,10 +153,14 @@ pub(crate) async fn open(
     limit: Duration,
     memory: &BodyMemory,
     secrets: &BackendSecrets,
+    meter: Option<Arc<dyn Meter>>,
 ) -> Result<Arc<dyn Backend>, AttachError> {
     match &settings.kind {
-        BackendKind::Memory => Ok(decorated(MemoryBackend::new(settings.name.clone()), limit)),
-        BackendKind::S3(options) => open_bucket(&settings.name, options, secrets, limit).await,
+        BackendKind::Memory => Ok(decorated(
+            Metered::new(MemoryBackend::new(settings.name.clone()), meter),
+            limit,
+        )),
+        BackendKind::S3(options) => open_bucket(&settings.name, options, secrets, limit, meter).await,
         BackendKind::Fs { path, .. } => {
             let opening = timeout(limit, open_folder(&settings.name, path)).await;
             let opened = opening.unwrap_or_else(|elapsed| {
@@ -163,7 +171,10 @@ pub(crate) async fn open(
                     source: error.with_source(elapsed),
                 })
             });
-            Ok(decorated(opened?.with_memory(memory.clone()), limit))
+            Ok(decorated(
+                Metered::new(opened?.with_memory(memory.clone()), meter),
+                limit,
+            ))
         }
     }
 }
@@ -173,6 +184,7 @@ async fn open_bucket(
     options: &S3Options,
     secrets: &BackendSecrets,
     limit: Duration,
+    meter: Option<Arc<dyn Meter>>,
 ) -> Result<Arc<dyn Backend>, AttachError> {
     let opened = match secrets.source(name) {
         Some(keys) => S3Backend::open(name.clone(), options.clone(), keys, limit).await,
@@ -188,6 +200,7 @@ async fn open_bucket(
         name: name.clone(),
         source,
     })?;
+    let bucket = bucket.with_meter(meter);
     // Inside the timeout, so that two bodies that each wait for the other's connection fail instead of hanging.
     let adapter = match secrets.max_connections(name) {
         Some(concurrent) => decorated(
@@ -224,6 +237,7 @@ async fn open_folder(name: &BackendName, path: &Path) -> Result<FsBackend, Attac
 pub(crate) async fn found_on(
     settings: &BackendSettings,
     secrets: &BackendSecrets,
+    meter: Option<Arc<dyn Meter>>,
 ) -> Result<Found, AttachError> {
     let (name, prefix) = (&settings.name, settings.prefix());
     let found = match &settings.kind {
@@ -231,7 +245,7 @@ pub(crate) async fn found_on(
         BackendKind::Memory => Ok(Found::Missing),
         BackendKind::Fs { path, .. } => read_identity(&open_folder(name, path).await?, &prefix).await,
         BackendKind::S3(options) => {
-            let bucket = open_bucket(name, options, secrets, LONGEST_LOOK).await?;
+            let bucket = open_bucket(name, options, secrets, LONGEST_LOOK, meter).await?;
             read_identity(&*bucket, &prefix).await
         }
     };
@@ -247,7 +261,7 @@ pub(crate) async fn incarnation_on(
     secrets: &BackendSecrets,
     cluster: ClusterId,
 ) -> Option<Incarnation> {
-    match found_on(settings, secrets).await {
+    match found_on(settings, secrets, None).await {
         Ok(Found::Identity(found)) if found.cluster == cluster => Some(found.incarnation),
         _ => None,
     }
@@ -279,6 +293,7 @@ mod tests {
                 settings.backend_timeout,
                 &memory,
                 &loaded.config.node.backend_secrets,
+                None,
             )
             .await
             .unwrap();

@@ -57,13 +57,13 @@ pub(crate) async fn rebuild(
     let factor_of = |row: &SettingsRecord| {
         let secret = &backup.as_ref().ok_or(RebuildError::Lost("its settings"))?.secret;
         let settings = settings::open(row, secret).map_err(|error| RebuildError::Settings(chain(&error)))?;
-        Ok(settings.replication.factor)
+        Ok(settings.largest_factor())
     };
     let rebuild = Rebuild {
         remains: &remains,
         master: &master,
         encryption: cluster.encryption.mode,
-        factor: cluster.replication.factor,
+        factor: cluster.largest_factor(),
         factor_of: &factor_of,
         configured: cluster
             .backends
@@ -88,7 +88,14 @@ async fn sources(config: &Config, choices: &Choices) -> Result<Vec<Source>, Rebu
         .iter()
         .filter(|settings| !choices.without.contains(&settings.name))
     {
-        let opened = backends::open(settings, cluster.backend_timeout, &memory, &local.backend_secrets).await;
+        let opened = backends::open(
+            settings,
+            cluster.backend_timeout,
+            &memory,
+            &local.backend_secrets,
+            None,
+        )
+        .await;
         let backend = opened.map_err(|error| RebuildError::Backend {
             backend: settings.name.clone(),
             why: chain(&error),

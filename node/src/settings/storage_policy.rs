@@ -17,6 +17,9 @@ pub(crate) fn storage_policy(settings: &ClusterSettings) -> StoragePolicy {
         routing: settings.routing,
         replication: settings.replication,
         breaker: settings.breaker,
+        maintenance: settings.maintenance,
+        budgets: settings.budgets.clone(),
+        buckets: settings.bucket_policies.clone(),
         backends: backends.collect(),
     }
 }

@@ -26,6 +26,8 @@ fn admin_service(world: &World) -> AdminService {
     let secret = bytes(1, 32);
     let secret = Arc::new(ClusterSecret::new(secret.as_ref().try_into().unwrap()).unwrap());
     AdminService {
+        reader: Arc::clone(&world.gateway.parts.reader),
+        legacy_objects: None,
         metadata: world.metadata.clone(),
         identity: world.identity.clone(),
         agreement: Arc::new(Agreement {

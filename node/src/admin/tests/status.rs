@@ -93,6 +93,7 @@ fn status(change: impl FnOnce(&mut Facts<'_>)) -> ClusterStatus {
         attached: MillisUtc(1),
         state_index: 1,
         drain: None,
+        cordoned: false,
     };
     let mut facts = Facts {
         identity: &identity,

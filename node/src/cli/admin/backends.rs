@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 
 use super::show::{self, UNKNOWN};
 use super::table::{bytes, span, table, text};
-use super::{AdminError, OutputFormat, consent, follow, probe};
+use super::{AdminError, OutputFormat, consent, follow, placement, probe};
 
 #[derive(Subcommand)]
 pub(super) enum BackendsCommand {
@@ -35,6 +35,16 @@ pub(super) enum BackendsCommand {
         /// Remove the backend once it is empty.
         #[arg(long)]
         remove: bool,
+    },
+    /// Stop placing new replicas on a backend, without moving those it has.
+    Cordon {
+        /// Backend name.
+        name: String,
+    },
+    /// Let a cordoned backend take new replicas again.
+    Uncordon {
+        /// Backend name.
+        name: String,
     },
     /// Show the progress of each drain, its estimated time left, and what it is waiting for.
     Progress,
@@ -95,6 +105,8 @@ impl BackendsCommand {
                 remove: true,
             } => backend.begin(node, BackendAction::DrainAndRemove).await?,
             Self::Probe { name } => return form.write(&node.probe_backend(name).await?, probe::show),
+            Self::Cordon { name } => return placement::cordon(node, name, true, form).await,
+            Self::Uncordon { name } => return placement::cordon(node, name, false, form).await,
             Self::Progress => return form.write(&node.drains().await?, |drains| show_drains(drains)),
             Self::Cancel { name } => change(node, &name, BackendAction::Cancel).await?,
             Self::Remove {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::admin::{AdminClient, CallError};
 use api::port::admin::{Backend, BackendState, Drain, Error};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use tokio::time::{Instant, sleep};
 
 use super::table::{bytes, span};
@@ -36,32 +36,63 @@ pub(super) async fn attachment(node: &mut AdminClient, name: &str, limit: Durati
     }
 }
 
+/// Polls a long operation and shows its progress: as a bar on a terminal, otherwise as a line now and then.
+pub(super) struct Follower {
+    bar: ProgressBar,
+    next_line: Instant,
+}
+
+impl Follower {
+    pub(super) fn new() -> Self {
+        let style =
+            ProgressStyle::with_template("{bar:24} {msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
+        let bar = ProgressBar::new(0)
+            .with_style(style)
+            .with_finish(ProgressFinish::AndClear);
+        Self {
+            bar,
+            next_line: Instant::now(),
+        }
+    }
+
+    /// Calls `get` after the poll interval, and again while there is no leader.
+    pub(super) async fn poll<T>(
+        &self,
+        mut get: impl AsyncFnMut() -> Result<T, CallError>,
+    ) -> Result<T, CallError> {
+        let began = Instant::now();
+        loop {
+            sleep(LOOK_EVERY).await;
+            match get().await {
+                Err(CallError::Said(Error::Unavailable(_))) if began.elapsed() < WITHOUT_LEADER => {}
+                result => return result,
+            }
+        }
+    }
+
+    pub(super) fn show(&mut self, total: u64, left: u64, line: String) {
+        self.bar.set_length(total);
+        self.bar.set_position(total.saturating_sub(left));
+        if self.bar.is_hidden() && Instant::now() >= self.next_line {
+            eprintln!("holdfast: {line}");
+            self.next_line = Instant::now() + LINE_EVERY;
+        }
+        self.bar.set_message(line);
+    }
+}
+
 /// Shows the progress of a drain until it has reached its goal.
 pub(super) async fn drain(node: &mut AdminClient, name: &str) -> Result<(), CallError> {
-    let style =
-        ProgressStyle::with_template("{bar:24} {msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
-    let bar = ProgressBar::new(0).with_style(style);
-    let (mut answered, mut next_line) = (Instant::now(), Instant::now());
+    let mut follower = Follower::new();
     loop {
-        sleep(LOOK_EVERY).await;
-        let drains = match node.drains().await {
-            Err(CallError::Said(Error::Unavailable(_))) if answered.elapsed() < WITHOUT_LEADER => continue,
-            drains => drains?,
-        };
-        answered = Instant::now();
+        let drains = follower.poll(async || node.drains().await).await?;
         let drain = drains.iter().find(|drain| drain.backend == name);
         let Some(drain) = drain.filter(|drain| drain.removes || drain.replicas_left > 0) else {
             break;
         };
-        bar.set_length(drain.bytes);
-        bar.set_position(drain.bytes.saturating_sub(drain.bytes_left));
-        bar.set_message(line(drain));
-        if bar.is_hidden() && answered >= next_line {
-            eprintln!("holdfast: {}", line(drain));
-            next_line = answered + LINE_EVERY;
-        }
+        follower.show(drain.bytes, drain.bytes_left, line(drain));
     }
-    bar.finish_and_clear();
+    drop(follower);
     match newest(node, name).await?.state {
         BackendState::Draining => eprintln!("holdfast: backend {name} is drained and holds no replicas"),
         BackendState::Removed => eprintln!(

@@ -11,6 +11,7 @@ mod follow;
 mod incidents;
 mod jobs;
 mod nodes;
+mod placement;
 mod probe;
 mod quarantine;
 mod rebuild;
@@ -20,11 +21,13 @@ mod settings;
 mod show;
 mod table;
 mod upgrade;
+mod usage;
 
 use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::admin::proto::VerifyObjectRequest;
 use api::admin::{AdminClient, CallError};
 use api::port::admin::{ClusterStatus, Error, ObjectStat, StatObject};
 use clap::{Args, Subcommand};
@@ -84,6 +87,11 @@ enum AdminCommand {
     /// List, attach, drain and remove backends.
     #[command(subcommand)]
     Backends(BackendsCommand),
+    /// Show requests, traffic and cost per backend against the monthly budgets, with a forecast.
+    Usage(usage::UsageArgs),
+    /// Show how `rebalance.strategy` would move replicas between backends and what that costs, then move them. The run
+    /// continues if this command is interrupted; `jobs pause rebalance` stops it.
+    Rebalance(placement::RebalanceArgs),
     /// Show background jobs, with the work they have deferred and why.
     Jobs(JobsArgs),
     /// Show how much unreferenced data is waiting to be deleted from each backend, and what delays its deletion. Also
@@ -114,15 +122,20 @@ enum AdminCommand {
 #[derive(Subcommand)]
 enum ObjectCommand {
     /// Show an object's metadata and the location of its replicas.
-    Stat {
-        /// Bucket of the object.
-        bucket: String,
-        /// Key of the object.
-        key: String,
-        /// S3 version id. Defaults to the current version.
-        #[arg(long, value_name = "ID")]
-        version: Option<String>,
-    },
+    Stat(ObjectArgs),
+    /// Read every replica of an object and check it. Damaged replicas are repaired. Exits with 1 unless all are sound.
+    Verify(ObjectArgs),
+}
+
+#[derive(Args)]
+struct ObjectArgs {
+    /// Bucket of the object.
+    bucket: String,
+    /// Key of the object.
+    key: String,
+    /// S3 version id. Defaults to the current version.
+    #[arg(long, value_name = "ID")]
+    version: Option<String>,
 }
 
 /// Failure of an admin command.
@@ -230,7 +243,18 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
         AdminCommand::Upgrade(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Incidents(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Buckets(command) => command.at(&way.open().await?, form).await?,
-        AdminCommand::Object(ObjectCommand::Stat { bucket, key, version }) => {
+        AdminCommand::Usage(arguments) => arguments.at(&way.open().await?, form).await?,
+        AdminCommand::Rebalance(arguments) => arguments.at(&mut way.open().await?, form).await?,
+        AdminCommand::Object(ObjectCommand::Verify(ObjectArgs { bucket, key, version })) => {
+            let request = VerifyObjectRequest {
+                bucket,
+                key,
+                version,
+                from: 0,
+            };
+            return placement::verify(&way.open().await?, request, form).await;
+        }
+        AdminCommand::Object(ObjectCommand::Stat(ObjectArgs { bucket, key, version })) => {
             let request = StatObject {
                 bucket,
                 key,

@@ -28,6 +28,28 @@ pub(super) fn text(table: &Table) -> String {
     table.trim_fmt()
 }
 
+/// Formats rows as CSV. A cell that a spreadsheet would run as a formula gets a leading apostrophe.
+pub(super) fn csv(titles: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    let cell = |text: &String| {
+        let guard = if text.trim_start().starts_with(['=', '+', '-', '@']) {
+            "'"
+        } else {
+            ""
+        };
+        if text.contains([',', ';', '"', '\n']) {
+            format!("\"{guard}{}\"", text.replace('"', "\"\""))
+        } else {
+            format!("{guard}{text}")
+        }
+    };
+    let lines = rows.map(|row| row.iter().map(cell).collect::<Vec<_>>().join(","));
+    [titles.join(",")]
+        .into_iter()
+        .chain(lines)
+        .collect::<Vec<_>>()
+        .join("\n")
+}
+
 /// Formats a size in binary units, with about three digits.
 pub(super) fn bytes(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
@@ -74,6 +96,15 @@ pub(super) fn span(millis: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn csv_cells_stay_text() {
+        let row = ["=SUM(A1)", "@a,\"b\"", "7"].map(String::from).to_vec();
+        assert_eq!(
+            csv(&["a", "b", "c"], [row].into_iter()),
+            "a,b,c\n'=SUM(A1),\"'@a,\"\"b\"\"\",7"
+        );
+    }
 
     #[test]
     fn bytes_and_times_are_short_at_every_size() {

@@ -1,0 +1,67 @@
+//! Finds objects that s3-orchestrator stored, under `BUCKET/` on a backend. Holdfast does not know them.
+
+use std::time::Duration;
+
+use api::port::admin::Problem;
+use node_backend::{KeyPrefix, ListRequest, Listing};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::service::AdminService;
+
+/// Each check costs one listing per backend and configured bucket, so its result is reused.
+const REUSE: Duration = Duration::from_secs(10 * 60);
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The last result, and when to check again; never, once nothing was found.
+pub(crate) type LegacyObjects = Mutex<Option<(Vec<Problem>, Option<Instant>)>>;
+
+impl AdminService {
+    pub(super) async fn legacy_object_problems(&self) -> Vec<Problem> {
+        let (Some(cache), Ok((_, settings))) = (&self.legacy_objects, self.agreement.present()) else {
+            return Vec::new();
+        };
+        let mut cache = cache.lock().await;
+        if let Some((found, _)) = cache
+            .as_ref()
+            .filter(|(_, again)| again.is_none_or(|at| Instant::now() < at))
+        {
+            return found.clone();
+        }
+        let attached = self.backends.all();
+        let (mut found, mut is_complete) = (Vec::new(), attached.len() >= settings.backends.len());
+        for attached in attached {
+            for bucket in &settings.buckets {
+                let Ok(prefix) = KeyPrefix::parse(bucket.name.as_str()) else {
+                    continue;
+                };
+                // The backend's own prefix can have the name of a bucket.
+                if attached.prefix.as_str().starts_with(prefix.as_str()) {
+                    continue;
+                }
+                let request = ListRequest {
+                    limit: 1,
+                    ..ListRequest::first(Listing::Objects, prefix)
+                };
+                let Ok(Ok(page)) = timeout(LIST_TIMEOUT, attached.backend.list(&request)).await else {
+                    is_complete = false;
+                    break;
+                };
+                found.extend(page.entries.first().map(|_| Problem {
+                    node: None,
+                    what: format!(
+                        "backend {} holds objects under {}/ that Holdfast does not know. It uses no database: objects \
+                         that s3-orchestrator stored must be imported by copying them through S3",
+                        attached.backend.name(),
+                        bucket.name
+                    ),
+                }));
+            }
+        }
+        *cache = Some((
+            found.clone(),
+            (!is_complete || !found.is_empty()).then(|| Instant::now() + REUSE),
+        ));
+        found
+    }
+}

@@ -1,0 +1,214 @@
+//! The `Placement` service of `api/proto/placement.proto`.
+
+use std::sync::Arc;
+
+use api::admin::proto::placement_server::Placement;
+use api::admin::proto::{
+    CordonRequest, CordonResponse, GetRebalanceRequest, Rebalance, RebalanceFlow, ReplicaVerification,
+    VerifyObjectRequest, VerifyObjectResponse,
+};
+use api::port::admin::{Error, Problem, StatObject};
+use node_backend::listing::MAX_DELETE_BATCH;
+use raft_machine::ReadTables;
+use raft_machine::queries::{self, PieceSpan};
+use raft_types::commands::CordonBackend;
+use raft_types::records::{BackendRecord, BackendState, Counts, ReplicaState, VersionName};
+use raft_types::{BackendId, Command, Feature, Outcome};
+use tonic::{Request, Response, Status};
+
+use super::gateway::Administrator;
+use super::service::{backend_named, fault, no_outcome, require};
+use crate::config::RoutingStrategy;
+use crate::jobs::{JobId, Progress, RebalancePlan};
+use crate::replicas::{Backends, Depth, Verification};
+
+#[tonic::async_trait]
+impl Placement for Administrator {
+    async fn get_rebalance(&self, _: Request<GetRebalanceRequest>) -> Result<Response<Rebalance>, Status> {
+        let service = self.service()?;
+        let backends = Arc::clone(&service.backends);
+        Ok(Response::new(
+            service.query(move |tables| rebalance(tables, &backends)).await?,
+        ))
+    }
+
+    async fn cordon(&self, request: Request<CordonRequest>) -> Result<Response<CordonResponse>, Status> {
+        let (
+            service,
+            CordonRequest {
+                backend: name,
+                cordoned,
+            },
+        ) = (self.service()?, request.into_inner());
+        let found = service.query(move |tables| {
+            require(tables, Feature::Placement)?;
+            backend_named(tables, &name)
+        });
+        let (backend, row) = found.await?;
+        let executed = service
+            .metadata
+            .execute(Command::CordonBackend(CordonBackend { backend, cordoned }))
+            .await;
+        if executed.map_err(|error| no_outcome(&error))? != Outcome::Done {
+            return Err(Error::Internal("the cordon command was rejected".to_owned()).into());
+        }
+        tracing::info!(backend = %row.name, cordoned, "admin changed a cordon");
+        Ok(Response::new(CordonResponse {
+            backend: row.name.to_string(),
+            cordoned,
+        }))
+    }
+
+    async fn verify_object(
+        &self,
+        request: Request<VerifyObjectRequest>,
+    ) -> Result<Response<VerifyObjectResponse>, Status> {
+        let (
+            service,
+            VerifyObjectRequest {
+                bucket,
+                key,
+                version,
+                from,
+            },
+        ) = (self.service()?, request.into_inner());
+        let found = service.query(move |tables| {
+            let (.., object) = super::objects::lookup(
+                tables,
+                &StatObject {
+                    bucket,
+                    key,
+                    version,
+                    from,
+                },
+            )?;
+            let spans = queries::resolve(
+                tables,
+                &object.content,
+                object.size,
+                from.min(object.size)..object.size,
+                1,
+            )
+            .map_err(fault)?;
+            let response = VerifyObjectResponse {
+                version: VersionName::of(object.version, object.is_null).to_string(),
+                replicas: Vec::new(),
+                next: spans.last().map(PieceSpan::end).filter(|end| *end < object.size),
+            };
+            let row = spans
+                .first()
+                .map(|span| queries::blob(tables, span.blob))
+                .transpose()
+                .map_err(fault)?;
+            Ok((response, spans.first().map(|span| span.blob).zip(row.flatten())))
+        });
+        let (mut response, found) = found.await?;
+        if let Some((blob, row)) = found
+            && let Some(content) = &row.content
+        {
+            for replica in row
+                .replicas
+                .iter()
+                .filter(|replica| replica.state != ReplicaState::Removing)
+            {
+                let (result, detail) = match service
+                    .reader
+                    .verify(&service.keys, blob, content, replica, Depth::Full)
+                    .await
+                {
+                    Verification::Sound => ("sound", String::new()),
+                    Verification::Damaged(why) => ("damaged", why),
+                    Verification::Unreadable(why) => ("unreadable", why),
+                };
+                let backend = record(&service.metadata.local(), replica.backend)?
+                    .name
+                    .to_string();
+                response.replicas.push(ReplicaVerification {
+                    blob: blob.to_string(),
+                    backend,
+                    result: result.to_owned(),
+                    detail,
+                });
+            }
+            if response.replicas.is_empty() {
+                let (result, detail) = ("damaged".to_owned(), "no replica is left".to_owned());
+                response.replicas.push(ReplicaVerification {
+                    blob: blob.to_string(),
+                    backend: String::new(),
+                    result,
+                    detail,
+                });
+            }
+        }
+        Ok(Response::new(response))
+    }
+}
+
+/// A forgotten cordon leaves capacity unused, so `status` reports it.
+pub(super) fn problems(backends: &[(BackendId, BackendRecord)]) -> impl Iterator<Item = Problem> {
+    let cordoned = backends
+        .iter()
+        .filter(|(_, row)| row.cordoned && row.state == BackendState::Active);
+    cordoned.map(|(_, BackendRecord { name, .. })| Problem {
+        node: None,
+        what: format!("backend {name} is cordoned and takes no new replicas; `holdfast admin backends uncordon {name}` ends that"),
+    })
+}
+
+fn record(tables: &impl ReadTables, backend: BackendId) -> Result<BackendRecord, Error> {
+    let row = queries::backend(tables, backend).map_err(fault)?;
+    row.ok_or_else(|| Error::Internal(format!("backend {backend} has no row")))
+}
+
+fn rebalance(tables: &impl ReadTables, backends: &Backends) -> Result<Rebalance, Error> {
+    require(tables, Feature::Placement)?;
+    let (policy, plan) = (
+        backends.policy(),
+        RebalancePlan::new(backends, tables).map_err(fault)?,
+    );
+    let mut flows = Vec::new();
+    for (step, bytes) in plan.balance.flows() {
+        let (from, to) = (record(tables, step.from)?.name, record(tables, step.to)?.name);
+        let replicas = bytes.div_ceil(plan.mean_bytes);
+        let delete = replicas.div_ceil(MAX_DELETE_BATCH as u64);
+        let read = Counts {
+            get: replicas,
+            delete,
+            egress: bytes,
+            ..Counts::default()
+        };
+        let write = Counts {
+            put: replicas,
+            head: replicas,
+            ingress: bytes,
+            ..Counts::default()
+        };
+        let costs = [(&from, &read), (&to, &write)]
+            .map(|(name, traffic)| Some(policy.budgets.get(name)?.price?.of_traffic(traffic)));
+        flows.push(RebalanceFlow {
+            from: from.to_string(),
+            to: to.to_string(),
+            replicas,
+            bytes,
+            requests: (read + write).requests(),
+            cost: costs.into_iter().flatten().reduce(|sum, cost| sum + cost),
+        });
+    }
+    let job = queries::job(tables, JobId::Rebalance.name()).map_err(fault)?;
+    let (progress, settings) = (Progress::of(&job), policy.maintenance.rebalance);
+    Ok(Rebalance {
+        strategy: if settings.strategy == RoutingStrategy::Pack {
+            "pack"
+        } else {
+            "spread"
+        }
+        .to_owned(),
+        imbalance: plan.balance.imbalance,
+        threshold: settings.threshold,
+        flows,
+        running: progress.is_active(&job),
+        paused: job.paused || plan.is_held,
+        moved_replicas: progress.replicas,
+        moved_bytes: progress.bytes,
+    })
+}
