@@ -87,9 +87,9 @@ impl Cluster {
         }
     }
 
-    /// Starts all nodes and waits until they are ready.
+    /// Starts the nodes that are not running and waits until all are ready.
     pub async fn run_all(&mut self) {
-        for node in &mut self.nodes {
+        for node in self.nodes.iter_mut().filter(|node| !node.is_started()) {
             node.run();
         }
         for node in &mut self.nodes {

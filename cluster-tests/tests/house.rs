@@ -41,7 +41,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-storage",
         ],
     ),
-    ("node-common", &["node-backend"]),
+    ("node-common", &["raft-types", "node-backend", "node-planner"]),
     (
         "node-config",
         &[

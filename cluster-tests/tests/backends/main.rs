@@ -7,11 +7,14 @@
     reason = "tests fail by panicking"
 )]
 
+mod budgets;
 mod copies;
 mod credentials;
 mod draining;
 mod first_start;
 mod job_board;
+mod maintenance;
+mod orchestrator;
 mod provider;
 mod provider_faults;
 mod quota;
