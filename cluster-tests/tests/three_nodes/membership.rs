@@ -227,7 +227,7 @@ async fn a_joiner_with_another_master_key_gets_no_vote() {
         joiner.folder().join("wrong.key"),
     );
     std::fs::copy(&right, &wrong).unwrap();
-    std::fs::write(&wrong, b"thirty-two bytes of another key.").unwrap();
+    std::fs::write(&wrong, "q2n8Y0mJ1c7Zr5Kx9wTeLhV3uB6aDfGs4oPiNyXlE0U=").unwrap();
     joiner.configure(&right, wrong.to_str().unwrap());
     rig.cluster.give_token(2, &token);
     let joiner = rig.cluster.node_mut(2);

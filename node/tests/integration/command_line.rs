@@ -52,7 +52,7 @@ fn every_problem_of_a_configuration_is_named_and_nothing_starts() {
 holdfast: server.listen_adr: is not a known key; did you mean listen_addr?
 holdfast: data_dir: \"here\" is invalid: expected an absolute path
 holdfast: backends: is required
-holdfast: redis: Holdfast needs no Redis: nodes share state directly. Remove this section
+holdfast: warning: redis: has no effect: Holdfast uses no Redis; nodes share usage counters through the Raft log
 ";
     for arguments in [
         &["config", "check", &path][..],

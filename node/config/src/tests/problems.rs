@@ -84,16 +84,6 @@ const REFUSED: &[(&str, &[&str])] = &[
         &["server.domain: must be a host name such as s3.example.com, without scheme, port or `*`"],
     ),
     (
-        "server: {log_level: debug}",
-        &["server.log_level: use logging.level instead"],
-    ),
-    (
-        "server: {max_concurrent_requests: 10}",
-        &[
-            "server.max_concurrent_requests: is not built yet: in-flight requests cannot be limited yet (see server.max_connections). Remove this key or set it to 0",
-        ],
-    ),
-    (
         "server: {tls: {cert_file: /c.pem}}",
         &["server.tls.key_file: is required when cert_file is set"],
     ),
@@ -198,10 +188,6 @@ const REFUSED: &[(&str, &[&str])] = &[
     (
         "replication: {factor: 0}",
         &["replication.factor: 0 is invalid: must be between 1 and 16"],
-    ),
-    (
-        "redis: {address: 'localhost:6379'}",
-        &["redis: Holdfast needs no Redis: nodes share state directly. Remove this section"],
     ),
     ("cluster: 7", &["cluster: expected a section (a mapping of keys)"]),
     (
