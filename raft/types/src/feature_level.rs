@@ -11,7 +11,7 @@
 //! | 2 | [`Feature::NodeAddresses`] |
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
-//! | 5 | [`Feature::Budgets`], [`Feature::Placement`] |
+//! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`] |
 //!
 //! To add a level, add a [`Feature`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
 //! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
@@ -48,6 +48,8 @@ pub enum Feature {
     Budgets,
     /// Backends can be cordoned, and the settings may ask for rebalancing, scrubbing and per-bucket policies.
     Placement,
+    /// Master keys and bucket keys can be rotated, and Vault can hold the master key.
+    KeyRotation,
 }
 
 /// This release does not support the cluster's feature level.
@@ -109,6 +111,7 @@ impl Feature {
         Self::Rebuild,
         Self::Budgets,
         Self::Placement,
+        Self::KeyRotation,
     ];
 
     /// The first level that enables the feature.
@@ -123,7 +126,7 @@ impl Feature {
             | Self::Drains
             | Self::JobControl
             | Self::Rebuild => FeatureLevel(4),
-            Self::Budgets | Self::Placement => FeatureLevel(5),
+            Self::Budgets | Self::Placement | Self::KeyRotation => FeatureLevel(5),
         }
     }
 
@@ -142,6 +145,7 @@ impl Feature {
             Self::Copies => "multiple replicas, failure domains and `routing_strategy: spread`",
             Self::S3Backends => "backends of type `s3`",
             Self::Budgets => "usage counters, monthly budgets, prices and `backends[].provider`",
+            Self::KeyRotation => "key rotation and Vault",
             Self::Placement => {
                 "cordons, rebalancing, scrubbing, per-bucket policies and expiry of stale uploads"
             }

@@ -91,3 +91,9 @@ pub const USAGE_ENTRIES: usize = 200;
 
 /// Months of usage that are kept before the current one.
 pub const USAGE_MONTHS: u32 = 24;
+
+/// Bucket keys or data keys rewrapped by one command.
+pub const REWRAPPED_KEYS: usize = 500;
+
+/// Master key versions that are remembered.
+pub const MASTER_KEYS: usize = 100;

@@ -28,6 +28,7 @@ mod rebuild;
 mod references;
 mod release;
 mod reservation;
+mod rotation;
 mod session;
 mod stop;
 mod upload;

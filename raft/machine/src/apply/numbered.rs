@@ -10,7 +10,8 @@ use super::context::{Context, Moment};
 use super::stop::Stop;
 use super::{
     Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, copy, delete,
-    drain, job, keep_time, key, life, member, rebuild, release, reservation, session, upload, usage,
+    drain, job, keep_time, key, life, member, rebuild, release, reservation, rotation, session, upload,
+    usage,
 };
 use crate::effect::Applied;
 use crate::fault::Fault;
@@ -169,6 +170,9 @@ fn dispatch<T: ReadTables>(
         Command::ReportUsage(command) => usage::report(context, &command),
         Command::AddUsage(command) => usage::add(context, command),
         Command::CordonBackend(command) => backend::cordon(context, command),
+        Command::PutMasterKey(command) => rotation::put_master(context, *command),
+        Command::RewrapBucketKeys(command) => rotation::rewrap_bucket_keys(context, command),
+        Command::RewrapDataKeys(command) => rotation::rewrap_data_keys(context, command),
         Command::CreateBucket(command) => bucket::create(context, command),
         Command::DeleteBucket(command) => bucket::delete(context, &command),
         Command::SetVersioning(command) => bucket::set_versioning(context, &command),

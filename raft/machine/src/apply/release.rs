@@ -237,6 +237,10 @@ impl Walk {
         for (key, _) in keys.iter().take(limit) {
             context.delete(key);
         }
+        // Only rotation gives a bucket so many keys that some are left for later steps.
+        if !keys.is_empty() && crate::queries::has_feature(&*context.tx, raft_types::Feature::KeyRotation)? {
+            context.changed(Table::Keys);
+        }
         for (key, _) in uploads.into_iter().take(uploads_taken) {
             context.delete(&key);
             if upload::has_parts(context, key.upload)? {

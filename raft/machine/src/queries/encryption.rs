@@ -1,7 +1,7 @@
 //! Bucket keys.
 
-use raft_types::keys::{KeyRange, KeyVersionKey, KeyringKey, Table, WrapKey};
-use raft_types::records::{KeyRecord, KeyringRecord};
+use raft_types::keys::{KeyRange, KeyVersionKey, KeyringKey, MasterKeysKey, Table, WrapKey};
+use raft_types::records::{KeyRecord, KeyringRecord, MasterKeyRecord};
 use raft_types::{BucketId, KeyVersion};
 
 use crate::fault::Fault;
@@ -37,4 +37,9 @@ pub fn keyring(tables: &impl ReadTables) -> Result<Option<KeyringRecord>, Fault>
 /// How many blobs a key version wraps.
 pub fn wrapped_blobs(tables: &impl ReadTables, bucket: BucketId, version: KeyVersion) -> Result<u64, Fault> {
     Ok(rows::get(tables, &WrapKey { bucket, version })?.map_or(0, |wrap| wrap.blobs))
+}
+
+/// The recorded master key versions, oldest first.
+pub fn master_keys(tables: &impl ReadTables) -> Result<Vec<MasterKeyRecord>, Fault> {
+    Ok(rows::get(tables, &MasterKeysKey)?.unwrap_or_default().versions)
 }

@@ -1,7 +1,7 @@
 use bytes::Bytes;
 
 use crate::codec::record;
-use crate::ids::{BackendId, BucketId, KeyVersion, SessionId};
+use crate::ids::{BackendId, BlobId, BucketId, KeyVersion, SessionId};
 
 record! {
     /// Enters the next version of a bucket key, wrapped by the master key.
@@ -48,5 +48,53 @@ record! {
         1 => revision: u64,
         /// The backends.
         2 => backends: Vec<BackendId>,
+    }
+}
+
+record! {
+    /// Records a master key version. It wraps nothing until [`RewrapBucketKeys`] or [`PutBucketKey`] uses it.
+    pub struct PutMasterKey {
+        /// Rejected unless it is above every recorded version.
+        1 => version: u32,
+        /// The key's fingerprint.
+        2 => id: String,
+        /// The key check value.
+        3 => check: Bytes,
+        /// The key's source.
+        4 => provider: String,
+        /// What the source needs to load the key again.
+        5 => sealed: Bytes,
+    }
+}
+
+record! {
+    /// Replaces the wrapped form of bucket keys. Keys of deleted buckets are skipped.
+    pub struct RewrapBucketKeys {
+        /// The master key version that wraps them now. Rejected unless it is the newest.
+        1 => master: u32,
+        /// The versions that wrapped them before.
+        2 => replaced: Vec<u32>,
+        /// At most [`limits::REWRAPPED_KEYS`](crate::limits::REWRAPPED_KEYS).
+        3 => keys: Vec<PutBucketKey>,
+    }
+}
+
+record! {
+    /// Moves data keys to newer versions of their bucket's key. Blobs that are gone or have moved already are skipped.
+    pub struct RewrapDataKeys {
+        /// At most [`limits::REWRAPPED_KEYS`](crate::limits::REWRAPPED_KEYS).
+        1 => keys: Vec<DataKey>,
+    }
+}
+
+record! {
+    /// The wrapped data key of a blob.
+    pub struct DataKey {
+        /// The blob.
+        1 => blob: BlobId,
+        /// The bucket key version that wraps it.
+        2 => key_version: KeyVersion,
+        /// The wrapped key.
+        3 => wrapped: Bytes,
     }
 }

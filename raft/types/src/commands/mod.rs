@@ -36,7 +36,10 @@ pub use cluster::{
 };
 pub use envelope::{Envelope, Numbered, Proposal};
 pub use job::{ControlJob, JobChange, MoveCursor};
-pub use key::{ActivateKey, ProveKey, PutBucketKey, RecordKeyring};
+pub use key::{
+    ActivateKey, DataKey, ProveKey, PutBucketKey, PutMasterKey, RecordKeyring, RewrapBucketKeys,
+    RewrapDataKeys,
+};
 pub use life::{BeginLife, EndQuarantine};
 pub use member::{IssueToken, JoinCluster, MemberChange, ReplaceNode, RetireNode, RevokeToken, SetNodeVote};
 pub use object::{
@@ -184,6 +187,13 @@ choice! {
         141 => AddUsage(AddUsage),
         /// Cordons a backend, or ends that.
         142 => CordonBackend(CordonBackend),
+
+        /// Records a master key version.
+        150 => PutMasterKey(Box<PutMasterKey>),
+        /// Wraps bucket keys under the newest master key.
+        151 => RewrapBucketKeys(RewrapBucketKeys),
+        /// Wraps data keys under newer bucket keys.
+        152 => RewrapDataKeys(RewrapDataKeys),
     }
 }
 

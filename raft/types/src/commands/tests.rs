@@ -311,6 +311,46 @@ fn the_encoding_of_reservations_is_the_one_that_was_released() {
 }
 
 #[test]
+fn the_encoding_of_key_rotation_is_stable() {
+    use crate::{BlobId, KeyVersion};
+
+    let byte = |byte: u8| bytes::Bytes::from(vec![byte]);
+    let master = PutMasterKey {
+        version: 2,
+        id: "a".to_owned(),
+        check: byte(3),
+        provider: "b".to_owned(),
+        sealed: byte(4),
+    };
+    let key = DataKey {
+        blob: BlobId([1; 16]),
+        key_version: KeyVersion(2),
+        wrapped: byte(3),
+    };
+    for (command, encoded) in [
+        (
+            Command::PutMasterKey(Box::new(master)),
+            "b2090e08021201611a01032201622a0104",
+        ),
+        (
+            Command::RewrapBucketKeys(RewrapBucketKeys {
+                master: 2,
+                replaced: vec![1],
+                keys: Vec::new(),
+            }),
+            "ba090408021001",
+        ),
+        (
+            Command::RewrapDataKeys(RewrapDataKeys { keys: vec![key] }),
+            "c209190a170a100101010101010101010101010101010110021a0103",
+        ),
+    ] {
+        assert_eq!(hex::encode(command.encode()), encoded);
+        assert_eq!(Command::decode(command.encode()).unwrap(), command);
+    }
+}
+
+#[test]
 fn the_encoding_of_usage_and_cordons_is_stable() {
     use crate::records::{Counts, Limit, Resource, Subject};
 

@@ -61,8 +61,8 @@ pub use rows::{
     BackendCountersKey, BackendKey, BackendNameKey, BackupsKey, BlobKey, BucketCountersKey, BucketKey,
     BucketNameKey, ClockKey, CompletionDueKey, CompletionKey, CountersKey, EpochKey, FindingKey, GarbageKey,
     GrantKey, IdentityKey, IncarnationKey, IncidentKey, JobKey, KeyVersionKey, KeyringKey, ManifestKey,
-    NativeKey, NodeKey, NodeNameKey, OutcomeKey, PartKey, PrincipalKey, RebuildKey, ReleaseKey,
-    ReservationKey, RevisionKey, SessionKey, SettingsKey, TokenKey, UsageKey, WorkKey, WrapKey,
+    MasterKeysKey, NativeKey, NodeKey, NodeNameKey, OutcomeKey, PartKey, PrincipalKey, RebuildKey,
+    ReleaseKey, ReservationKey, RevisionKey, SessionKey, SettingsKey, TokenKey, UsageKey, WorkKey, WrapKey,
 };
 pub use table::Table;
 

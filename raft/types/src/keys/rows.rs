@@ -11,9 +11,9 @@ use crate::records::{
     BackendCounters, BackendNameRecord, BackendRecord, BackupsRecord, BlobRecord, BucketCounters,
     BucketNameRecord, BucketRecord, ClockRecord, CompletionDueRecord, CompletionRecord, CountersRecord,
     EpochRecord, FindingRecord, GarbageRecord, GrantRecord, Identity, IncarnationRecord, IncidentRecord,
-    JobRecord, KeyRecord, KeyringRecord, ManifestRecord, NodeNameRecord, NodeRecord, PartRecord,
-    RebuildRecord, ReleaseRecord, ReservationRecord, RevisionRecord, SessionRecord, SettingsRecord,
-    TokenRecord, UsageRecord, WorkKind, WorkRecord, WrapRecord,
+    JobRecord, KeyRecord, KeyringRecord, ManifestRecord, MasterKeysRecord, NodeNameRecord, NodeRecord,
+    PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord, RevisionRecord, SessionRecord,
+    SettingsRecord, TokenRecord, UsageRecord, WorkKind, WorkRecord, WrapRecord,
 };
 use crate::time::MillisUtc;
 
@@ -100,6 +100,10 @@ singleton_key! {
 singleton_key! {
     /// The last rebuild.
     RebuildKey in Cluster at 0x06 holds RebuildRecord
+}
+singleton_key! {
+    /// The history of master keys.
+    MasterKeysKey in Cluster at 0x07 holds MasterKeysRecord
 }
 singleton_key! {
     /// The cluster-wide settings.

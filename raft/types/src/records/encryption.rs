@@ -45,3 +45,32 @@ record! {
         3 => written: MillisUtc,
     }
 }
+
+record! {
+    /// The history of master keys. A cluster that has only ever used one local key has none.
+    #[derive(Default)]
+    pub struct MasterKeysRecord {
+        /// By rising version; the newest [`limits::MASTER_KEYS`](crate::limits::MASTER_KEYS).
+        1 => versions: Vec<MasterKeyRecord>,
+    }
+}
+
+record! {
+    /// A master key version. Contains no secret.
+    pub struct MasterKeyRecord {
+        /// The version.
+        1 => version: u32,
+        /// The key's fingerprint.
+        2 => id: String,
+        /// The key check value.
+        3 => check: Bytes,
+        /// The key's source.
+        4 => provider: String,
+        /// What the source needs to load the key again.
+        5 => sealed: Bytes,
+        /// The last entry that recorded its successor or rewrapped its keys. Backups from before that entry need this key.
+        6 => replaced_index: u64,
+        /// The time of that entry.
+        7 => replaced: Option<MillisUtc>,
+    }
+}

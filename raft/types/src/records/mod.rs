@@ -24,7 +24,7 @@ pub use bucket::{BucketCounters, BucketNameRecord, BucketRecord, Versioning};
 pub use cluster::{
     BackupMark, BackupsRecord, ClockRecord, CountersRecord, Identity, IncarnationRecord, RevisionRecord,
 };
-pub use encryption::{KeyRecord, KeyState, KeyringRecord};
+pub use encryption::{KeyRecord, KeyState, KeyringRecord, MasterKeyRecord, MasterKeysRecord};
 pub use incident::{IncidentKind, IncidentRecord};
 pub use job::JobRecord;
 pub use node::{NodeNameRecord, NodeRecord, SettingsRecord, TokenRecord, VoteWish};

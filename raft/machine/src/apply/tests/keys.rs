@@ -1,7 +1,10 @@
 //! Bucket keys.
 
 use bytes::Bytes;
-use raft_types::commands::{ActivateKey, ProveKey, PutBucketKey, RecordKeyring, RegisterNode, Written};
+use raft_types::commands::{
+    ActivateKey, DataKey, ProveKey, PutBucketKey, PutMasterKey, RecordKeyring, RegisterNode,
+    RewrapBucketKeys, RewrapDataKeys, Written,
+};
 use raft_types::records::{Sealing, Suite};
 use raft_types::{BackendId, BucketId, Command, DiskId, KeyVersion, Rejection, SessionId};
 
@@ -271,4 +274,84 @@ fn h11_the_revision_of_the_keys_moves_with_every_change_of_one() {
     assert!(revision(&machine) < machine.index, "a keyring is no key");
     machine.done(activate(bucket, 1));
     assert_eq!(revision(&machine), machine.index, "activated");
+}
+
+#[test]
+fn a_data_key_moves_only_forward_and_only_to_an_active_version() {
+    let mut machine = Machine::ready();
+    let bucket = machine.bucket;
+    let enable = |machine: &mut Machine, version| {
+        let record = keyring(machine);
+        for command in [record, prove(bucket, version), activate(bucket, version)] {
+            machine.done(command);
+        }
+    };
+    machine.done(put(bucket, 1));
+    enable(&mut machine, 1);
+    let written = sealed(&mut machine, 1);
+    let blob = written.blobs[0].blob;
+    let commit = machine.commit("key", written);
+    machine.committed(Command::CommitObject(Box::new(commit)));
+    let rewrap = |machine: &mut Machine, version| {
+        let key = DataKey {
+            blob,
+            key_version: KeyVersion(version),
+            wrapped: Bytes::from_static(&[3; 40]),
+        };
+        machine.done(Command::RewrapDataKeys(RewrapDataKeys { keys: vec![key] }));
+        [1, 2].map(|version| queries::wrapped_blobs(&machine.tables, bucket, KeyVersion(version)).unwrap())
+    };
+    machine.done(put(bucket, 2));
+    assert_eq!(rewrap(&mut machine, 2), [1, 0]);
+    enable(&mut machine, 2);
+    assert_eq!(
+        [2, 2, 1].map(|version| rewrap(&mut machine, version)),
+        [[0, 1]; 3]
+    );
+}
+
+#[test]
+fn bucket_keys_are_rewrapped_only_under_the_newest_master_key() {
+    let mut machine = Machine::ready();
+    let (bucket, version, new) = (machine.bucket, KeyVersion(1), Bytes::from_static(b"new"));
+    let master = |version| {
+        let (check, sealed) = Default::default();
+        Command::PutMasterKey(Box::new(PutMasterKey {
+            version,
+            id: String::new(),
+            check,
+            provider: String::new(),
+            sealed,
+        }))
+    };
+    let rewrap = |master| {
+        let keys = vec![PutBucketKey {
+            bucket,
+            version,
+            wrapped: new.clone(),
+            master: "n".to_owned(),
+        }];
+        Command::RewrapBucketKeys(RewrapBucketKeys {
+            master,
+            replaced: vec![1],
+            keys,
+        })
+    };
+    for command in [put(bucket, 1), master(1), master(2)] {
+        machine.done(command);
+    }
+    assert_eq!(
+        [master(2), rewrap(1)].map(|command| machine.rejection(command)),
+        [Rejection::Changed, Rejection::Changed]
+    );
+    machine.done(rewrap(2));
+    assert_eq!(
+        queries::key_version(&machine.tables, bucket, version)
+            .unwrap()
+            .unwrap()
+            .wrapped,
+        new
+    );
+    let history = queries::master_keys(&machine.tables).unwrap();
+    assert!(history[0].replaced.is_some() && history[1].replaced.is_none());
 }
