@@ -116,6 +116,7 @@ pub const CLEANUP_QUEUE_PROCESSED: &str = "s3o_cleanup_queue_processed_total";
 pub const ENCRYPTION_OPERATIONS: &str = "s3o_encryption_operations_total";
 pub const ENCRYPTION_ERRORS: &str = "s3o_encryption_errors_total";
 pub const ENCRYPTION_UNKNOWN_KEYS: &str = "s3o_encryption_unknown_key_id_total";
+pub const KEY_ROTATIONS: &str = "s3o_key_rotation_objects_total";
 pub const ENCRYPTION_KEYS_LOCKED: &str = "s3o_encryption_keys_locked";
 pub const INTEGRITY_CHECKS: &str = "s3o_integrity_checks_total";
 pub const INTEGRITY_ERRORS: &str = "s3o_integrity_errors_total";
@@ -479,6 +480,11 @@ pub const CATALOGUE: &[Metric] = &[
         ENCRYPTION_ERRORS,
         &["op", "error_type"],
         "Blobs that failed to encrypt or decrypt; error_type is encrypt_failed, unpack_failed (the data key) or decrypt_failed.",
+    ),
+    counter(
+        KEY_ROTATIONS,
+        &["status"],
+        "Bucket keys and data keys that were rewrapped; status is success or error.",
     ),
     counter(
         ENCRYPTION_UNKNOWN_KEYS,

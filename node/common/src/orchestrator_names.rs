@@ -146,11 +146,7 @@ const ORCHESTRATOR: &[(&str, &[&str], MetricMapping)] = &[
     ("encryption_operations_total", &["op"], Same),
     ("encryption_errors_total", &["op", "error_type"], Same),
     ("encryption_unknown_key_id_total", &[], Same),
-    (
-        "key_rotation_objects_total",
-        &["status"],
-        Later("master key rotation"),
-    ),
+    ("key_rotation_objects_total", &["status"], Same),
     (
         "encrypt_existing_objects_total",
         &["status"],

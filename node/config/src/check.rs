@@ -190,6 +190,21 @@ impl<'a> Check<'a> {
                     .collect::<Option<_>>()
                     .map_or(Value::Invalid, Value::Texts)
             }
+            (Form::Secrets, Raw::Array(_, items)) => {
+                let (mut lines, mut is_valid) = (String::new(), true);
+                for (index, item) in items.iter().enumerate() {
+                    match self.scalar(Form::Secret, item, &format!("{path}[{index}]")) {
+                        Value::Secret(secret) => lines.extend([secret.expose(), "\n"]),
+                        _ => is_valid = false,
+                    }
+                }
+                if is_valid {
+                    Value::Secret(crate::Secret::new(lines))
+                } else {
+                    Value::Invalid
+                }
+            }
+            (Form::Secrets, _) => self.scalar(Form::Secret, raw, path),
             (Form::Any, _) => self.any(raw, path),
             _ => self.scalar(form, raw, path),
         }

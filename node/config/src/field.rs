@@ -138,18 +138,6 @@ impl<T: FromSection> FieldType for List<T> {
     }
 }
 
-/// A value that is not parsed; its entry tells only whether the key is set.
-pub(crate) struct Unparsed;
-
-impl FieldType for Unparsed {
-    const KIND: Kind = Kind::Any;
-    const OPTIONAL: bool = true;
-
-    fn read(_: &Section, _: &str) -> Self {
-        Self
-    }
-}
-
 /// Implements `FieldType` for scalars and choices. The value after `else` is the placeholder.
 macro_rules! field_types {
     ($($ty:ty: $kind:ident { $($pattern:pat => $value:expr),+ } else $placeholder:expr;)+) => {

@@ -59,7 +59,7 @@ pub use effective::{Difference, Effective, REDACTED, TakesEffect};
 pub use forms::{ListenAddr, ListenHost};
 pub use forms::{is_host_name, parse_duration};
 pub use limits::RequestLimits;
-pub use master_key::MasterKeySource;
+pub use master_key::{MasterKeySource, VaultConfig};
 pub use node::{HttpProtocols, LogFormat, LogLevel, MetricsConfig, NodeConfig, RootAnswer, TlsVersion};
 pub use node_backend::breaker::BreakerSettings;
 pub use node_common::{

@@ -7,7 +7,7 @@ use raft_types::NodeName;
 
 use super::backend_secrets::BackendSecrets;
 use super::forms::ListenAddr;
-use super::master_key::MasterKeySource;
+use super::master_key::{MasterKeySource, VaultConfig};
 use super::{ClusterConfig, LoggingConfig, MetadataConfig, RequestLimits, ServerConfig, UsageFlush};
 
 /// The node-local part of a configuration.
@@ -25,8 +25,18 @@ pub struct NodeConfig {
     pub metrics: Option<MetricsConfig>,
     /// Log level and format.
     pub logging: LoggingConfig,
-    /// Source of the master key; always set if encryption is enabled.
+    /// Source of the master key. If encryption is enabled, this or `vault` is set.
     pub master_key: Option<MasterKeySource>,
+    /// Sources of earlier master keys.
+    pub previous_keys: Vec<MasterKeySource>,
+    /// The Vault Transit key.
+    pub vault: Option<VaultConfig>,
+    /// The age at which a bucket key is replaced.
+    pub rotate_every: Option<Duration>,
+    /// The token of the HTTP admin API; `None` if the API is off.
+    pub admin_token: Option<crate::Secret>,
+    /// Where that API is served, if not on the S3 listener.
+    pub admin_api_addr: Option<crate::ListenAddr>,
     /// Credentials for the S3 backends.
     pub backend_secrets: BackendSecrets,
     /// Cluster membership; `None` for a single node without a peer listener.
@@ -42,6 +52,11 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// Whether there is a key to encrypt with.
+    pub fn has_master_key(&self) -> bool {
+        self.master_key.is_some() || self.vault.is_some()
+    }
+
     /// Reserved bucket names: the S3 listener serves `/NAME` itself.
     #[must_use]
     pub fn reserved_bucket_names(&self) -> Vec<String> {

@@ -21,7 +21,7 @@ pub struct JoinConfig {
 pub enum TokenSource {
     /// In the configuration.
     Text(Secret),
-    /// In a file, which is read when the node joins.
+    /// In a file, which is read when the token is needed.
     File(PathBuf),
 }
 

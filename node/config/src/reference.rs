@@ -111,6 +111,7 @@ fn form(form: Form) -> String {
     match form {
         Form::Text => "text".to_owned(),
         Form::Secret => "secret text".to_owned(),
+        Form::Secrets => "list of secrets".to_owned(),
         Form::Flag => "true, false".to_owned(),
         Form::Count(low, u64::MAX) => format!("number from {low}"),
         Form::Count(low, high) => format!("number, {low} to {high}"),

@@ -177,7 +177,7 @@ pub(crate) fn read(form: Form, text: &str) -> Result<Value, String> {
             Some(choice) => Value::Choice(choice),
             None => return Err(format!("expected one of {}", choices.join(", "))),
         },
-        Form::Texts | Form::Section(_) | Form::Sections(_) | Form::Any => {
+        Form::Texts | Form::Secrets | Form::Section(_) | Form::Sections(_) | Form::Any => {
             return Err(expected(form).to_owned());
         }
     };
@@ -198,7 +198,7 @@ pub(crate) fn expected(form: Form) -> &'static str {
         Form::Address => "expected a listen address, such as \":9000\" or \"127.0.0.1:9000\"",
         Form::Endpoint => "expected a host and port, such as \"node-1.example.com:9100\"",
         Form::Choice(_) => "expected a single word; quote numbers",
-        Form::Texts => "expected a list of strings",
+        Form::Texts | Form::Secrets => "expected a list of strings",
         Form::Section(_) => "expected a section (a mapping of keys)",
         Form::Sections(_) => "expected a list of sections, each starting with `-`",
         Form::Any => "this value is not parsed",

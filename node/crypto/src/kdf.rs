@@ -48,6 +48,10 @@ pub(crate) mod label {
     pub(crate) const WRAP_CHECK: &[u8] = b"holdfast/wrap-master-check/v1\0";
     /// Proof of possession of a master key.
     pub(crate) const MASTER_PROOF: &[u8] = b"holdfast/master-proof/v1\0";
+    /// Fingerprint of a master key.
+    pub(crate) const MASTER_ID: &[u8] = b"holdfast/master-id/v1\0";
+    /// A master key from a seed string.
+    pub(crate) const MASTER_SEED: &[u8] = b"holdfast/master-seed/v1\0";
     /// Authenticates a keyring object.
     pub(crate) const KEYRING: &[u8] = b"holdfast/keyring/v1\0";
     /// Salt of everything below the cluster secret.
@@ -60,7 +64,12 @@ pub(crate) struct Prk(Hkdf<Sha256>);
 impl Prk {
     /// HKDF-Extract.
     pub(crate) fn extract(salt: &[u8], secret: &SecretKey) -> Self {
-        Self(Hkdf::new(Some(salt), secret.expose()))
+        Self::extract_bytes(salt, secret.expose())
+    }
+
+    /// HKDF-Extract of a secret of any length.
+    pub(crate) fn extract_bytes(salt: &[u8], secret: &[u8]) -> Self {
+        Self(Hkdf::new(Some(salt), secret))
     }
 
     /// Takes bytes that HKDF expanded as a new pseudorandom key (RFC 5869, section 3.3).

@@ -7,7 +7,7 @@ use raft_machine::queries::{self, EpochState, Lookup};
 use raft_machine::{Fault, ReadTables};
 use raft_types::commands::{AddReplica, Adopt, MarkSuspect};
 use raft_types::keys::Table;
-use raft_types::records::{BlobRecord, Content, ObjectRecord, ReplicaState};
+use raft_types::records::{BlobRecord, Content, Frame, ObjectRecord, ReplicaState, Suite};
 use raft_types::{BackendId, BlobId, BucketId, IncarnationCounter, Rejection};
 
 use super::catalog::{Catalog, Listed};
@@ -173,8 +173,11 @@ fn update_blob(
     let known = record
         .content
         .as_ref()
-        .map(|content| (content.stored, content.crc, &content.frame));
-    let Some(found) = catalog.blob(blob, |copy| known == Some((copy.stored, copy.crc, &copy.frame)))? else {
+        .map(|content| (content.stored, content.crc, without_wrapping(&content.frame)));
+    let Some(found) = catalog.blob(blob, |copy| {
+        known == Some((copy.stored, copy.crc, without_wrapping(&copy.frame)))
+    })?
+    else {
         return Ok(());
     };
     let stored = found.stored;
@@ -228,4 +231,13 @@ pub(super) fn have_replicas(
         }
     }
     Ok(true)
+}
+
+/// A footer keeps the wrapped data key it was written with, while the row's is replaced when a bucket key is rotated.
+fn without_wrapping(frame: &Frame) -> (Suite, u32, Option<&[u8]>) {
+    (
+        frame.suite,
+        frame.chunk_log2,
+        frame.sealing.as_ref().map(|sealing| &*sealing.commitment),
+    )
 }

@@ -36,7 +36,7 @@ pub(super) fn adopt_keyring(
 pub(super) fn unlock(draft: &mut Draft, master: LoadMaster<'_>) -> Result<Keyring, RebuildError> {
     let contents = keys_of(&draft.view())?;
     adopt_keys(draft, &contents)?;
-    let master = master(contents.domain)?;
+    let master = master(&contents)?;
     let keyring = Keyring::unlock(&contents, master.as_slice());
     let keyring = keyring.map_err(|error| RebuildError::Keys(chain(&error)))?;
     let locked = keyring.states().find(|(_, state)| *state != KeyState::Ready);

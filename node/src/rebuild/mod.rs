@@ -28,8 +28,7 @@ mod writes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 
-use node_crypto::DomainId;
-use node_crypto::keys::{MasterKey, ProviderError};
+use node_crypto::keys::{KeyringContents, MasterKey, ProviderError};
 use raft::{Beginning, CopyAbout, NewLife, Store};
 use raft_machine::queries;
 use raft_types::records::{RebuildRecord, SettingsRecord};
@@ -44,8 +43,8 @@ pub(crate) use remains::Remains;
 use scan::Scan;
 pub(crate) use source::Source;
 
-/// Obtains the master key of an encryption domain; `None` where none is configured.
-pub(crate) type LoadMaster<'a> = &'a dyn Fn(DomainId) -> Result<Option<MasterKey>, ProviderError>;
+/// Obtains the configured master keys for a keyring.
+pub(crate) type LoadMaster<'a> = &'a dyn Fn(&KeyringContents) -> Result<Vec<MasterKey>, ProviderError>;
 
 /// Options supplied by the operator.
 #[derive(Debug, Clone, Default)]

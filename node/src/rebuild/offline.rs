@@ -4,8 +4,7 @@ use std::io::Read;
 use std::path::Path;
 
 use node_backend::BodyMemory;
-use node_crypto::DomainId;
-use node_crypto::keys::LoadRequest;
+use node_crypto::keys::KeyringContents;
 use raft_types::records::SettingsRecord;
 use raft_types::{BackendName, NodeName};
 
@@ -38,11 +37,7 @@ pub(crate) async fn rebuild(
             summary: None,
         });
     }
-    let master = |domain: DomainId| {
-        let provider = local.master_key.as_ref().map(|source| source.provider());
-        let loaded = provider.map(|provider| provider.load(LoadRequest { domain, sealed: None }));
-        loaded.transpose().map(|loaded| loaded.map(|loaded| loaded.key))
-    };
+    let master = |keyring: &KeyringContents| crate::master_keys::for_keyring(local, keyring);
     // A backup may know backends that the file has dropped since, and demands a word about each.
     let is_unknown = |name: &&BackendName| cluster.backends.iter().all(|settings| settings.name != **name);
     if let (None, Some(name)) = (&backup, choices.without.iter().find(is_unknown)) {

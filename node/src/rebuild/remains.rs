@@ -183,6 +183,6 @@ async fn read_keyring(
         return Err(unusable(KeyringError::NotAKeyring));
     }
     let stored = StoredKeyring::parse(&from.read(key).await?).map_err(unusable)?;
-    let master = master(stored.claims().domain)?;
+    let master = master(stored.claims())?;
     stored.authenticate(master.as_slice()).map_err(unusable)
 }

@@ -1,13 +1,16 @@
 //! The periodic report that each node sends to the leader.
 //!
 //! The facts that jobs act on stay true once they are true, so an old report, or one received by an earlier
-//! leader, is still safe to use. [`About`] is for display only and is shown with its age.
+//! leader, is still safe to use. [`About`] can go stale, so its age is checked or shown.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
 use raft_types::BackendId;
+
+/// A node that has reported within this time must hold a master key before the key is used.
+pub const LIVE_WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// The report of one session.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -22,7 +25,7 @@ pub struct NodeReport {
     pub about: About,
 }
 
-/// How a node is: nothing that anything but a person acts on.
+/// A node's status. Only the fields on keys are acted on; the rest is for display.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct About {
     /// Index of the last entry that it has applied.
@@ -67,6 +70,12 @@ pub struct About {
     /// Problems that only this node knows of, for `admin status`.
     #[prost(string, repeated, tag = "14")]
     pub problems: Vec<String>,
+    /// The fingerprints of the master keys that it holds.
+    #[prost(string, repeated, tag = "15")]
+    pub master_keys: Vec<String>,
+    /// The master key that its configuration asks for; empty if there is none.
+    #[prost(string, tag = "16")]
+    pub primary_key: String,
     /// What its jobs have done since it leads; nothing of a follower.
     #[prost(message, repeated, tag = "110")]
     pub jobs: Vec<JobReport>,

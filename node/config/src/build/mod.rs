@@ -59,7 +59,7 @@ pub(super) fn build(tree: &Section, problems: Vec<Problem>) -> (Option<Config>, 
     let node = node::build(root, &mut findings);
     let here = LocalContext {
         reserved: node::reserved_bucket_names(root),
-        has_master_key: node.as_ref().is_some_and(|node| node.master_key.is_some()),
+        has_master_key: node.as_ref().is_some_and(crate::NodeConfig::has_master_key),
         data_dir: root.data_directory(),
     };
     let cluster = cluster(tree, root, &here, &mut findings);

@@ -12,12 +12,13 @@ use crate::schema::server::TlsKeys;
 use crate::tls::TlsFile;
 use crate::tls::listener as tls;
 use crate::{
-    ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, RequestLimits, ServerConfig,
-    TlsConfig, UsageFlush, master_key,
+    ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, RequestLimits, Secret,
+    ServerConfig, TlsConfig, UsageFlush, master_key,
 };
 
 /// First path segments that the S3 listener reserves for its own endpoints.
 const RESERVED: [&str; 3] = ["health", "admin", "ui"];
+const MIN_TOKEN_LENGTH: usize = 16;
 
 pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeConfig> {
     let server = ServerConfig::from_keys(&root.server, tls(&root.server.tls, findings));
@@ -55,7 +56,19 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         logging.level = root.server.log_level.unwrap_or(logging.level);
     }
     let (flush, degraded) = (&root.usage_flush, &root.circuit_breaker);
+    let previous_keys = master_key::previous(&root.encryption, &mut findings.problems);
+    let vault = master_key::vault(&root.encryption, &mut findings.problems);
+    if master_key.is_some() && vault.is_some() {
+        let why = "only opens earlier keys while a master key is set; to move to Vault, move that key to previous_keys";
+        findings.warning(root.encryption.vault.path(), why);
+    }
+    let admin_token = admin_token(root, findings);
     Some(NodeConfig {
+        previous_keys,
+        vault,
+        rotate_every: *root.encryption.rotate_every,
+        admin_token,
+        admin_api_addr: root.admin_api.listen_addr.value(),
         limits,
         usage_flush: UsageFlush {
             interval: *flush.interval,
@@ -74,6 +87,21 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         backend_secrets,
         cluster,
     })
+}
+
+fn admin_token(root: &RootKeys, findings: &mut Diagnostics) -> Option<Secret> {
+    let (own, alias) = (&root.admin_api.token, &root.ui.admin_token);
+    let token = own.value().or_else(|| alias.value())?;
+    if token.expose().len() >= MIN_TOKEN_LENGTH {
+        return Some(token);
+    }
+    let why = format!("must have at least {MIN_TOKEN_LENGTH} characters; use `openssl rand -hex 32`");
+    match own.given_at() {
+        Some(path) => findings.problem(path, why),
+        // Release 0.1.0 accepted any value here.
+        None => findings.warning(alias.path(), format!("leaves the admin API off: it {why}")),
+    }
+    None
 }
 
 /// The S3 and metrics listen addresses, each with its configuration key.

@@ -132,8 +132,10 @@ pub(super) fn encryption(
     has_key: bool,
     findings: &mut Diagnostics,
 ) -> EncryptionSettings {
-    let names_key =
-        section.master_key.is_given() || section.master_key_file.is_given() || section.vault.is_given();
+    let names_key = section.master_key.is_given()
+        || section.master_key_file.is_given()
+        || section.master_key_seed.is_given()
+        || section.vault.is_given();
     match section.mode.checked() {
         Some(EncryptionMode::On) if !names_key && !has_key => {
             findings.problem(

@@ -30,11 +30,11 @@ use self::access::{BucketKeys, UserKeys};
 use self::budgets::UsageFlushKeys;
 use self::cluster::ClusterKeys;
 use self::jobs::{GarbageKeys, SessionKeys, UploadKeys};
-use self::later::DatabaseKeys;
+use self::later::{DatabaseKeys, UiKeys};
 use self::limits::{DegradedKeys, RateLimitKeys};
 use self::maintenance::{CleanupKeys, HousekeepingKeys, IntegrityKeys, RebalanceKeys};
 use self::metadata::MetadataKeys;
-use self::server::ServerKeys;
+use self::server::{AdminApiKeys, ServerKeys};
 use self::storage::{BackendKeys, BreakerKeys, EncryptionKeys, ReplicationKeys};
 use self::telemetry::{LoggingKeys, MetricsKeys, TelemetryKeys};
 use super::field::{FieldType, List};
@@ -69,6 +69,8 @@ pub(crate) enum Form {
     Text,
     /// Text that is never shown.
     Secret,
+    /// A list of texts that are never shown, read as one secret with a line for each.
+    Secrets,
     /// `true` or `false`.
     Flag,
     /// A whole number between the two, both included.
@@ -121,7 +123,7 @@ impl Form {
     const fn kind(self) -> Kind {
         match self {
             Self::Text => Kind::Text,
-            Self::Secret => Kind::Secret,
+            Self::Secret | Self::Secrets => Kind::Secret,
             Self::Flag => Kind::Flag,
             Self::Count(..) | Self::Size(..) => Kind::Number,
             Self::Ratio | Self::Decimal => Kind::Ratio,
@@ -355,9 +357,11 @@ section! {
         rate_limit: RateLimitKeys = key(Form::Section(RateLimitKeys::KEYS));
         /// Behaviour while the metadata is unavailable.
         circuit_breaker: DegradedKeys = key(Form::Section(DegradedKeys::KEYS));
+        /// The HTTP admin API under `/admin/api/`.
+        admin_api: AdminApiKeys = key(Form::Section(AdminApiKeys::KEYS));
         /// The web interface.
-        ui = key(Form::Section(later::UI))
-            .no_effect("there is no web interface yet; nothing is served at its path");
+        ui: UiKeys = key(Form::Section(UiKeys::KEYS))
+            .no_effect("there is no web interface yet; only `admin_token` is used");
         /// How often each node reports its usage to the cluster.
         usage_flush: UsageFlushKeys = key(Form::Section(UsageFlushKeys::KEYS));
         /// Rebalancing of objects between backends.

@@ -106,3 +106,12 @@ section! {
         pub key_file: PathBuf,
     }
 }
+
+section! {
+    struct AdminApiKeys {
+        /// Bearer token of at least 16 characters. Without one, the API is off.
+        token: Option<crate::Secret> = key(Form::Secret).local().live();
+        /// Serve the API on this address instead of the S3 listener. It uses `server.tls`.
+        listen_addr: Option<crate::ListenAddr> = key(Form::Address).local();
+    }
+}

@@ -9,7 +9,7 @@ use super::budgets::{PriceKeys, RequestLimitKeys};
 use super::{ANY_COUNT, ANY_SIZE, Form, POSITIVE_TIME, key};
 use crate::backend_secrets::CredentialSource;
 use crate::cluster::BackendType;
-use crate::field::{FieldType, List, Unparsed};
+use crate::field::{FieldType, List};
 use crate::provider::Provider;
 use crate::{BackendKind, EncryptionMode, Secret, Sharing, Shortage};
 
@@ -104,20 +104,47 @@ section! {
         /// and the master key is required as long as encrypted buckets exist.
         pub mode: EncryptionMode = key(Form::Flag).named("enabled").default("false");
         /// Master key: 32 random bytes in base64 (`openssl rand -base64 32`) or hex.
-        master_key: Option<Secret> = key(Form::Secret).local();
+        master_key: Option<Secret> = key(Form::Secret).local().live();
         /// File containing the master key: 32 bytes, raw, base64 or hex. Rejected if other users can read it.
-        master_key_file: Option<PathBuf> = key(Form::Path).local();
+        master_key_file: Option<PathBuf> = key(Form::Path).local().live();
+        /// A random string of at least 16 characters, from which the master key is derived with HKDF-SHA256.
+        master_key_seed: Option<Secret> = key(Form::Secret).local().live();
         /// Size of each encrypted chunk; must be a power of two. Range reads fetch whole chunks.
         pub chunk_size: u32 = key(Form::Size(1 << 12, 1 << 20)).default("64KiB");
-        /// Previous master keys.
-        previous_keys = key(Form::Any).not_built(&[], "master keys cannot be rotated yet");
-        /// A master key held by Vault Transit.
-        vault: Unparsed = key(Form::Any).not_built(&[], "Vault is not supported; use master_key_file");
+        /// Earlier master keys, needed until a rotation is complete. Each is a key in base64 or hex, `file:PATH` or
+        /// `seed:STRING`.
+        previous_keys: Option<Secret> = key(Form::Secrets).local().live();
+        /// Protect the master key with Vault Transit. If a master key is configured too, that one is used, and Vault
+        /// only opens earlier versions.
+        vault: VaultKeys = key(Form::Section(VaultKeys::KEYS)).local().switch();
+        /// Give each bucket a new key when its key is this old, and rewrap its data keys. The leader's value applies.
+        rotate_every: Option<Duration> = key(Form::Time(Duration::from_secs(1), Duration::from_secs(10 * 366 * 86_400))).local();
     }
 
     /// Encryption of data written to backends.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct EncryptionSettings {}
+}
+
+section! {
+    struct VaultKeys {
+        /// URL of the Vault server.
+        address: String = key(Form::Text).required().local().live();
+        /// Vault token. It needs `update` on the key's `encrypt` and `decrypt` paths and `read` on the key.
+        token: Option<Secret> = key(Form::Secret).local().live();
+        /// File containing the token, read before each request. Whoever writes the file renews the token.
+        token_file: Option<PathBuf> = key(Form::Path).local().live();
+        /// Name of the Transit key.
+        key_name: String = key(Form::Text).required().local().live();
+        /// Mount path of the Transit engine.
+        mount_path: String = key(Form::Text).default("transit").local().live();
+        /// Vault namespace.
+        namespace: Option<String> = key(Form::Text).local().live();
+        /// PEM file with the CA certificates that verify the server. Defaults to the system's.
+        ca_cert: Option<PathBuf> = key(Form::Path).local().live();
+        /// How often `token` is renewed and the key is checked for a new version.
+        renew_interval: Duration = key(super::POSITIVE_TIME).default("5m").local().live();
+    }
 }
 
 section! {

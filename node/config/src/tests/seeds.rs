@@ -34,12 +34,13 @@ fn the_orchestrators_systemd_example_loads() {
 }
 
 #[test]
-fn the_orchestrators_nomad_template_lacks_only_vault() {
-    let found = problems(NOMAD);
-    assert!(
-        matches!(&found[..], [only] if only.starts_with("encryption.vault")),
-        "{found:#?}"
-    );
+fn the_orchestrators_nomad_template_loads() {
+    let node = load(NOMAD)
+        .unwrap_or_else(|problems| panic!("{problems}"))
+        .config
+        .node;
+    assert!(node.has_master_key() && node.admin_token.is_none());
+    assert_eq!(node.vault.unwrap().key_name, "s3-orchestrator");
 }
 
 #[test]
@@ -99,14 +100,37 @@ fn the_iam_proxy_works_on_a_directory() {
 }
 
 #[test]
-fn key_rotation_is_refused_and_both_of_its_variables_are_looked_at() {
-    assert_eq!(
-        problems_beside_minimal(ROTATION),
-        [
-            "encryption.master_key: the environment variable NEW_ENCRYPTION_KEY is not set",
-            "encryption.previous_keys: is not built yet: master keys cannot be rotated yet. Remove this key",
-        ]
-    );
+fn the_rotation_example_loads_and_prints_no_key() {
+    let keys = [
+        "q2n8Y0mJ1c7Zr5Kx9wTeLhV3uB6aDfGs4oPiNyXlE0U=",
+        "Zr5Kx9wTeLhV3uB6aDfGs4oPiNyXlE0Uq2n8Y0mJ1c4=",
+    ];
+    let yaml = ROTATION
+        .replace("${NEW_ENCRYPTION_KEY}", keys[0])
+        .replace("${OLD_ENCRYPTION_KEY}", keys[1]);
+    let loaded = minimal(&yaml);
+    assert_eq!(loaded.config.node.previous_keys.len(), 1);
+    assert!(!loaded.effective.to_string().contains(keys[1]));
+}
+
+#[test]
+fn unusable_key_sources_and_tokens_are_refused() {
+    let yaml = "encryption: {enabled: true, previous_keys: [abc, 'seed:short'], vault: {address: vault, key_name: 'a b'}}\n\
+                admin_api: {token: short}\n";
+    let found = problems_beside_minimal(yaml);
+    let paths: Vec<_> = found
+        .iter()
+        .map(|line| line.split(": ").next().unwrap())
+        .collect();
+    let expected = [
+        "previous_keys[0]",
+        "previous_keys[1]",
+        "vault.address",
+        "vault.key_name",
+        "vault",
+    ];
+    assert_eq!(paths[..5], expected.map(|path| format!("encryption.{path}")));
+    assert_eq!(paths[5..], ["admin_api.token"]);
 }
 
 #[test]

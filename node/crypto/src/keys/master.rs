@@ -1,5 +1,7 @@
 //! The master key: wraps bucket keys, provides a key check value and authenticates keyrings.
 
+use std::sync::Arc;
+
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
@@ -12,8 +14,8 @@ use crate::{BucketId, DomainId, KeyRef, MasterVersion};
 ///
 /// Versions are numbers that the cluster gives out; a key carries none by itself. Which configured
 /// key is which version is found by [`KeyCheck`], never by position or by a hash of the key.
-#[derive(Debug, PartialEq, Eq)]
-pub struct MasterKey(SecretKey);
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MasterKey(Arc<SecretKey>);
 
 /// Wrapped under a master key version: a random value whose only use is to be unwrapped. Public.
 ///
@@ -44,17 +46,25 @@ impl MasterKey {
     /// # Errors
     /// Everything that cannot be 32 random bytes.
     pub fn new(bytes: &[u8; 32]) -> Result<Self, WeakKey> {
-        SecretKey::from_operator(bytes).map(Self)
+        SecretKey::from_operator(bytes).map(Self::from)
     }
 
     /// Draws a master key, for a provider that makes its own (a key service wraps it then).
     pub fn generate() -> Result<Self, NoEntropy> {
-        SecretKey::generate().map(Self)
+        SecretKey::generate().map(Self::from)
     }
 
     /// The raw key, for a provider that must hand it to its key service once.
     pub fn expose(&self) -> &[u8; 32] {
         self.0.expose()
+    }
+
+    /// A fingerprint for operators to tell keys apart. It differs between encryption domains.
+    pub fn id(&self, domain: DomainId) -> String {
+        format!(
+            "{:016x}",
+            u64::from_be_bytes(*self.prk(domain).expand(&[label::MASTER_ID]))
+        )
     }
 
     /// Makes the check value of this key as version `version`.
@@ -170,7 +180,7 @@ impl MasterKey {
 
 impl From<SecretKey> for MasterKey {
     fn from(key: SecretKey) -> Self {
-        Self(key)
+        Self(Arc::new(key))
     }
 }
 

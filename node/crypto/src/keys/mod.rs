@@ -18,7 +18,7 @@ pub(crate) use keyring::{open, unwrap_data_key, wrapping};
 pub(crate) use master::mac;
 pub use master::{CheckFailed, KeyCheck, MasterKey, MasterProof};
 pub use object::{Authority, KEYRING_MAGIC, KeyringError, MAX_KEYRING_LEN, StoredKeyring};
-pub use provider::{InlineKey, KeyFileProvider, KeyProvider, LoadRequest, LoadedKey, ProviderError};
+pub use provider::{InlineKey, KeyFileProvider, KeyProvider, LoadRequest, LoadedKey, ProviderError, SeedKey};
 
 pub use crate::kdf::{WRAPPED_KEY_LEN, WrappedKey};
 use crate::{BlobId, BucketId, DomainId, KeyId, KeyRef, MasterVersion, NoEntropy, aead};

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use zeroize::Zeroizing;
 
 use crate::DomainId;
+use crate::kdf::{Prk, label};
 use crate::keys::{KeyFileError, MasterKey, key_file};
 use crate::secret::WeakKey;
 
@@ -119,5 +120,65 @@ impl KeyProvider for KeyFileProvider {
             key,
             sealed: Vec::new(),
         })
+    }
+}
+
+/// `encryption.master_key_seed`: a string from which the key is derived with HKDF-SHA256.
+pub struct SeedKey(Zeroizing<String>);
+
+impl SeedKey {
+    /// HKDF does not slow down guessing, so a seed must be long and random.
+    const MIN_LENGTH: usize = 16;
+
+    /// Takes the configured text, which is checked when the key is loaded.
+    pub fn new(seed: Zeroizing<String>) -> Self {
+        Self(seed)
+    }
+}
+
+impl fmt::Debug for SeedKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SeedKey(..)")
+    }
+}
+
+impl KeyProvider for SeedKey {
+    fn name(&self) -> &str {
+        "seed-v1"
+    }
+
+    fn load(&self, request: LoadRequest<'_>) -> Result<LoadedKey, ProviderError> {
+        if self.0.len() < Self::MIN_LENGTH || self.0.contains(char::is_control) {
+            let reason = format!(
+                "must be one line of at least {} characters; use `openssl rand -base64 32`",
+                Self::MIN_LENGTH
+            );
+            return Err(ProviderError::Service {
+                provider: "seed".to_owned(),
+                reason,
+            });
+        }
+        let bytes =
+            Prk::extract_bytes(request.domain.as_bytes(), self.0.as_bytes()).expand(&[label::MASTER_SEED]);
+        Ok(LoadedKey {
+            key: MasterKey::new(&bytes)?,
+            sealed: Vec::new(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The expected values were computed with Python's `hmac` module.
+    #[test]
+    fn a_seed_gives_the_documented_key_and_id() {
+        let (domain, seed) = (DomainId([1; 16]), "correct horse battery staple".to_owned());
+        let key = SeedKey::new(seed.into())
+            .load(LoadRequest { domain, sealed: None })
+            .unwrap()
+            .key;
+        assert_eq!(key.id(domain), "c622d45805cfc72c");
     }
 }

@@ -24,6 +24,8 @@ fn the_format_page_names_every_label_and_magic() {
         label::WRAP_BUCKET_KEY,
         label::WRAP_CHECK,
         label::MASTER_PROOF,
+        label::MASTER_ID,
+        label::MASTER_SEED,
         label::KEYRING,
         label::CLUSTER_SECRET,
     ];

@@ -14,8 +14,7 @@ use std::sync::Arc;
 use api::port::{StoredObject, WriteConditions};
 use node_backend::KeyPrefix;
 use node_backend::fault::Faulty;
-use node_crypto::DomainId;
-use node_crypto::keys::MasterKey;
+use node_crypto::keys::{KeyringContents, MasterKey};
 use raft::CopyAbout;
 use raft_machine::invariants::violations;
 use raft_machine::queries;
@@ -99,7 +98,11 @@ impl Site {
             let faulty = Arc::new(Faulty::new(backend.memory.clone(), backend.script.clone()));
             sources.push(Source::identify(faulty, "memory", KeyPrefix::root()).await?);
         }
-        let master = |_: DomainId| Ok(self.master.map(|key| MasterKey::new(&key).unwrap()));
+        let master = |_: &KeyringContents| {
+            Ok(Vec::from_iter(
+                self.master.map(|key| MasterKey::new(&key).unwrap()),
+            ))
+        };
         let rebuild = Rebuild {
             remains: &Remains::read(sources, self.choices.keyring_of, &master).await?,
             master: &master,

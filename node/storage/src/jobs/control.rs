@@ -30,10 +30,12 @@ pub enum JobId {
     Rebalance,
     /// Verifies stored replicas.
     Scrub,
+    /// Moves data keys to the newest key of their bucket.
+    Rewrap,
 }
 
 impl JobId {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Collect,
         Self::Release,
         Self::Sweep,
@@ -42,6 +44,7 @@ impl JobId {
         Self::Drain,
         Self::Rebalance,
         Self::Scrub,
+        Self::Rewrap,
     ];
 
     /// For operators and metrics, and the key of its row.
@@ -55,6 +58,7 @@ impl JobId {
             Self::Drain => "drain",
             Self::Rebalance => "rebalance",
             Self::Scrub => "scrub",
+            Self::Rewrap => "rewrap",
         }
     }
 

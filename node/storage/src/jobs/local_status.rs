@@ -127,6 +127,7 @@ impl LocalNodeStatus {
                 .cloned()
                 .collect(),
             jobs: self.job_status.reports(),
+            ..About::default()
         }
     }
 

@@ -27,6 +27,8 @@ mod prove_keys;
 mod repair;
 mod report;
 mod report_usage;
+mod rewrap;
+mod rotate_masters;
 mod runner;
 mod scrub;
 mod skip_unreachable;
@@ -87,6 +89,8 @@ pub struct JobTimes {
     /// Silence after which the session of another node is sealed.
     pub silent_after: Duration,
     pub usage_flush: UsageFlush,
+    /// The age at which a bucket key is replaced.
+    pub rotate_every: Option<Duration>,
 }
 
 impl Default for JobTimes {
@@ -99,6 +103,7 @@ impl Default for JobTimes {
             backup_hold: Duration::from_secs(48 * 60 * 60),
             second_sweep_after: Duration::from_secs(24 * 60 * 60),
             silent_after: Duration::from_secs(60 * 60),
+            rotate_every: None,
             usage_flush: UsageFlush {
                 interval: Duration::from_secs(30),
                 fast_interval: Duration::from_secs(5),
@@ -254,6 +259,9 @@ impl Jobs {
             repair::Walk::new(&shared, &claims, &stopped),
             report::SendReports::default(),
             report_usage::ReportUsage { clients_flushed: Instant::now() },
+            rewrap::Rewrap { checked: Instant::now() },
+            rotate_masters::FollowMasters::default(),
+            rotate_masters::RotateMasters::default(),
             scrub::Scrub,
             skip_unreachable::SkipUnreachable::default(),
             suspect::MarkSuspects { queue: suspicions, next: None },

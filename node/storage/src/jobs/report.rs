@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, Shared};
-use crate::node_report::NodeReport;
+use crate::node_report::{About, NodeReport};
 
 /// How often. Deletions wait for it, and a backend that is being attached.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -50,9 +50,13 @@ impl Shared {
             horizon: self.metadata.horizon(),
             identified: ours.map(|attached| attached.id).collect(),
             failing: self.backends.failing(),
-            about: self
-                .local_status
-                .describe(self.metadata.applied_index(), self.keys.locked()),
+            about: About {
+                master_keys: self.keys.masters.ids(),
+                primary_key: self.keys.masters.primary().unwrap_or_default(),
+                ..self
+                    .local_status
+                    .describe(self.metadata.applied_index(), self.keys.locked())
+            },
         }
     }
 }

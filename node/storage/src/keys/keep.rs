@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::contents::ContentsError;
 use super::incarnations::{self, Spared};
-use super::make::{BucketKeys, KeysError, Master};
+use super::make::{BucketKeys, KeysError};
 use super::{holders, keyring_object};
 use crate::replicas::AttachedBackend;
 
@@ -44,13 +44,13 @@ impl BucketKeys {
             self.cleared_quarantines.store(ended, Ordering::Relaxed);
             return Ok(());
         }
-        let Some(own) = self.sealing.master() else {
+        if self.masters.primary().is_none() {
             return Ok(());
-        };
+        }
         let is_due = has_ended
             || holders::should_move(&self.metadata.local(), &self.backends).map_err(ContentsError::from)?;
         if !is_due && self.is_keyring_current()? {
-            return self.add_missing_copies(own, &spared).await;
+            return self.add_missing_copies(&spared).await;
         }
         let _only_one = self.making.lock().await;
         if !is_due && self.is_keyring_current()? {
@@ -83,7 +83,7 @@ impl BucketKeys {
     }
 
     /// Offers the recorded keyring to backends that lack it. Costs its holders no request, and holds up no new key.
-    async fn add_missing_copies(&self, own: &Master, spared: &Spared) -> Result<(), KeysError> {
+    async fn add_missing_copies(&self, spared: &Spared) -> Result<(), KeysError> {
         let Some(keyring) = queries::keyring(&self.metadata.local()).map_err(ContentsError::from)? else {
             return Ok(());
         };
@@ -94,13 +94,13 @@ impl BucketKeys {
         if due.is_empty() {
             return Ok(());
         }
-        let contents = self.keyring_contents(own)?;
+        let (contents, master) = self.keyring_contents()?;
         // The keys have just changed: the next turn writes to all.
         if contents.revision != keyring.revision {
             return Ok(());
         }
         // Refusals are logged, and tried again.
-        let Ok(verified) = write_copies(due, &contents, &own.key, spared).await else {
+        let Ok(verified) = write_copies(due, &contents, &master, spared).await else {
             return Ok(());
         };
         self.record_keyring(&contents, &verified, keyring.backends).await
@@ -143,21 +143,21 @@ impl BucketKeys {
     /// Writes the keyring of the present revision to backends and records where it was verified. Says what
     /// it holds; nothing where no master key is known.
     pub(crate) async fn write_keyring(&self) -> Result<Option<KeyringContents>, KeysError> {
-        let Some(own) = self.sealing.master() else {
+        if self.masters.primary().is_none() {
             return Ok(None);
-        };
-        let contents = self.keyring_contents(own)?;
+        }
+        let (contents, master) = self.keyring_contents()?;
         let eligible =
             holders::eligible(&self.metadata.local(), &self.backends).map_err(ContentsError::from)?;
         let (usable, down): (Vec<_>, Vec<_>) = eligible
             .into_iter()
             .partition(|attached| self.backends.is_usable(attached.id));
         let spared = self.spared()?;
-        let mut written = write_copies(usable, &contents, &own.key, &spared).await;
+        let mut written = write_copies(usable, &contents, &master, &spared).await;
         // A write waits for this, so a backend that is down is tried only where no other has taken it.
         for attached in down {
             if written.is_err() {
-                written = write_copies(vec![attached], &contents, &own.key, &spared).await;
+                written = write_copies(vec![attached], &contents, &master, &spared).await;
             }
         }
         let verified = written?;
@@ -174,15 +174,16 @@ impl BucketKeys {
         Ok(queries::revision(&self.metadata.local(), Table::Keys)?)
     }
 
-    fn keyring_contents(&self, own: &Master) -> Result<KeyringContents, KeysError> {
+    /// The keyring, and the key that authenticates it.
+    fn keyring_contents(&self) -> Result<(KeyringContents, MasterKey), KeysError> {
         let mut contents = self.read_contents()?;
+        let (entry, key) = self.masters.active(contents.masters.last())?;
         if contents.masters.is_empty() {
-            // The last key is gone: what vouches for a keyring without keys is the master key still.
-            let entry = own.first_version(contents.domain)?;
+            // A keyring without bucket keys is authenticated too.
             contents.active_master = Some(entry.version);
             contents.masters.push(entry);
         }
-        Ok(contents)
+        Ok((contents, key))
     }
 
     /// Records that the keyring lies on `verified`, beside the `backends` that held it before.

@@ -17,6 +17,7 @@ use raft_types::{BucketId, Command, KeyVersion, Outcome, Rejection, SessionId};
 use super::contents::{self, ContentsError};
 use super::holders::Holders;
 use super::keyring_object::KeyringObjectError;
+use super::masters::{MasterKeys, MasterSources};
 use super::stored::WrappedBucketKey;
 use super::table::KeyTable;
 use crate::metadata::Metadata;
@@ -59,8 +60,25 @@ pub enum KeysError {
     #[error("the keyring could not be written and verified on any backend")]
     Keyring(#[source] Option<KeyringObjectError>),
     /// The configured master key is not the one that wraps the keys of this cluster.
-    #[error("the configured master key does not match version {}, which wraps this cluster's keys", .0.0)]
-    WrongMaster(MasterVersion),
+    #[error(
+        "the configured master key does not match version {} ({}), which wraps this cluster's keys; configure that key, \
+         or keep it in encryption.previous_keys until a rotation is complete", .0.0, .1
+    )]
+    WrongMaster(MasterVersion, String),
+    /// The key service failed.
+    #[error("{0}")]
+    Service(String),
+    /// Nodes of an earlier release could not follow.
+    #[error("key rotation and Vault need feature level 5; see `holdfast admin upgrade`")]
+    LevelTooLow,
+    /// The keyring is at its limit for rotations.
+    #[error(
+        "the cluster has {0} bucket key versions, the limit for rotation; delete buckets that are no longer needed"
+    )]
+    TooManyKeys(u64),
+    /// A key cannot be unwrapped.
+    #[error(transparent)]
+    Unwrap(#[from] node_crypto::keys::Error),
     /// The bucket's blobs are encrypted, and this node has no master key.
     #[error("bucket {0} is encrypted, but no master key is configured on this node")]
     NoMaster(BucketId),
@@ -76,6 +94,7 @@ pub enum KeysError {
 }
 
 /// A master key of this node.
+#[derive(Clone)]
 pub struct Master {
     /// The key.
     pub key: MasterKey,
@@ -86,11 +105,11 @@ pub struct Master {
 }
 
 impl Master {
-    /// Creates the keyring entry for this key as the cluster's first master key.
-    pub(super) fn first_version(&self, domain: DomainId) -> Result<MasterEntry, NoEntropy> {
+    /// Creates the keyring entry for this key as a version.
+    pub(super) fn as_version(&self, domain: DomainId, version: u32) -> Result<MasterEntry, NoEntropy> {
         Ok(MasterEntry {
-            version: MasterVersion(1),
-            check: self.key.new_check(domain, MasterVersion(1))?,
+            version: MasterVersion(version),
+            check: self.key.new_check(domain, MasterVersion(version))?,
             provider: self.provider.clone(),
             sealed: self.sealed.clone(),
         })
@@ -111,22 +130,16 @@ pub enum Sealing {
     },
 }
 
-impl Sealing {
-    pub(super) fn master(&self) -> Option<&Master> {
-        match self {
-            Self::Enabled(master) => Some(master),
-            Self::Disabled { master, .. } => master.as_ref(),
-        }
-    }
-}
-
 /// The bucket keys of this node.
 pub struct BucketKeys {
     pub(super) metadata: Metadata,
     pub(super) backends: Arc<Backends>,
-    identity: Identity,
-    pub(super) sealing: Sealing,
+    /// Set if buckets without a key stay unencrypted.
+    disabled: Option<EncryptionDisabled>,
+    pub masters: MasterKeys,
     table: ArcSwap<KeyTable>,
+    /// Keeps a table that was read earlier from replacing a newer one.
+    loading: parking_lot::Mutex<()>,
     pub(super) making: tokio::sync::Mutex<()>,
     pub(super) holders: Holders,
     /// The number of ended quarantines whose keyrings this process has cleaned up. The metadata does not record whether
@@ -147,13 +160,34 @@ impl BucketKeys {
         identity: Identity,
         sealing: Sealing,
     ) -> Result<Self, KeysError> {
-        let table = read_table(&metadata, &identity, &sealing)?;
+        let (disabled, primary) = match sealing {
+            Sealing::Enabled(master) => (None, Some(master)),
+            Sealing::Disabled { disabled, master } => (Some(disabled), master),
+        };
+        let sources = MasterSources {
+            primary,
+            ..MasterSources::default()
+        };
+        Self::with_masters(MasterKeys::new(metadata, identity, sources), backends, disabled)
+    }
+
+    /// Like [`open`](Self::open), with any number of master keys.
+    pub fn with_masters(
+        masters: MasterKeys,
+        backends: Arc<Backends>,
+        disabled: Option<EncryptionDisabled>,
+    ) -> Result<Self, KeysError> {
+        if masters.primary().is_some() {
+            masters.check(&masters.sources.load())?;
+        }
+        let table = read_table(&masters)?;
         Ok(Self {
-            metadata,
+            metadata: masters.metadata.clone(),
             backends,
-            identity,
-            sealing,
+            disabled,
+            masters,
             table: ArcSwap::from_pointee(table),
+            loading: parking_lot::Mutex::new(()),
             making: tokio::sync::Mutex::new(()),
             holders: Holders::default(),
             cleared_quarantines: AtomicUsize::new(0),
@@ -163,7 +197,7 @@ impl BucketKeys {
 
     /// Whether writes to the bucket are encrypted.
     pub(crate) fn encrypts(&self, record: &BucketRecord) -> bool {
-        record.key_version.is_some() || matches!(self.sealing, Sealing::Enabled(_))
+        record.key_version.is_some() || self.disabled.is_none()
     }
 
     /// The number of bucket keys that this node could not unwrap at the last load. It can neither read nor write the
@@ -208,8 +242,9 @@ impl BucketKeys {
 
     /// Reloads the keys even if their revision is unchanged. The active version is stored in the bucket record and can
     /// change without a new revision.
-    fn read_anew(&self) -> Result<Arc<KeyTable>, KeysError> {
-        let table = Arc::new(read_table(&self.metadata, &self.identity, &self.sealing)?);
+    pub(super) fn read_anew(&self) -> Result<Arc<KeyTable>, KeysError> {
+        let _loading = self.loading.lock();
+        let table = Arc::new(read_table(&self.masters)?);
         self.table.store(Arc::clone(&table));
         Ok(table)
     }
@@ -224,9 +259,11 @@ impl BucketKeys {
         record: &BucketRecord,
     ) -> Result<Encryption, KeysError> {
         let crypto_bucket = node_crypto::BucketId(bucket.0);
-        match (&self.sealing, record.key_version) {
-            (Sealing::Disabled { disabled, .. }, None) => return Ok(Encryption::Disabled(*disabled)),
-            (Sealing::Disabled { master: None, .. }, Some(_)) => return Err(KeysError::NoMaster(bucket)),
+        match (self.disabled, record.key_version) {
+            (Some(disabled), None) => return Ok(Encryption::Disabled(disabled)),
+            (Some(_), Some(_)) if self.masters.primary().is_none() => {
+                return Err(KeysError::NoMaster(bucket));
+            }
             (_, Some(version)) => {
                 let table = self.current();
                 let active = table.keyring().active(crypto_bucket);
@@ -234,7 +271,7 @@ impl BucketKeys {
                     return Ok(Encryption::Enabled(Arc::clone(table.keyring())));
                 }
             }
-            (Sealing::Enabled(_), None) => {}
+            (None, None) => {}
         }
         // Use a separate task, so that a client disconnect cannot interrupt key creation.
         let keys = Arc::clone(self);
@@ -267,9 +304,8 @@ impl BucketKeys {
         Ok(record.and_then(|record| record.key_version))
     }
 
-    /// Creates, proves, records and activates a key version for a bucket that has no active one. Resumes an interrupted
-    /// earlier try.
-    async fn make(&self, bucket: BucketId) -> Result<(), KeysError> {
+    /// Creates, proves, records and activates a key version for a bucket. Resumes an interrupted earlier try.
+    pub(super) async fn make(&self, bucket: BucketId) -> Result<(), KeysError> {
         let pending = {
             let view = self.metadata.local();
             let keys = queries::bucket_keys(&view, Some(bucket)).map_err(ContentsError::from)?;
@@ -356,13 +392,8 @@ impl BucketKeys {
     }
 
     async fn put(&self, bucket: BucketId, version: node_crypto::KeyVersion) -> Result<KeyVersion, KeysError> {
-        let own = self.sealing.master().ok_or(KeysError::NoMaster(bucket))?;
-        let master = &own.key;
-        let domain = DomainId(self.identity.domain.0);
-        let entry = match self.read_contents()?.masters.into_iter().next_back() {
-            Some(entry) => entry,
-            None => own.first_version(domain)?,
-        };
+        let domain = self.masters.domain;
+        let (entry, master) = self.masters.active(self.read_contents()?.masters.last())?;
         let key = KeyRef {
             id: KeyId::generate()?,
             version,
@@ -394,10 +425,10 @@ impl BucketKeys {
     }
 
     pub(super) fn read_contents(&self) -> Result<KeyringContents, KeysError> {
-        Ok(contents::read(&self.metadata.local(), &self.identity)?)
+        Ok(contents::read(&self.metadata.local(), &self.masters.identity)?)
     }
 
-    async fn expect_done(&self, name: &'static str, command: Command) -> Result<(), KeysError> {
+    pub(super) async fn expect_done(&self, name: &'static str, command: Command) -> Result<(), KeysError> {
         match self.metadata.execute(command).await? {
             Outcome::Done => Ok(()),
             outcome => Err(KeysError::Refused {
@@ -408,17 +439,9 @@ impl BucketKeys {
     }
 }
 
-fn read_table(metadata: &Metadata, identity: &Identity, sealing: &Sealing) -> Result<KeyTable, KeysError> {
-    let contents = contents::read(&metadata.local(), identity)?;
-    let Some(Master { key, .. }) = sealing.master() else {
-        return Ok(KeyTable::unlock(&contents, &[])?);
-    };
-    for entry in &contents.masters {
-        if !key.is(contents.domain, entry.version, &entry.check) {
-            return Err(KeysError::WrongMaster(entry.version));
-        }
-    }
-    Ok(KeyTable::unlock(&contents, std::slice::from_ref(key))?)
+fn read_table(masters: &MasterKeys) -> Result<KeyTable, KeysError> {
+    let contents = contents::read(&masters.metadata.local(), &masters.identity)?;
+    Ok(KeyTable::unlock(&contents, &masters.held())?)
 }
 
 impl std::fmt::Debug for BucketKeys {

@@ -9,6 +9,8 @@ mod incarnations;
 mod keep;
 mod keyring_object;
 mod make;
+mod masters;
+mod rotation;
 mod stored;
 mod table;
 #[cfg(test)]
@@ -16,7 +18,10 @@ mod tests;
 
 pub use contents::read as read_contents;
 pub use keyring_object::{folder as keyring_folder, incarnation_of as keyring_incarnation};
-pub use make::{BucketKeys, Master, Sealing};
-pub(crate) use make::{KeysError, Proved};
+pub(crate) use make::Proved;
+pub use make::{BucketKeys, KeysError, Master, Sealing};
+pub use masters::{KeyService, KnownMaster, MasterKeys, MasterSources};
+pub(crate) use rotation::count_rewrapped;
+pub use rotation::{BucketKeyState, Rotation};
 pub use stored::WrappedBucketKey;
 pub(crate) use table::KeyTable;

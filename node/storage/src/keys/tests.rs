@@ -325,7 +325,7 @@ async fn keys_are_found_again_and_only_under_their_master_key() {
     for other in [Sealing::Enabled(another()), disabled(Some(another()))] {
         let refused = open(&world, other);
         assert!(
-            matches!(refused, Err(KeysError::WrongMaster(MasterVersion(1)))),
+            matches!(refused, Err(KeysError::WrongMaster(MasterVersion(1), _))),
             "{refused:?}"
         );
     }

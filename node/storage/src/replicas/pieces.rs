@@ -7,6 +7,7 @@ use node_crypto::frame::{
 };
 use node_crypto::keys::{self, Keyring, WRAPPED_KEY_LEN, WrappedKey};
 use node_crypto::{KeyId, KeyRef};
+use raft_types::commands::DataKey;
 use raft_types::ids::{BlobId, BucketId, KeyVersion};
 use raft_types::records::{BlobContent, Replica, Suite};
 
@@ -72,6 +73,16 @@ pub trait KeyIds: std::fmt::Debug + Send + Sync {
     fn key_id(&self, bucket: BucketId, version: KeyVersion) -> Option<KeyId>;
 }
 
+fn chunk_size(blob: BlobId, content: &BlobContent) -> Result<ChunkSize, OpenError> {
+    let chunk = u8::try_from(content.frame.chunk_log2)
+        .ok()
+        .and_then(ChunkSize::from_log2);
+    chunk.ok_or(OpenError::Row {
+        blob,
+        what: "invalid chunk size",
+    })
+}
+
 impl PieceOpener<'_> {
     /// A decoder for the piece.
     ///
@@ -79,9 +90,7 @@ impl PieceOpener<'_> {
     /// The key is unavailable or the row is corrupt.
     pub(crate) fn decoder(&self, piece: &PieceRead) -> Result<Decoder, OpenError> {
         let blob = piece.blob;
-        let row = |what| OpenError::Row { blob, what };
-        let log2 = u8::try_from(piece.content.frame.chunk_log2).map_err(|_| row("invalid chunk size"))?;
-        let chunk = ChunkSize::from_log2(log2).ok_or(row("invalid chunk size"))?;
+        let chunk = chunk_size(blob, &piece.content)?;
         let layout =
             Layout::new(chunk, piece.content.size).map_err(|source| OpenError::Layout { blob, source })?;
         let map = if piece.content.size == 0 {
@@ -91,24 +100,50 @@ impl PieceOpener<'_> {
                 .range(piece.range.clone())
                 .map_err(|source| OpenError::Layout { blob, source })?
         };
-        let protection = self.protection(piece)?;
+        let protection = self.protection(blob, &piece.content)?;
         let opener = self
             .keyring
             .opener(node_crypto::BlobId(blob.0), chunk, &protection)?;
         Ok(Decoder::new(opener, map))
     }
 
-    fn protection(&self, piece: &PieceRead) -> Result<Protection, OpenError> {
-        let blob = piece.blob;
+    /// The blob's data key under the active key of its bucket; `None` unless an earlier version wraps it.
+    pub(crate) fn rewrap(&self, blob: BlobId, content: &BlobContent) -> Result<Option<DataKey>, OpenError> {
+        let (Some(active), Some(sealing)) = (
+            self.keyring.active(node_crypto::BucketId(content.bucket.0)),
+            &content.frame.sealing,
+        ) else {
+            return Ok(None);
+        };
+        if sealing.key_version.0 < active.version.0
+            && let Protection::Encrypted(old) = self.protection(blob, content)?
+        {
+            let new = self.keyring.rewrap(
+                node_crypto::BlobId(blob.0),
+                chunk_size(blob, content)?,
+                &old,
+                active,
+            )?;
+            let (key_version, wrapped) = (KeyVersion(active.version.0), new.wrapped.0.to_vec().into());
+            return Ok(Some(DataKey {
+                blob,
+                key_version,
+                wrapped,
+            }));
+        }
+        Ok(None)
+    }
+
+    fn protection(&self, blob: BlobId, content: &BlobContent) -> Result<Protection, OpenError> {
         let row = |what| OpenError::Row { blob, what };
-        let frame = &piece.content.frame;
+        let frame = &content.frame;
         let sealing = match (frame.suite, &frame.sealing) {
             (Suite::Clear, None) => return Ok(Protection::Clear),
             (Suite::Aes256Gcm, Some(sealing)) => sealing,
             (Suite::Clear, Some(_)) | (Suite::Aes256Gcm, None) => return Err(row("invalid suite")),
         };
         let version = sealing.key_version;
-        let bucket = piece.content.bucket;
+        let bucket = content.bucket;
         let id = self.ids.key_id(bucket, version).ok_or(OpenError::UnknownKey {
             blob,
             bucket,

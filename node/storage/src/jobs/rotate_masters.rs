@@ -1,0 +1,87 @@
+//! The jobs of master key rotation: every node obtains new keys, and the leader rewraps the bucket keys.
+
+use std::time::{Duration, Instant};
+
+use node_common::chain;
+use raft_machine::queries;
+
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, Shared};
+use crate::node_report::{LIVE_WITHIN, NodeReport};
+
+const INTERVAL: Duration = Duration::from_millis(250);
+/// The delay after the key service has failed.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(super) struct FollowMasters {
+    maintained: Option<Instant>,
+    has_failed: bool,
+}
+
+impl Job for FollowMasters {
+    const SCOPE: Scope = Scope::EveryNode("master-keys");
+
+    async fn wait(&mut self, _: &Shared) {
+        tokio::time::sleep(if self.has_failed { RETRY_AFTER } else { INTERVAL }).await;
+    }
+
+    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+        let masters = &shared.keys.masters;
+        let mut result = shared.keys.follow_masters().await;
+        let is_due = |interval| self.has_failed || self.maintained.is_none_or(|at| at.elapsed() >= interval);
+        if result.is_ok() && masters.service_interval().is_some_and(is_due) {
+            self.maintained = Some(Instant::now());
+            result = masters.maintain_service().await;
+        }
+        self.has_failed = result.is_err();
+        let problem = result
+            .as_ref()
+            .err()
+            .map(|error| format!("it may be unable to restart or rotate keys: {}", chain(error)));
+        shared.local_status.set_problem("master keys", problem);
+        Ok(result?)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct RotateMasters {
+    leads_since: Option<Instant>,
+}
+
+impl Job for RotateMasters {
+    const SCOPE: Scope = Scope::Leader("master-rotation");
+
+    async fn wait(&mut self, _: &Shared) {
+        tokio::time::sleep(INTERVAL).await;
+    }
+
+    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+        // Nodes report to the current leader only, so a new leader cannot yet tell that a node is down.
+        let knows_who_is_down = self.leads_since.get_or_insert_with(Instant::now).elapsed() >= LIVE_WITHIN;
+        let (view, reports) = (shared.metadata.local(), shared.metadata.handle().reports());
+        let mut nodes = vec![shared.own_report().about];
+        for (session, _) in queries::sessions(&view)?
+            .into_iter()
+            .filter(|(_, row)| row.seal.is_none())
+        {
+            match reports
+                .iter()
+                .find(|report| report.session == session && report.age < LIVE_WITHIN)
+            {
+                Some(report) => nodes.push(NodeReport::decode(report.content.clone()).about),
+                None if knows_who_is_down => {}
+                None => return Ok(()),
+            }
+        }
+        if !queries::rebuild_pending(&view)? {
+            shared.keys.advance_rotation(&nodes).await?;
+        }
+        Ok(())
+    }
+
+    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+        self.leads_since = None;
+        Ok(())
+    }
+}
