@@ -23,6 +23,7 @@ mod attachment;
 pub mod backup;
 pub mod cli;
 pub mod identity_access;
+mod master_keys;
 mod peering;
 mod rebuild;
 mod recovery;

@@ -25,5 +25,14 @@ mod wire;
 
 pub use backup::BackupPieces;
 pub use client::{AdminClient, CallError};
-pub use server::{AdminStream, serve, serve_with_routes};
+pub use server::{AdminStream, serve, serve_with_routes, with_admin_service};
 pub use service::admin as authenticated_admin;
+
+/// The name and text of every `.proto` file of the admin API.
+pub const PROTO_FILES: &[(&str, &str)] = &[
+    ("admin.proto", include_str!("../../proto/admin.proto")),
+    ("buckets.proto", include_str!("../../proto/buckets.proto")),
+    ("keys.proto", include_str!("../../proto/keys.proto")),
+    ("placement.proto", include_str!("../../proto/placement.proto")),
+    ("usage.proto", include_str!("../../proto/usage.proto")),
+];

@@ -57,8 +57,7 @@ pub async fn serve_with_routes<G, S>(
         .max_concurrent_streams(CALLS_PER_CONNECTION)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .add_routes(routes)
-        .add_service(AdminServer::new(AdminService(gateway)))
+        .add_routes(with_admin_service(gateway, routes))
         .serve_with_incoming_shutdown(streams.map(Ok::<_, io::Error>), stopped);
     if let Err(error) = served.await {
         tracing::error!(
@@ -66,6 +65,11 @@ pub async fn serve_with_routes<G, S>(
             "the admin server stopped with an error"
         );
     }
+}
+
+/// Adds the `Admin` service to `routes`. Each request needs the authenticated [`Admin`] in its extensions.
+pub fn with_admin_service<G: AdminGateway>(gateway: G, routes: Routes) -> Routes {
+    routes.add_service(AdminServer::new(AdminService(gateway)))
 }
 
 impl<S> Connected for AdminStream<S> {

@@ -45,7 +45,7 @@ pub use upgrade::{LevelFeature, NodeLevels, Upgrade};
 /// The authenticated caller. Logged with each change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admin {
-    /// A client that presented an admin certificate with this name.
+    /// A client that presented an admin certificate with this name, or the token of the HTTP API.
     Certified(String),
     /// A local user with access to the node's admin socket.
     Local {

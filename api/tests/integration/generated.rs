@@ -58,6 +58,7 @@ fn topic_services_are_up_to_date() {
         .filter(|path| path.extension().is_some_and(|extension| extension == "proto"))
         .collect();
     protos.sort();
+    assert_eq!(protos.len(), api::admin::PROTO_FILES.len());
     // All files share one package, so compiling them together detects duplicate names.
     protox::compile(&protos, [in_crate("proto")]).unwrap();
     protos.retain(|path| !path.ends_with(ADMIN_PROTO));

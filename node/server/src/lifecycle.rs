@@ -19,10 +19,13 @@
 use std::error::Error;
 use std::fmt;
 use std::future::Future;
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use node_config::{ClusterSettings, Config};
+use http::{Request, Response, StatusCode};
+use node_config::{ClusterSettings, Config, NodeConfig};
 
 use crate::surface::S3Surface;
 
@@ -75,6 +78,21 @@ pub trait Lifecycle: Send + Sync + 'static {
         &'a self,
         settings: &'a ClusterSettings,
     ) -> BoxFuture<'a, Result<(), ReconfigureError>>;
+
+    /// Takes over the node-local settings of a reload, before [`reconfigure`](Self::reconfigure). Blocks on the disk.
+    ///
+    /// # Errors
+    /// Why the old settings stay.
+    fn reconfigure_node(&self, _config: &NodeConfig) -> Result<(), ReconfigureError> {
+        Ok(())
+    }
+
+    /// Answers an authenticated request to the HTTP admin API.
+    fn admin_request(&self, _client: IpAddr, _request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
+        let mut response = Response::default();
+        *response.status_mut() = StatusCode::NOT_FOUND;
+        Box::pin(std::future::ready(response))
+    }
 
     /// Reports the end of a reload, with the reason if a part of it was refused.
     fn reloaded(&self, _refusal: Option<String>) {}

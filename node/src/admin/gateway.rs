@@ -29,7 +29,7 @@ impl Administrator {
     pub(super) fn service(&self) -> Result<&AdminService, Error> {
         self.0.get().ok_or_else(|| {
             let why =
-                "this node is starting: it waits for a majority of the nodes or for a provider; its log says which";
+                "this node is starting: it waits for a majority of the nodes, a provider or Vault; its log says which";
             Error::Unavailable(why.to_owned())
         })
     }

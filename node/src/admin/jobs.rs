@@ -62,6 +62,9 @@ impl AdminService {
             })?;
         let record = self.query(move |tables| {
             require(tables, Feature::JobControl)?;
+            if job == JobId::Rewrap {
+                require(tables, Feature::KeyRotation)?;
+            }
             queries::job(tables, job.name()).map_err(fault)
         });
         let change = match (action, record.await?.paused) {

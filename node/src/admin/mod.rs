@@ -22,8 +22,10 @@ mod buckets;
 mod drains;
 mod garbage;
 mod gateway;
+mod http_api;
 mod incidents;
 mod jobs;
+mod keys;
 mod legacy_objects;
 mod local;
 mod losses;
@@ -51,6 +53,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(600);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(crate) use gateway::Administrator;
+pub(crate) use http_api::HttpApi;
 pub(crate) use local::connect;
 pub(crate) use servers::AdminServers;
 pub(crate) use service::AdminService;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::admin::proto::buckets_server::BucketsServer;
+use api::admin::proto::keys_server::KeysServer;
 use api::admin::proto::placement_server::PlacementServer;
 use api::admin::proto::usage_server::UsageServer;
-use api::admin::{AdminStream, serve_with_routes};
+use api::admin::{AdminStream, serve_with_routes, with_admin_service};
 use futures_util::{Stream, stream};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
@@ -16,6 +17,7 @@ use tokio::time::timeout;
 use tonic::service::Routes;
 
 use super::gateway::Administrator;
+use super::http_api::HttpApi;
 use super::local::LocalSocket;
 use crate::http::Listener;
 use crate::peers::{AdminCertPolicy, ListenerLimits, PeerTls, ProvenListener};
@@ -27,6 +29,7 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 fn topic_services(administrator: &Administrator) -> Routes {
     Routes::default()
         .add_service(BucketsServer::new(administrator.clone()))
+        .add_service(KeysServer::new(administrator.clone()))
         .add_service(PlacementServer::new(administrator.clone()))
         .add_service(UsageServer::new(administrator.clone()))
 }
@@ -50,6 +53,12 @@ impl AdminServers {
             port: None,
             socket: None,
         }
+    }
+
+    /// The same services as JSON.
+    pub(crate) fn http_api(&self) -> HttpApi {
+        let services = with_admin_service(self.administrator.clone(), topic_services(&self.administrator));
+        HttpApi::new(self.administrator.clone(), services)
     }
 
     /// Serves the admin API to clients that present an admin certificate.

@@ -1,10 +1,13 @@
 //! The running node, as controlled by the supervisor.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use http::{Request, Response};
 use parking_lot::Mutex;
 use raft::Node;
 use tokio::sync::watch;
@@ -14,10 +17,10 @@ use super::digests::Digests;
 use super::gauges::Gauges;
 use super::inventory::Inventory;
 use super::read_probe::ReadProbe;
-use crate::admin::AdminServers;
+use crate::admin::{AdminServers, HttpApi};
 use crate::attachment::keep_attaching::KeepAttaching;
 use crate::backup::Backup;
-use crate::config::ClusterSettings;
+use crate::config::{ClusterSettings, NodeConfig};
 use crate::jobs::{Jobs, LocalNodeStatus};
 use crate::keys::BucketKeys;
 use crate::lifecycle::{Failure, Lifecycle, Readiness, ReconfigureError};
@@ -44,6 +47,7 @@ const MAJORITY_PAUSE: Duration = Duration::from_millis(50);
 /// A started node.
 #[derive(Debug)]
 pub struct RunningNode {
+    pub(super) admin_api: HttpApi,
     pub(super) metadata: Metadata,
     pub(super) settings: Arc<Adopted>,
     pub(super) epochs: Arc<Epochs>,
@@ -223,6 +227,18 @@ impl Lifecycle for RunningNode {
             }
         }
         .boxed()
+    }
+
+    fn reconfigure_node(&self, config: &NodeConfig) -> Result<(), ReconfigureError> {
+        let sources = crate::master_keys::load(config, self.keys.masters.domain);
+        let sources = sources.map_err(|error| ReconfigureError::because(&error))?;
+        self.keys
+            .reconfigure(sources)
+            .map_err(|error| ReconfigureError::because(&error))
+    }
+
+    fn admin_request(&self, client: IpAddr, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
+        self.admin_api.answer(client, request).boxed()
     }
 
     fn reloaded(&self, refusal: Option<String>) {

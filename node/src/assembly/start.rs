@@ -10,7 +10,6 @@ use http::uri::Scheme;
 use node_backend::BodyMemory;
 use node_crypto::EncryptionDisabled;
 use node_crypto::frame::ChunkSize;
-use node_crypto::keys::LoadRequest;
 use parking_lot::Mutex;
 use raft::{
     Admission, CompactionLimits, Condition, Fatal, Join, MetadataHandle, NodeOptions, OpenOptions,
@@ -33,15 +32,16 @@ use crate::attachment::existing_cluster::ExistingClusterCheck;
 use crate::attachment::keep_attaching::{AttachParts, KeepAttaching};
 use crate::backup::Backup;
 use crate::config::{
-    ClusterSettings, Config, EncryptionMode, JoinConfig, ListenHost, MasterKeySource, MetadataConfig,
-    NodeConfig, Secret, TokenSource,
+    ClusterSettings, Config, EncryptionMode, JoinConfig, ListenHost, MetadataConfig, NodeConfig, Secret,
+    TokenSource,
 };
 use crate::http::bind;
 use crate::identity_access::Grants;
 use crate::jobs::{JobParts, JobTimes, Jobs};
 use crate::jobs::{LocalNodeStatus, SharedSettingsStatus};
-use crate::keys::{BucketKeys, Master, Sealing};
+use crate::keys::{BucketKeys, MasterKeys};
 use crate::lifecycle::{Assemble, AssembleError, Assembled, Failure};
+use crate::master_keys;
 use crate::metadata::Metadata;
 use crate::metadata::Reads;
 use crate::objects::{Access, BodyBudget, Gateway, GatewayParts, Granted, ObjectLimits};
@@ -121,7 +121,7 @@ impl NodeAssembly {
             administrator,
             admission: peers.as_ref().map_or_else(nobody_joins, Peers::admission),
         };
-        match unless_failed(failed, started.around(&node, self.observer)).await {
+        match unless_failed(failed, Box::pin(started.around(&node, self.observer))).await {
             Ok((s3, parts)) => Ok((s3, Arc::new(parts.running(node, peers, admins)))),
             Err(error) => {
                 if let Err(error) = node.shutdown().await {
@@ -184,6 +184,7 @@ impl NodeComponents {
             failed,
         } = self;
         let session_lost = jobs.session_lost();
+        let admin_api = admins.http_api();
         let parts = Mutex::new(Some(Parts {
             admins,
             following,
@@ -195,6 +196,7 @@ impl NodeComponents {
             peers,
         }));
         RunningNode {
+            admin_api,
             reads: ReadProbe::start(metadata.clone()),
             metadata,
             settings,
@@ -248,7 +250,7 @@ impl Started<'_> {
             secret,
             rules: SettingsValidator {
                 reserved_buckets: local.reserved_bucket_names(),
-                has_master_key: local.master_key.is_some(),
+                has_master_key: local.has_master_key(),
             },
         });
         // Validate this node's file even if the cluster settings override it: it may show that the operator meant the
@@ -283,8 +285,16 @@ impl Started<'_> {
         };
         attach.attacher().attach_all(&settings.backends).await?;
         raft::failpoint::reach(&["cp_k4"]).await;
-        let sealing = sealing(local, settings, &identity)?;
-        let keys = BucketKeys::open(metadata.clone(), Arc::clone(&backends), identity.clone(), sealing)?;
+        // Configured keys are loaded even if encryption is off, because buckets may have keys from when it was on.
+        let disabled =
+            (settings.encryption.mode == EncryptionMode::Off).then(EncryptionDisabled::by_settings);
+        if disabled.is_none() && !local.has_master_key() {
+            return Err("encryption is enabled but no master key is configured".into());
+        }
+        let sources = master_keys::load(local, node_crypto::DomainId(identity.domain.0))?;
+        let masters = MasterKeys::new(metadata.clone(), identity.clone(), sources);
+        Box::pin(master_keys::wait_for_vault(&masters)).await?;
+        let keys = BucketKeys::with_masters(masters, Arc::clone(&backends), disabled)?;
         let keys = Arc::new(keys);
         if keys.locked() > 0 {
             tracing::error!(
@@ -626,39 +636,6 @@ async fn unless_failed<T>(
     }
 }
 
-fn sealing(
-    local: &NodeConfig,
-    settings: &ClusterSettings,
-    identity: &Identity,
-) -> Result<Sealing, AssembleError> {
-    // Load a configured key even if encryption is off, because buckets may have keys from when it was on.
-    let master = match &local.master_key {
-        Some(source) => Some(load_master(source, identity)?),
-        None => None,
-    };
-    match settings.encryption.mode {
-        EncryptionMode::Off => Ok(Sealing::Disabled {
-            disabled: EncryptionDisabled::by_settings(),
-            master,
-        }),
-        EncryptionMode::On => {
-            let master = master.ok_or("encryption is enabled but no master key is configured")?;
-            Ok(Sealing::Enabled(master))
-        }
-    }
-}
-
-fn load_master(source: &MasterKeySource, identity: &Identity) -> Result<Master, AssembleError> {
-    let provider = source.provider();
-    let domain = node_crypto::DomainId(identity.domain.0);
-    let loaded = provider.load(LoadRequest { domain, sealed: None })?;
-    Ok(Master {
-        key: loaded.key,
-        provider: provider.name().to_owned(),
-        sealed: loaded.sealed,
-    })
-}
-
 fn incarnations(metadata: &Metadata) -> Result<Vec<Incarnation>, AssembleError> {
     let view = metadata.local();
     let incarnations = queries::incarnations(&view)?.into_iter();
@@ -682,6 +659,7 @@ fn epoch_limits(settings: &ClusterSettings) -> EpochLimits {
 fn job_times(settings: &ClusterSettings, local: &NodeConfig) -> JobTimes {
     JobTimes {
         usage_flush: local.usage_flush,
+        rotate_every: local.rotate_every,
         tick: settings.garbage.interval,
         repair_tick: settings.garbage.interval.min(JobTimes::default().repair_tick),
         min_age: settings.garbage.min_age,

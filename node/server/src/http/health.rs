@@ -46,6 +46,10 @@ impl Health {
         }
     }
 
+    pub(super) fn lifecycle(&self) -> Option<&Arc<dyn Lifecycle>> {
+        self.0.lifecycle.get()
+    }
+
     /// The process will stop.
     pub fn stopping(&self) {
         *self.0.state.write() = HealthState::Stopping;

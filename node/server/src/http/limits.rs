@@ -93,16 +93,21 @@ impl Limits {
         config.proxy_protocol && config.trusts(peer)
     }
 
+    /// The address by which a request's client is limited.
+    pub(super) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
+        match client_address::client(&self.reloadable.read().config, peer, headers) {
+            // One IPv6 client usually has a whole /64.
+            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+            address => address,
+        }
+    }
+
     pub(super) fn check_rate(&self, peer: IpAddr, headers: &HeaderMap) -> Result<(), Rejection> {
         let current = Arc::clone(&self.reloadable.read());
         let Some(clients) = &current.clients else {
             return Ok(());
         };
-        let client = match client_address::client(&current.config, peer, headers) {
-            // One IPv6 client usually has a whole /64.
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-            address => address,
-        };
+        let client = self.client(peer, headers);
         if clients.len() >= MAX_CLIENTS {
             clients.retain_recent();
             if clients.len() > MAX_CLIENTS / 2 {

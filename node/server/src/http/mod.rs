@@ -17,6 +17,7 @@
 
 mod accept_queue;
 mod activity;
+mod admin_api;
 mod answer;
 mod back_off;
 mod bind;

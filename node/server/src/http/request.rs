@@ -77,6 +77,13 @@ pub(super) async fn answer<S: S3Surface>(
     let in_flight = activity.begin();
     let version = request.version();
     let has_body = !request.body().is_end_stream();
+    if let Some(api) = shared.routes.admin_api(&request) {
+        let response = Box::pin(shared.routes.answer_admin(api, peer, request)).await;
+        if has_body && !response.status().is_success() {
+            activity.leave_unread();
+        }
+        return Ok(response.map(|body| AnswerBody::own(body, in_flight)));
+    }
     let mut answered = Answered::ByListener;
     let (mut own, mut slot) = (shared.routes.answer(&request), None);
     // Health checks and metrics are never limited.

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use api::port::RequestId;
@@ -11,8 +12,9 @@ use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::service::Service;
-use node_config::{Config, RequestLimits, RootAnswer};
+use node_config::{Config, NodeConfig, RequestLimits, RootAnswer};
 
+use super::admin_api::{self, AdminApi};
 use super::health::Health;
 use super::limits::{Limits, Rejection};
 use crate::lifecycle::Readiness;
@@ -26,6 +28,9 @@ const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 pub struct Routes(Arc<Inner>);
 
 struct Inner {
+    place: Place,
+    /// `None` if another listener serves it.
+    admin_api: Option<AdminApi>,
     limits: Limits,
     health: Health,
     metrics: Option<(String, Metrics)>,
@@ -36,11 +41,12 @@ struct Inner {
     host_id: String,
 }
 
-/// Whether the shared listener serves metrics too.
+/// Which listener the routes belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {
     Shared,
     Own,
+    Admin,
 }
 
 impl Routes {
@@ -64,6 +70,11 @@ impl Routes {
         Self::new(config, health, metrics, Place::Own, RootAnswer::S3, None)
     }
 
+    /// What the listener of the admin API answers.
+    pub(crate) fn of_admin_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
+        Self::new(config, health, metrics, Place::Admin, RootAnswer::S3, None)
+    }
+
     fn new(
         config: &Config,
         health: Health,
@@ -76,10 +87,28 @@ impl Routes {
             .node
             .metrics
             .as_ref()
-            .filter(|settings| settings.address.is_none() == (place == Place::Shared))
+            .filter(|settings| {
+                place
+                    == if settings.address.is_none() {
+                        Place::Shared
+                    } else {
+                        Place::Own
+                    }
+            })
             .map(|settings| (settings.path.clone(), metrics.clone()));
         let unlimited = RequestLimits::default();
+        let admin_place = config
+            .node
+            .admin_api_addr
+            .as_ref()
+            .map_or(Place::Shared, |_| Place::Admin);
+        let admin_api = (place == admin_place).then(AdminApi::default);
+        admin_api
+            .iter()
+            .for_each(|api| api.token.write().clone_from(&config.node.admin_token));
         Self(Arc::new(Inner {
+            place,
+            admin_api,
             limits: Limits::new(if place == Place::Shared {
                 &config.node.limits
             } else {
@@ -112,9 +141,39 @@ impl Routes {
         &self.0.limits
     }
 
-    /// Applies a reloaded rate limit and list of trusted proxies.
-    pub(crate) fn reload(&self, limits: &RequestLimits) {
-        self.0.limits.reload(limits);
+    /// Applies a reloaded rate limit, list of trusted proxies and admin token.
+    pub(crate) fn reload(&self, config: &NodeConfig) {
+        if self.0.place == Place::Shared {
+            self.0.limits.reload(&config.limits);
+        }
+        self.0
+            .admin_api
+            .iter()
+            .for_each(|api| api.token.write().clone_from(&config.admin_token));
+    }
+
+    /// The admin API, if it is on and the request is for it.
+    pub(super) fn admin_api<B>(&self, request: &Request<B>) -> Option<&AdminApi> {
+        let api = self
+            .0
+            .admin_api
+            .as_ref()
+            .filter(|_| request.uri().path().starts_with(admin_api::PREFIX))?;
+        (api.token.read().is_some() && !self.0.names_a_bucket(request)).then_some(api)
+    }
+
+    pub(super) async fn answer_admin(
+        &self,
+        api: &AdminApi,
+        peer: IpAddr,
+        request: Request<Incoming>,
+    ) -> Response<Full<Bytes>> {
+        api.answer(
+            &self.0.health,
+            self.0.limits.client(peer, request.headers()),
+            request,
+        )
+        .await
     }
 
     /// The response to a request that a limit has turned away.
@@ -220,7 +279,7 @@ fn is_unsigned<B>(request: &Request<B>) -> bool {
         && !query.contains("Signature=")
 }
 
-fn json(status: StatusCode, body: &'static str) -> Response<Full<Bytes>> {
+pub(super) fn json(status: StatusCode, body: &'static str) -> Response<Full<Bytes>> {
     answer(
         status,
         HeaderValue::from_static("application/json"),

@@ -119,16 +119,29 @@ pub(crate) async fn run_with<A: Assemble>(
     let s3_listener = bind(&node.server.listen_addr)?;
     let metrics_address = node.metrics.as_ref().and_then(|metrics| metrics.address.as_ref());
     let metrics_listener = metrics_address.map(bind).transpose()?;
+    let admin_listener = node.admin_api_addr.as_ref().map(bind).transpose()?;
 
     let health = Health::default();
     let surface = Arc::new(SetOnce::new());
     let options = ServerOptions::from(&node.server);
     let address = s3_listener.address();
     let routes = Routes::of_s3_listener(&loaded.config, health.clone(), &metrics);
-    let s3_routes = routes.clone();
+    let mut reloadable = vec![routes.clone()];
     let server = Server::start(s3_listener, tls.clone(), options, routes, Arc::clone(&surface));
     let routes = Routes::of_metrics_listener(&loaded.config, health.clone(), &metrics);
     let _metrics_server = metrics_listener.map(|listener| serve_metrics(listener, options, routes));
+    let _admin_server = admin_listener.map(|listener| {
+        tracing::info!(address = %listener.address(), "serving the admin API");
+        let routes = Routes::of_admin_listener(&loaded.config, health.clone(), &metrics);
+        reloadable.push(routes.clone());
+        Server::start(
+            listener,
+            tls.clone(),
+            options,
+            routes,
+            Arc::new(SetOnce::from(NoSurface)),
+        )
+    });
     let _upkeep = Upkeep::start(metrics);
     tracing::info!(%address, tls = tls.is_some(), node = %node.name, version = env!("CARGO_PKG_VERSION"), "starting");
 
@@ -152,7 +165,7 @@ pub(crate) async fn run_with<A: Assemble>(
 
     let running = Running {
         started_with: loaded.effective,
-        routes: s3_routes,
+        routes: reloadable,
         backend_secrets: node.backend_secrets.clone(),
         lifecycle,
         reload,

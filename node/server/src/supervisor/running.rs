@@ -28,7 +28,7 @@ pub(super) struct Running<'a> {
     pub(super) backend_secrets: BackendSecrets,
     pub(super) lifecycle: Arc<dyn Lifecycle>,
     pub(super) reload: Reload,
-    pub(super) routes: Routes,
+    pub(super) routes: Vec<Routes>,
     pub(super) tls: Option<Arc<ReloadableTls>>,
     pub(super) logs: Option<&'a Logs>,
     pub(super) announcer: Announcer,
@@ -90,13 +90,23 @@ impl Running<'_> {
             }
         };
         self.report(&loaded);
+        let (lifecycle, node) = (Arc::clone(&self.lifecycle), loaded.config.node.clone());
+        let taken =
+            tokio::task::spawn_blocking(move || lifecycle.reconfigure_node(&node).map_err(|error| error.0));
+        if let Err(error) = taken.await.unwrap_or_else(|error| Err(error.to_string())) {
+            tracing::error!(%error, "reload failed; keeping the current configuration");
+            return Err(error);
+        }
+        // Even if the cluster settings are refused below: a revoked token must stop working.
+        self.routes
+            .iter()
+            .for_each(|routes| routes.reload(&loaded.config.node));
         // First: the settings may name a backend that needs one.
         self.backend_secrets.update(&loaded.config.node.backend_secrets);
         if let Err(error) = self.lifecycle.reconfigure(&loaded.config.cluster).await {
             tracing::error!(%error, "reload failed; keeping the current settings");
             return Err(error.to_string());
         }
-        self.routes.reload(&loaded.config.node.limits);
         if let Some(logs) = self.logs {
             logs.set_level(loaded.config.node.logging.level);
         }

@@ -10,6 +10,7 @@ mod consent;
 mod follow;
 mod incidents;
 mod jobs;
+mod keys;
 mod nodes;
 mod placement;
 mod probe;
@@ -92,6 +93,9 @@ enum AdminCommand {
     /// Show how `rebalance.strategy` would move replicas between backends and what that costs, then move them. The run
     /// continues if this command is interrupted; `jobs pause rebalance` stops it.
     Rebalance(placement::RebalanceArgs),
+    /// List and rotate encryption keys.
+    #[command(subcommand)]
+    Keys(keys::KeysCommand),
     /// Show background jobs, with the work they have deferred and why.
     Jobs(JobsArgs),
     /// Show how much unreferenced data is waiting to be deleted from each backend, and what delays its deletion. Also
@@ -243,6 +247,7 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
         AdminCommand::Upgrade(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Incidents(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Buckets(command) => command.at(&way.open().await?, form).await?,
+        AdminCommand::Keys(command) => command.at(&mut way.open().await?, form).await?,
         AdminCommand::Usage(arguments) => arguments.at(&way.open().await?, form).await?,
         AdminCommand::Rebalance(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Object(ObjectCommand::Verify(ObjectArgs { bucket, key, version })) => {

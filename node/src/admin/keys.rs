@@ -1,0 +1,209 @@
+//! The `Keys` service of `api/proto/keys.proto`.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use api::admin::proto::keys_server::Keys;
+use api::admin::proto::{
+    BucketKey, CheckVaultRequest, CheckVaultResponse, KeyList, ListKeysRequest, MasterKey,
+    RotateBucketKeyRequest,
+};
+use api::port::admin::Error;
+use raft_machine::{ReadTables, queries};
+use raft_types::records::BucketRecord;
+use raft_types::{BucketId, BucketName, Feature};
+use tonic::{Request, Response, Status};
+
+use super::gateway::Administrator;
+use super::service::{fault, name_of, require};
+use crate::jobs::{JobId, Progress};
+use crate::keys::{BucketKeyState, BucketKeys, KeysError, Rotation};
+use crate::lifecycle::chain;
+use crate::node_report::{About, LIVE_WITHIN};
+
+const PAGE: usize = 1000;
+
+#[tonic::async_trait]
+impl Keys for Administrator {
+    async fn list_keys(&self, request: Request<ListKeysRequest>) -> Result<Response<KeyList>, Status> {
+        let (service, after) = (
+            self.service()?,
+            request
+                .into_inner()
+                .after
+                .as_deref()
+                .map(bucket_name)
+                .transpose()?,
+        );
+        let (keys, mut reports) = (Arc::clone(&service.keys), service.latest_reports().await?);
+        reports.retain(|_, received| received.age < LIVE_WITHIN);
+        let list = service.query(move |tables| {
+            let names = reports
+                .keys()
+                .map(|node| name_of(tables, *node))
+                .collect::<Result<Vec<_>, _>>()?;
+            let nodes: Vec<_> = reports
+                .into_values()
+                .map(|received| received.report.about)
+                .collect();
+            let page = queries::buckets_after(tables, after.as_ref(), PAGE).map_err(fault)?;
+            let job = queries::job(tables, JobId::Rewrap.name()).map_err(fault)?;
+            Ok(KeyList {
+                master_keys: master_keys(tables, &keys, &names, &nodes)?,
+                rotation: describe(&keys.rotation(&nodes).map_err(failed)?).map(str::to_owned),
+                buckets: page
+                    .iter()
+                    .filter_map(|(id, record)| bucket_key(tables, *id, record).transpose())
+                    .collect::<Result<_, _>>()?,
+                next: page
+                    .last()
+                    .filter(|_| page.len() == PAGE)
+                    .map(|(_, record)| record.name.to_string()),
+                rewrapping: Progress::of(&job).is_active(&job),
+                rewrap_paused: job.paused,
+            })
+        });
+        Ok(Response::new(list.await?))
+    }
+
+    async fn rotate_bucket_key(
+        &self,
+        request: Request<RotateBucketKeyRequest>,
+    ) -> Result<Response<BucketKey>, Status> {
+        let (service, admin) = (self.service()?, api::admin::authenticated_admin(&request)?);
+        let name = bucket_name(&request.into_inner().bucket)?;
+        let find = async |name: BucketName| {
+            let found = service.query(move |tables| {
+                require(tables, Feature::KeyRotation)?;
+                let found = queries::bucket_by_name(tables, &name).map_err(fault)?;
+                let (id, record) =
+                    found.ok_or_else(|| Error::NotFound(format!("there is no bucket {name}")))?;
+                let no_key = || {
+                    Error::Refused(format!(
+                        "bucket {name} has no key: it gets one with its first encrypted write"
+                    ))
+                };
+                Ok((id, bucket_key(tables, id, &record)?.ok_or_else(no_key)?))
+            });
+            found.await
+        };
+        let (keys, (bucket, _)) = (Arc::clone(&service.keys), find(name.clone()).await?);
+        // A separate task, so that a client disconnect cannot interrupt it.
+        let rotated = tokio::spawn(async move { keys.rotate(bucket).await }).await;
+        rotated.unwrap_or(Err(KeysError::Ended)).map_err(failed)?;
+        tracing::info!(%admin, bucket = %name, "admin rotated a bucket key");
+        Ok(Response::new(find(name).await?.1))
+    }
+
+    async fn check_vault(
+        &self,
+        _: Request<CheckVaultRequest>,
+    ) -> Result<Response<CheckVaultResponse>, Status> {
+        self.service()?
+            .keys
+            .masters
+            .maintain_service()
+            .await
+            .map_err(failed)?;
+        Ok(Response::new(CheckVaultResponse {}))
+    }
+}
+
+fn bucket_name(name: &str) -> Result<BucketName, Error> {
+    BucketName::new(name).map_err(|error| Error::Invalid(error.to_string()))
+}
+
+fn failed(error: KeysError) -> Error {
+    Error::Unavailable(chain(&error))
+}
+
+fn describe(rotation: &Rotation) -> Option<&'static str> {
+    Some(match rotation {
+        Rotation::Complete => return None,
+        Rotation::AwaitsConfiguration => {
+            "waiting until every live node is configured with the same master key"
+        }
+        Rotation::AwaitsUpgrade => "waiting for feature level 5; see `holdfast admin upgrade`",
+        Rotation::Propose => "waiting for the leader to record the new key",
+        Rotation::AwaitsHolders => "waiting until every live node holds the new key",
+        Rotation::Rewrap => "rewrapping bucket keys",
+        Rotation::AwaitsKeyring => "writing the keyring to the backends",
+    })
+}
+
+fn bucket_key(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    record: &BucketRecord,
+) -> Result<Option<BucketKey>, Error> {
+    Ok(BucketKeyState::read(tables, bucket, record)
+        .map_err(fault)?
+        .map(|key| BucketKey {
+            bucket: record.name.to_string(),
+            version: key.version.0,
+            created_ms: key.created.0,
+            data_keys: key.current,
+            stale_data_keys: key.stale,
+        }))
+}
+
+fn master_keys(
+    tables: &impl ReadTables,
+    keys: &BucketKeys,
+    names: &[String],
+    nodes: &[About],
+) -> Result<Vec<MasterKey>, Error> {
+    let versions = keys.masters.versions().map_err(|error| failed(error.into()))?;
+    let active = versions
+        .iter()
+        .rposition(|known| known.bucket_keys > 0)
+        .unwrap_or(versions.len().saturating_sub(1));
+    let keyring = queries::keyring(tables)
+        .map_err(fault)?
+        .map_or(0, |keyring| keyring.revision);
+    let backup = queries::backups(tables).map_err(fault)?.completed;
+    let ids: Vec<_> = versions
+        .iter()
+        .map(|known| keys.masters.id_of(known).unwrap_or_default())
+        .collect();
+    let state_of = |position: usize| {
+        let known = &versions[position];
+        let is_in_keyring = known
+            .record
+            .as_ref()
+            .is_some_and(|record| record.replaced_index > keyring);
+        match position.cmp(&active) {
+            Ordering::Greater => "pending",
+            Ordering::Equal => "active",
+            Ordering::Less if known.bucket_keys > 0 || is_in_keyring => "replacing",
+            Ordering::Less => "retired",
+        }
+    };
+    let listed = versions
+        .iter()
+        .zip(&ids)
+        .enumerate()
+        .map(|(position, (known, id))| {
+            // A key that was configured again has several versions, and the last one decides.
+            let last = ids.iter().rposition(|other| other == id).unwrap_or(position);
+            let record = versions[last].record.as_ref();
+            let holders = names
+                .iter()
+                .zip(nodes)
+                .filter(|(_, node)| node.master_keys.contains(id));
+            MasterKey {
+                version: known.entry.version.0,
+                id: id.clone(),
+                source: known.entry.provider.clone(),
+                state: state_of(position).to_owned(),
+                bucket_keys: known.bucket_keys,
+                held_by: holders.map(|(name, _)| name.clone()).collect(),
+                replaced_ms: record.and_then(|record| Some(record.replaced?.0)),
+                needed_by_last_backup: backup
+                    .zip(record)
+                    .is_some_and(|(backup, record)| backup.index < record.replaced_index),
+                safe_to_drop: (0..=last).all(|other| ids[other] != *id || state_of(other) == "retired"),
+            }
+        });
+    Ok(listed.collect())
+}
