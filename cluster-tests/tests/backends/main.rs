@@ -7,12 +7,14 @@
     reason = "tests fail by panicking"
 )]
 
+mod admin_api;
 mod budgets;
 mod copies;
 mod credentials;
 mod draining;
 mod first_start;
 mod job_board;
+mod key_rotation;
 mod maintenance;
 mod orchestrator;
 mod provider;
@@ -23,3 +25,4 @@ mod rebuild;
 mod repair;
 mod request_costs;
 mod two_providers;
+mod vault;
