@@ -119,7 +119,7 @@ impl Vault {
             .take(MAX_ERROR_CHARS)
             .collect();
         let remedy = if head.status == http::StatusCode::FORBIDDEN {
-            "; check the token and its policy"
+            "; check the token, its policy and key_name"
         } else {
             ""
         };

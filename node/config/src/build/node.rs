@@ -62,6 +62,16 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         let why = "only opens earlier keys while a master key is set; to move to Vault, move that key to previous_keys";
         findings.warning(root.encryption.vault.path(), why);
     }
+    if vault
+        .as_ref()
+        .and_then(|vault| vault.ca_cert.as_ref())
+        .is_some_and(|path| !path.is_file())
+    {
+        findings.warning(
+            root.encryption.vault.ca_cert.path(),
+            "is not a file; the node cannot start without it",
+        );
+    }
     let admin_token = admin_token(root, findings);
     Some(NodeConfig {
         previous_keys,

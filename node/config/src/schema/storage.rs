@@ -116,7 +116,7 @@ section! {
         previous_keys: Option<Secret> = key(Form::Secrets).local().live();
         /// Protect the master key with Vault Transit. If a master key is configured too, that one is used, and Vault
         /// only opens earlier versions.
-        vault: VaultKeys = key(Form::Section(VaultKeys::KEYS)).local().switch();
+        vault: VaultKeys = key(Form::Section(VaultKeys::KEYS)).local().live().switch();
         /// Give each bucket a new key when its key is this old, and rewrap its data keys. The leader's value applies.
         rotate_every: Option<Duration> = key(Form::Time(Duration::from_secs(1), Duration::from_secs(10 * 366 * 86_400))).local();
     }

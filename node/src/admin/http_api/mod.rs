@@ -52,7 +52,7 @@ impl HttpApi {
         let unknown = async |status| {
             Json(
                 status,
-                json!({"error": "no such endpoint; see /admin/api/openapi.json"}),
+                json!({"error": "no such path and method; see /admin/api/openapi.json"}),
             )
         };
         let router = router.method_not_allowed_fallback(move || unknown(StatusCode::METHOD_NOT_ALLOWED));

@@ -52,7 +52,7 @@ impl KeysCommand {
                     follower.show(
                         total,
                         total - done - 1,
-                        format!("rotated the keys of {} of {total} buckets", done + 1),
+                        format!("rotating the keys of {total} buckets"),
                     );
                 }
                 !detach
@@ -143,7 +143,7 @@ fn show(keys: &KeyList) -> String {
 fn verdict(key: &MasterKey) -> String {
     match key.replaced_ms {
         _ if !key.safe_to_drop => "no".to_owned(),
-        _ if key.needed_by_last_backup => "yes, but the last backup needs it".to_owned(),
+        _ if key.needed_by_last_backup => "yes, but the last backup may need it".to_owned(),
         Some(replaced) => format!("yes; backups before {} need it", moment(replaced)),
         None => "yes".to_owned(),
     }

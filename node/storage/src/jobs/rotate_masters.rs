@@ -47,13 +47,14 @@ impl Job for FollowMasters {
 #[derive(Default)]
 pub(super) struct RotateMasters {
     leads_since: Option<Instant>,
+    has_failed: bool,
 }
 
 impl Job for RotateMasters {
     const SCOPE: Scope = Scope::Leader("master-rotation");
 
     async fn wait(&mut self, _: &Shared) {
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(if self.has_failed { RETRY_AFTER } else { INTERVAL }).await;
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
@@ -75,13 +76,15 @@ impl Job for RotateMasters {
             }
         }
         if !queries::rebuild_pending(&view)? {
-            shared.keys.advance_rotation(&nodes).await?;
+            let result = shared.keys.advance_rotation(&nodes).await;
+            self.has_failed = result.is_err();
+            result?;
         }
         Ok(())
     }
 
     async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
-        self.leads_since = None;
+        *self = Self::default();
         Ok(())
     }
 }

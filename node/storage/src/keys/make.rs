@@ -62,7 +62,7 @@ pub enum KeysError {
     /// The configured master key is not the one that wraps the keys of this cluster.
     #[error(
         "the configured master key does not match version {} ({}), which wraps this cluster's keys; configure that key, \
-         or keep it in encryption.previous_keys until a rotation is complete", .0.0, .1
+         or keep it in encryption.previous_keys or encryption.vault until a rotation is complete", .0.0, .1
     )]
     WrongMaster(MasterVersion, String),
     /// The key service failed.
