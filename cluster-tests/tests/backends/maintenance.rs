@@ -36,7 +36,7 @@ async fn one_backend_fills_one_runs_out_of_requests_and_a_fourth_is_rebalanced_o
             .expect(200);
     }
     assert!(
-        (25..30).contains(&held(&small)) && (30..70).contains(&held(&metered)),
+        (25..30).contains(&held(&small)) && (30..50).contains(&held(&metered)),
         "{} {}",
         held(&small),
         held(&metered)
