@@ -132,7 +132,7 @@ section! {
         address: String = key(Form::Text).required().local().live();
         /// Vault token. It needs `update` on the key's `encrypt` and `decrypt` paths and `read` on the key.
         token: Option<Secret> = key(Form::Secret).local().live();
-        /// File containing the token, read before each request. Whoever writes the file renews the token.
+        /// File containing the token, read before each request. Holdfast does not renew this token.
         token_file: Option<PathBuf> = key(Form::Path).local().live();
         /// Name of the Transit key.
         key_name: String = key(Form::Text).required().local().live();
