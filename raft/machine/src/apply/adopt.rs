@@ -172,10 +172,12 @@ fn adopt_bucket<T: ReadTables>(
         created: context.now,
         versioning,
         key_version: None,
+        deleted_key_version: None,
     };
     if let Some(known) = context.get(&BucketKey { bucket })? {
         record.created = known.created;
         record.key_version = known.key_version;
+        record.deleted_key_version = known.deleted_key_version;
         if versioning == Versioning::Off {
             record.versioning = known.versioning;
         }

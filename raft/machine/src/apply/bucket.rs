@@ -52,6 +52,7 @@ pub(super) fn create<T: ReadTables>(
         created: context.now,
         versioning: Versioning::Off,
         key_version: None,
+        deleted_key_version: None,
     };
     context.put(&BucketKey { bucket }, &record);
     context.changed(Table::Buckets);

@@ -20,9 +20,12 @@ pub(super) fn put<T: ReadTables>(
     if command.wrapped.is_empty() {
         return Err(Stop::malformed("a wrapped key is not empty"));
     }
-    bucket::open(context, command.bucket)?;
+    let deleted = bucket::open(context, command.bucket)?.deleted_key_version;
     let newest = queries::bucket_keys(&*context.tx, Some(command.bucket))?.pop();
-    let newest = newest.map_or(KeyVersion(0), |(key, _)| key.version);
+    let newest = newest
+        .map(|(key, _)| key.version)
+        .max(deleted)
+        .unwrap_or(KeyVersion(0));
     if newest.next() != Some(command.version) {
         return Err(Rejection::Changed.into());
     }

@@ -15,6 +15,7 @@ mod commit;
 mod complete;
 mod conditions;
 mod context;
+mod convert;
 mod copy;
 mod counters;
 mod delete;

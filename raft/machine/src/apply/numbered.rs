@@ -9,9 +9,9 @@ use super::attempts::discard_all;
 use super::context::{Context, Moment};
 use super::stop::Stop;
 use super::{
-    Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, copy, delete,
-    drain, job, keep_time, key, life, member, rebuild, release, reservation, rotation, session, upload,
-    usage,
+    Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, convert, copy,
+    delete, drain, job, keep_time, key, life, member, rebuild, release, reservation, rotation, session,
+    upload, usage,
 };
 use crate::effect::Applied;
 use crate::fault::Fault;
@@ -173,6 +173,8 @@ fn dispatch<T: ReadTables>(
         Command::PutMasterKey(command) => rotation::put_master(context, *command),
         Command::RewrapBucketKeys(command) => rotation::rewrap_bucket_keys(context, command),
         Command::RewrapDataKeys(command) => rotation::rewrap_data_keys(context, command),
+        Command::ReplaceBlobs(command) => convert::replace_blobs(context, *command),
+        Command::ClearBucketKey(command) => convert::clear_key(context, &command),
         Command::CreateBucket(command) => bucket::create(context, command),
         Command::DeleteBucket(command) => bucket::delete(context, &command),
         Command::SetVersioning(command) => bucket::set_versioning(context, &command),

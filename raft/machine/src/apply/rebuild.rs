@@ -80,6 +80,8 @@ pub(super) fn check_allowed<T: ReadTables>(
             | Command::CopyReference(_)
             | Command::CreateUpload(_)
             | Command::CommitPart(_)
+            | Command::ReplaceBlobs(_)
+            | Command::ClearBucketKey(_)
             | Command::CompleteUpload(_)
             | Command::AbortUpload(_)
             | Command::DeleteBucket(_)

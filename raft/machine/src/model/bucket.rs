@@ -25,6 +25,7 @@ impl Model {
             created: self.now,
             versioning: Versioning::Off,
             key_version: None,
+            deleted_key_version: None,
         };
         self.buckets.insert(id, record);
         Ok(Outcome::BucketCreated(id))

@@ -229,6 +229,7 @@ impl Model {
                 versioning,
                 created: self.now,
                 key_version: None,
+                deleted_key_version: None,
             },
         };
         self.buckets.insert(bucket, record);

@@ -43,3 +43,17 @@ pub fn wrapped_blobs(tables: &impl ReadTables, bucket: BucketId, version: KeyVer
 pub fn master_keys(tables: &impl ReadTables) -> Result<Vec<MasterKeyRecord>, Fault> {
     Ok(rows::get(tables, &MasterKeysKey)?.unwrap_or_default().versions)
 }
+
+/// A bucket's key versions, if none of them wraps a data key.
+pub fn unused_keys(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<Vec<KeyVersionKey>>, Fault> {
+    let keys: Vec<_> = bucket_keys(tables, Some(bucket))?
+        .into_iter()
+        .map(|(key, _)| key)
+        .collect();
+    for key in &keys {
+        if wrapped_blobs(tables, bucket, key.version)? > 0 {
+            return Ok(None);
+        }
+    }
+    Ok(Some(keys))
+}

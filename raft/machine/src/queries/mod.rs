@@ -33,7 +33,7 @@ pub use cluster::{
 };
 pub use content::{PieceSpan, resolve};
 pub use digest::{StateDigest, state_digest};
-pub use encryption::{bucket_keys, key_version, keyring, master_keys, wrapped_blobs};
+pub use encryption::{bucket_keys, key_version, keyring, master_keys, unused_keys, wrapped_blobs};
 pub use epochs::{EpochState, epoch, epoch_state, epochs, has_epochs, quarantined_lives, sweep_targets};
 pub(crate) use epochs::{epochs_opened_until, whole_life_epochs};
 pub use listing::{ListEntry, ListPage, ListQuery, ListStart, list_objects};

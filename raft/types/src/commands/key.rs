@@ -1,7 +1,9 @@
 use bytes::Bytes;
 
+use super::Written;
 use crate::codec::record;
-use crate::ids::{BackendId, BlobId, BucketId, KeyVersion, SessionId};
+use crate::ids::{BackendId, BlobId, BucketId, KeyVersion, PartNumber, SessionId, VersionId};
+use crate::names::ObjectKey;
 
 record! {
     /// Enters the next version of a bucket key, wrapped by the master key.
@@ -96,5 +98,32 @@ record! {
         2 => key_version: KeyVersion,
         /// The wrapped key.
         3 => wrapped: Bytes,
+    }
+}
+
+record! {
+    /// Replaces the blobs of a version, or of one of its parts, with blobs of the same plaintext. Nothing else changes.
+    pub struct ReplaceBlobs {
+        /// The bucket.
+        1 => bucket: BucketId,
+        /// The object's key.
+        2 => key: ObjectKey,
+        /// The version, current or not.
+        3 => version: VersionId,
+        /// The part, if the version was uploaded in parts.
+        4 => part: Option<PartNumber>,
+        /// The first of the blobs that were read. Rejected if it has been replaced since.
+        5 => old: BlobId,
+        /// The new blobs.
+        6 => written: Written,
+    }
+}
+
+record! {
+    /// Deactivates a bucket's key, so that the bucket accepts unencrypted blobs. Deletes the key versions as well if
+    /// none wraps a data key any more.
+    pub struct ClearBucketKey {
+        /// The bucket.
+        1 => bucket: BucketId,
     }
 }

@@ -37,8 +37,8 @@ pub use cluster::{
 pub use envelope::{Envelope, Numbered, Proposal};
 pub use job::{ControlJob, JobChange, MoveCursor};
 pub use key::{
-    ActivateKey, DataKey, ProveKey, PutBucketKey, PutMasterKey, RecordKeyring, RewrapBucketKeys,
-    RewrapDataKeys,
+    ActivateKey, ClearBucketKey, DataKey, ProveKey, PutBucketKey, PutMasterKey, RecordKeyring, ReplaceBlobs,
+    RewrapBucketKeys, RewrapDataKeys,
 };
 pub use life::{BeginLife, EndQuarantine};
 pub use member::{IssueToken, JoinCluster, MemberChange, ReplaceNode, RetireNode, RevokeToken, SetNodeVote};
@@ -194,6 +194,10 @@ choice! {
         151 => RewrapBucketKeys(RewrapBucketKeys),
         /// Wraps data keys under newer bucket keys.
         152 => RewrapDataKeys(RewrapDataKeys),
+        /// Replaces the blobs of a version after it was encrypted or decrypted.
+        153 => ReplaceBlobs(Box<ReplaceBlobs>),
+        /// Lets a bucket store unencrypted blobs again.
+        154 => ClearBucketKey(ClearBucketKey),
     }
 }
 
@@ -209,6 +213,7 @@ impl Command {
         match self {
             Command::CommitObject(commit) => commit.written.attempts(),
             Command::CommitPart(commit) => commit.written.attempts(),
+            Command::ReplaceBlobs(replace) => replace.written.attempts(),
             Command::AddReplica(add) => vec![add.replica.attempt(add.blob, add.stored)],
             Command::GiveUpAttempts(give_up) => give_up.attempts.clone(),
             _ => Vec::new(),

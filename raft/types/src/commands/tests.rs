@@ -344,6 +344,28 @@ fn the_encoding_of_key_rotation_is_stable() {
             Command::RewrapDataKeys(RewrapDataKeys { keys: vec![key] }),
             "c209190a170a100101010101010101010101010101010110021a0103",
         ),
+        (
+            Command::ClearBucketKey(ClearBucketKey {
+                bucket: crate::BucketId(1),
+            }),
+            "d209020801",
+        ),
+        (
+            Command::ReplaceBlobs(Box::new(ReplaceBlobs {
+                bucket: crate::BucketId(1),
+                key: "k".parse().unwrap(),
+                version: crate::VersionId::from_bytes([2; 16]),
+                part: crate::PartNumber::new(3),
+                old: BlobId([4; 16]),
+                written: Written {
+                    blobs: Vec::new(),
+                    given_up: Vec::new(),
+                    running: Vec::new(),
+                    wanted: 5,
+                },
+            })),
+            "ca092f080112016b1a100202020202020202020202020202020220032a100404040404040404040404040404040432022005",
+        ),
     ] {
         assert_eq!(hex::encode(command.encode()), encoded);
         assert_eq!(Command::decode(command.encode()).unwrap(), command);

@@ -26,8 +26,10 @@ record! {
         3 => created: MillisUtc,
         /// Whether it keeps versions.
         4 => versioning: Versioning,
-        /// The bucket key that wraps new blobs. Once there is one, no clear blob is committed any more.
+        /// The bucket key that wraps new blobs. While there is one, no clear blob is committed.
         5 => key_version: Option<KeyVersion>,
+        /// The newest key version that was deleted. A write in flight names its key by number, so none is used twice.
+        6 => deleted_key_version: Option<KeyVersion>,
     }
 }
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use raft_types::commands::{
-    ActivateKey, DataKey, ProveKey, PutBucketKey, PutMasterKey, RecordKeyring, RegisterNode,
-    RewrapBucketKeys, RewrapDataKeys, Written,
+    ActivateKey, ClearBucketKey, DataKey, ProveKey, PutBucketKey, PutMasterKey, RecordKeyring, RegisterNode,
+    ReplaceBlobs, RewrapBucketKeys, RewrapDataKeys, Written,
 };
 use raft_types::records::{Sealing, Suite};
 use raft_types::{BackendId, BucketId, Command, DiskId, KeyVersion, Rejection, SessionId};
@@ -354,4 +354,60 @@ fn bucket_keys_are_rewrapped_only_under_the_newest_master_key() {
     );
     let history = queries::master_keys(&machine.tables).unwrap();
     assert!(history[0].replaced.is_some() && history[1].replaced.is_none());
+}
+
+#[test]
+fn blobs_are_replaced_once_and_a_key_outlives_what_it_wraps() {
+    let mut machine = Machine::ready();
+    let (bucket, (clear, committed)) = (machine.bucket, machine.put("key"));
+    let before = machine.current("key").unwrap();
+    machine.done(put(bucket, 1));
+    for command in [keyring(&machine), prove(bucket, 1), activate(bucket, 1)] {
+        machine.done(command);
+    }
+    let replace = |old, written| {
+        let (key, version) = ("key".parse().unwrap(), committed.version);
+        Command::ReplaceBlobs(Box::new(ReplaceBlobs {
+            bucket,
+            key,
+            version,
+            part: None,
+            old,
+            written,
+        }))
+    };
+    let [first, second] = [(); 2].map(|()| sealed(&mut machine, 1));
+    let (encrypted, late) = (first.blobs[0].blob, second.blobs[0].blob);
+    machine.done(replace(clear, first));
+    assert_eq!(machine.rejection(replace(clear, second)), Rejection::Changed);
+    let live = [clear, encrypted, late].map(|blob| machine.blob(blob).unwrap().is_live());
+    assert_eq!(live, [false, true, false]);
+    let written = machine.written(10);
+    assert_eq!(
+        machine.rejection(replace(encrypted, written)),
+        Rejection::Unsealed
+    );
+
+    let clear_key = |machine: &mut Machine| {
+        machine.done(Command::ClearBucketKey(ClearBucketKey { bucket }));
+        queries::bucket_keys(&machine.tables, None).unwrap().len()
+    };
+    assert_eq!(clear_key(&mut machine), 1);
+    let written = machine.written(10);
+    machine.done(replace(encrypted, written));
+    assert_eq!(
+        clear_key(&mut machine),
+        1,
+        "a read may still use the encrypted blob"
+    );
+    machine.collect();
+    assert_eq!(clear_key(&mut machine), 0);
+    assert_eq!(machine.rejection(put(bucket, 1)), Rejection::Changed);
+    machine.done(put(bucket, 2));
+    let mut after = machine.current("key").unwrap();
+    assert_ne!(
+        std::mem::replace(&mut after.content, before.content.clone()),
+        before.content
+    );
+    assert_eq!(after, before);
 }

@@ -109,6 +109,7 @@ pub(super) fn bucket() -> BucketRecord {
         created: MillisUtc(1),
         versioning: Versioning::Off,
         key_version: None,
+        deleted_key_version: None,
     }
 }
 

@@ -1,0 +1,105 @@
+//! Encryption and decryption of existing objects.
+
+use raft_types::commands::{ClearBucketKey, ReplaceBlobs};
+use raft_types::keys::{BucketKey, CurrentKey, PartKey, Table, VersionKey};
+use raft_types::records::{Content, VersionEntry};
+use raft_types::{Feature, Outcome, Record, Rejection, limits};
+
+use super::context::Context;
+use super::numbered::required;
+use super::stop::Stop;
+use super::{bucket, written};
+use crate::port::ReadTables;
+use crate::queries;
+
+pub(super) fn replace_blobs<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    command: ReplaceBlobs,
+) -> Result<Outcome, Stop> {
+    context.require(Feature::KeyRotation)?;
+    let ReplaceBlobs {
+        bucket,
+        key,
+        version,
+        part,
+        old,
+        written,
+    } = command;
+    let settings = bucket::open(context, bucket)?;
+    let (current_key, version_key) = (
+        CurrentKey {
+            bucket,
+            key: key.clone(),
+        },
+        VersionKey { bucket, key, version },
+    );
+    let current = context
+        .get(&current_key)?
+        .filter(|current| current.version == version);
+    let is_current = current.is_some();
+    let mut object = match (current, context.get(&version_key)?) {
+        (Some(object), _) => object,
+        (None, Some(VersionEntry::Object(object))) => *object,
+        (None, _) => return Err(Rejection::Changed.into()),
+    };
+    let first = match (&object.content, part) {
+        (Content::Blob(blob), None) => Some(*blob),
+        (Content::Blobs(list), None) => list.pieces.first().map(|piece| piece.blob),
+        // Copies of the object share the part row.
+        (&Content::Manifest(upload), Some(number)) => {
+            let key = PartKey { upload, number };
+            let row = context
+                .get(&key)?
+                .filter(|row| row.pieces.first().is_some_and(|piece| piece.blob == old));
+            let mut row = required(row, Rejection::Changed)?;
+            context
+                .references
+                .let_go_list(row.pieces.iter().map(|piece| piece.blob).collect());
+            row.pieces = written::commit(context, bucket, &settings, &written, row.size)?;
+            context.put(&key, &row);
+            return Ok(Outcome::Done);
+        }
+        _ => None,
+    };
+    if first != Some(old) {
+        return Err(Rejection::Changed.into());
+    }
+    context.references.let_go(&object.content);
+    object.content = written::content_of(written::commit(
+        context,
+        bucket,
+        &settings,
+        &written,
+        object.size,
+    )?);
+    if object.encoded_len() > limits::OBJECT_RECORD {
+        return Err(Rejection::RecordTooLarge.into());
+    }
+    if is_current {
+        context.put(&current_key, &object);
+    } else {
+        context.put(&version_key, &VersionEntry::Object(Box::new(object)));
+    }
+    Ok(Outcome::Done)
+}
+
+pub(super) fn clear_key<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    &ClearBucketKey { bucket }: &ClearBucketKey,
+) -> Result<Outcome, Stop> {
+    context.require(Feature::KeyRotation)?;
+    let mut record = bucket::open(context, bucket)?;
+    context.changed(Table::Keys);
+    // Writes that are in flight still need the keys, so the first command never deletes them.
+    if record.key_version.take().is_none()
+        && let Some(keys) = queries::unused_keys(&*context.tx, bucket)?
+    {
+        for key in keys.iter().take(limits::REWRAPPED_KEYS) {
+            context.delete(key);
+            record.deleted_key_version = record.deleted_key_version.max(Some(key.version));
+        }
+    }
+    context.put(&BucketKey { bucket }, &record);
+    context.changed(Table::Buckets);
+    Ok(Outcome::Done)
+}
