@@ -33,7 +33,7 @@ mod xml;
 
 pub use code::ErrorCode;
 pub use config::{Limits, S3Config, S3Options, ServerSideEncryption};
-pub use observe::{Ending, RequestObserver, RequestRecord};
+pub use observe::{Ending, RequestDetails, RequestObserver, RequestRecord};
 pub use reply::ReplyBody;
 pub use service::{Answer, RequestIds, S3Service};
 pub use token::TokenKey;

@@ -230,7 +230,11 @@ impl Client {
             "us-east-1",
             jiff::Timestamp::now(),
         );
-        signer.sign(method.as_str(), &target, &mut headers, &sigv4::sha256_hex(body));
+        // A caller may declare the payload hash itself, for example a wrong one.
+        let declared = headers.remove("x-amz-content-sha256");
+        let declared = declared.map(|hash| hash.to_str().expect("an ASCII hash").to_owned());
+        let payload_hash = declared.unwrap_or_else(|| sigv4::sha256_hex(body));
+        signer.sign(method.as_str(), &target, &mut headers, &payload_hash);
         // The sender adds `host` again.
         headers.remove("host");
         if matches!(method, Method::PUT | Method::POST) {

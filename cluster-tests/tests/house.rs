@@ -19,11 +19,12 @@ const KIT: &str = "cluster-tests-kit";
 /// For each crate of the workspace, the crates of the workspace that it may import.
 const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("raft-types", &[]),
+    ("raft-trace", &[]),
     ("raft-machine", &["raft-types"]),
-    ("raft", &["raft-types", "raft-machine"]),
-    ("api", &["raft-types"]),
+    ("raft", &["raft-trace", "raft-types", "raft-machine"]),
+    ("api", &["raft-trace", "raft-types"]),
     ("node-crypto", &["raft-types"]),
-    ("node-backend", &["raft-types"]),
+    ("node-backend", &["raft-trace", "raft-types"]),
     ("node-planner", &["raft-types", "raft-machine"]),
     (
         "node",
@@ -57,6 +58,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         "node-server",
         &[
             "raft",
+            "raft-trace",
             "raft-types",
             "api",
             "node-common",
@@ -68,6 +70,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         "node-storage",
         &[
             "raft",
+            "raft-trace",
             "raft-types",
             "raft-machine",
             "api",

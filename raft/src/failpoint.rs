@@ -76,6 +76,9 @@ pub(crate) fn around(command: &Command) -> (Points, Points) {
         Command::MarkSuspect(_) => (&["cp_r3"], &[]),
         Command::RemoveReplica(_) => (&["cp_b1", "cp_b3"], &[]),
         Command::RetireNode(_) => (&[], &["cp_s3"]),
+        Command::RewrapBucketKeys(_) | Command::RewrapDataKeys(_) | Command::ReplaceBlobs(_) => {
+            (&["key_batch"], &[])
+        }
         Command::ConfirmDeleted(_) => (&["cp_g1"], &[]),
         _ => (&[], &[]),
     }

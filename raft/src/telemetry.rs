@@ -111,6 +111,9 @@ pub(crate) struct HandleMetrics {
     pub(crate) leader: Gauge,
     /// The current term.
     pub(crate) term: Gauge,
+    /// The number of voters, and 1 if this node is one.
+    pub(crate) voters: Gauge,
+    pub(crate) voter: Gauge,
 }
 
 impl HandleMetrics {
@@ -124,6 +127,8 @@ impl HandleMetrics {
             reads_per_round: histogram!("holdfast_raft_reads_per_round"),
             leader: gauge!("holdfast_raft_leader"),
             term: gauge!("holdfast_raft_term"),
+            voters: gauge!("holdfast_raft_voters"),
+            voter: gauge!("holdfast_raft_voter"),
         }
     }
 }

@@ -33,6 +33,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("admin.proto", include_str!("../../proto/admin.proto")),
     ("buckets.proto", include_str!("../../proto/buckets.proto")),
     ("keys.proto", include_str!("../../proto/keys.proto")),
+    ("logging.proto", include_str!("../../proto/logging.proto")),
     ("placement.proto", include_str!("../../proto/placement.proto")),
     ("usage.proto", include_str!("../../proto/usage.proto")),
 ];

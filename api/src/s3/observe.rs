@@ -1,11 +1,16 @@
 //! Records the outcome of each request, for logs and metrics.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use http::header::AUTHORIZATION;
+use http::request::Parts;
 use http::{Method, StatusCode};
+use raft_trace::Span;
 
 use super::code::ErrorCode;
+use super::error::S3Error;
 use super::incoming::Progress;
 use crate::port::{BucketName, ObjectKey, Operation, RequestId};
 
@@ -15,6 +20,93 @@ use crate::port::{BucketName, ObjectKey, Operation, RequestId};
 pub trait RequestObserver: Send + Sync + 'static {
     /// A request was answered to its end, or its client went away.
     fn finished(&self, record: &RequestRecord);
+
+    /// Called instead of [`finished`](Self::finished), inside the request's span.
+    fn finished_with(&self, record: &RequestRecord, _details: &RequestDetails) {
+        self.finished(record);
+    }
+}
+
+/// What the access log needs beyond a [`RequestRecord`]. The texts come from the client.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct RequestDetails {
+    /// The client's address, if the listener put an `IpAddr` into the request's extensions.
+    pub client: Option<IpAddr>,
+    /// The access key of a request that failed authentication.
+    pub claimed_access_key: Option<String>,
+    /// What the server signed, if the client's signature differs. Without the values of headers that hold secrets.
+    pub canonical_request: Option<String>,
+    /// The message of a 501 response.
+    pub unsupported: Option<String>,
+}
+
+impl RequestDetails {
+    /// A longer unknown access key may be a secret that the client has swapped with its key, so only its start is kept.
+    const UNKNOWN_KEY_CHARS: usize = 32;
+    const TEXT_CHARS: usize = 256;
+
+    fn note(&mut self, error: &S3Error, parts: &Parts, is_unauthenticated: bool) {
+        let limited = |text: &str, limit| text.chars().take(limit).collect();
+        if error.code() == ErrorCode::NotImplemented {
+            self.unsupported = Some(limited(error.message(), Self::TEXT_CHARS));
+        }
+        if is_unauthenticated {
+            let is_known = error.code() == ErrorCode::SignatureDoesNotMatch;
+            let limit = |key: &str| {
+                if is_known || key.len() <= Self::UNKNOWN_KEY_CHARS {
+                    Self::TEXT_CHARS
+                } else {
+                    4
+                }
+            };
+            self.claimed_access_key = claimed_access_key(parts).map(|key| limited(key, limit(key)));
+        }
+        let canonical = error
+            .details()
+            .iter()
+            .find(|(name, _)| *name == "CanonicalRequest");
+        self.canonical_request = canonical.map(|(_, request)| without_secrets(request));
+    }
+}
+
+/// Finds the access key even in credentials that cannot be parsed.
+fn claimed_access_key(parts: &Parts) -> Option<&str> {
+    let header = parts
+        .headers
+        .get(AUTHORIZATION)
+        .and_then(|header| header.to_str().ok());
+    let text = header.or(parts.uri.query())?;
+    let (_, rest) = text
+        .split_once("Credential=")
+        .or_else(|| text.split_once("AWSAccessKeyId="))?;
+    let credential = rest.split(['&', ',', ' ']).next()?;
+    // The scope has four fields. A secret can contain slashes too.
+    let separator = if credential.contains('/') { "/" } else { "%2F" };
+    credential.rsplitn(5, separator).nth(4).or(Some(credential))
+}
+
+/// Masks tokens, cookies and customer keys, as headers (`name:value`) and as query parameters (`name=value`).
+fn without_secrets(canonical_request: &str) -> String {
+    let masked = |field: &str| match field.split_once([':', '=']) {
+        Some((name, _))
+            if ["token", "cookie", "customer-key", "authorization"]
+                .iter()
+                .any(|secret| name.to_ascii_lowercase().ends_with(secret)) =>
+        {
+            format!("{name}:***")
+        }
+        _ => field.to_owned(),
+    };
+    let lines = canonical_request
+        .split('\n')
+        .enumerate()
+        .map(|(number, line)| match number {
+            2 => line.split('&').map(masked).collect::<Vec<_>>().join("&"),
+            3.. => masked(line),
+            _ => line.to_owned(),
+        });
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 /// One request, from its head to the last byte of its answer.
@@ -66,6 +158,8 @@ pub enum Ending {
 pub(crate) struct Watch {
     observer: Arc<dyn RequestObserver>,
     record: RequestRecord,
+    details: RequestDetails,
+    span: Span,
     body: Option<Arc<Progress>>,
     started: Instant,
     first_byte: Option<Duration>,
@@ -76,13 +170,13 @@ impl Watch {
     pub(crate) fn new(
         observer: Arc<dyn RequestObserver>,
         id: RequestId,
-        method: Method,
+        parts: &Parts,
         body: Option<Arc<Progress>>,
     ) -> Self {
         let record = RequestRecord {
             id,
             operation: None,
-            method,
+            method: parts.method.clone(),
             bucket: None,
             key: None,
             access_key: None,
@@ -99,6 +193,11 @@ impl Watch {
         Self {
             observer,
             record,
+            details: RequestDetails {
+                client: parts.extensions.get().copied(),
+                ..RequestDetails::default()
+            },
+            span: raft_trace::current(),
             body,
             started: Instant::now(),
             first_byte: None,
@@ -108,6 +207,12 @@ impl Watch {
     /// What is told.
     pub(crate) fn record(&mut self) -> &mut RequestRecord {
         &mut self.record
+    }
+
+    pub(crate) fn failed(&mut self, error: &S3Error, parts: &Parts) {
+        self.record.error = Some(error.code());
+        self.details
+            .note(error, parts, self.record.unauthenticated.is_some());
     }
 
     /// Whether the request's body was read to its end.
@@ -137,6 +242,21 @@ impl Drop for Watch {
         self.record.bytes_in = self.body.as_ref().map_or(0, |body| body.bytes());
         self.record.duration = self.started.elapsed();
         self.record.first_byte = self.first_byte.unwrap_or(self.record.duration);
-        self.observer.finished(&self.record);
+        self.span
+            .in_scope(|| self.observer.finished_with(&self.record, &self.details));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn canonical_request_is_logged_without_secrets() {
+        let request = "GET\n/b/my-token=1\nX-Amz-Security-Token=one&a=b\ncookie:two&three\nhost:h\n\
+                       x-amz-server-side-encryption-customer-key:four\n\nhost\nUNSIGNED-PAYLOAD";
+        let expected = "GET\n/b/my-token=1\nX-Amz-Security-Token:***&a=b\ncookie:***\nhost:h\n\
+                        x-amz-server-side-encryption-customer-key:***\n\nhost\nUNSIGNED-PAYLOAD";
+        assert_eq!(without_secrets(request), expected);
     }
 }

@@ -14,6 +14,7 @@ use http::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, EXPECT};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, Request, Response, Version};
 use http_body::Body;
+use raft_trace::Instrument as _;
 
 use super::auth::{AuthConfig, AuthError, AuthRequest, SigningKeys, VerifiedAuth, parse, parse_version_two};
 use super::body::BodyResources;
@@ -117,12 +118,7 @@ impl<G: ObjectGateway> S3Service<G> {
         // The listener may have assigned an id already, which its own log lines use.
         let named = parts.extensions.get::<RequestId>().copied();
         let id = named.unwrap_or_else(|| self.inner.ids.next());
-        let mut watch = Watch::new(
-            Arc::clone(&self.inner.observer),
-            id,
-            parts.method.clone(),
-            progress,
-        );
+        let mut watch = Watch::new(Arc::clone(&self.inner.observer), id, &parts, progress);
         // A panic fails only this request. Its state is discarded and its connection closed.
         let mut staleness = None;
         let answering =
@@ -198,7 +194,10 @@ impl<G: ObjectGateway> Inner<G> {
             id: record.id,
             operation,
         };
-        let (view, caller, verified) = self.authenticate(&auth, &info, record).await?;
+        let (view, caller, verified) = self
+            .authenticate(&auth, &info, record)
+            .instrument(raft_trace::span!("authenticate"))
+            .await?;
         drop(auth);
         *staleness = self.gateway.staleness(&view);
 
@@ -278,7 +277,7 @@ impl<G: ObjectGateway> Inner<G> {
             if error.framing() == Framing::Doubtful {
                 framing = Framing::Doubtful;
             }
-            watch.record().error = Some(error.code());
+            watch.failed(&error, parts);
             self.refusal(parts, &error, watch.record())
         });
         watch.record().status = Some(reply.status);

@@ -6,6 +6,7 @@
 mod cluster;
 mod cpu;
 mod load;
+mod operations;
 mod presign;
 mod report;
 mod servers;

@@ -185,6 +185,17 @@ impl Holdfast {
         line.trim().parse().ok()
     }
 
+    /// The sum of all series of a metric that has labels.
+    pub(crate) fn metric_sum(&self, name: &str) -> f64 {
+        let page = page(self.address, "/metrics").unwrap_or_default();
+        let series = page
+            .lines()
+            .filter_map(|line| line.strip_prefix(name)?.strip_prefix('{'));
+        series
+            .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
+            .sum()
+    }
+
     /// Waits until it is ready, and notes how long that took from its start.
     pub(crate) fn wait_until_ready(&mut self) -> Result<(), ServerError> {
         let limit = START_LIMIT.saturating_sub(self.begun.elapsed());

@@ -50,6 +50,10 @@ pub(crate) enum Part {
     StateSize,
     /// A large bucket: startup time, size, memory and listings.
     Million,
+    /// CPU cost of tracing per 4 KiB GET.
+    Tracing,
+    /// Time to rotate the master key and a bucket key.
+    Keys,
     /// Three nodes: commits per sync on a slow disk.
     SlowDisk,
     /// Three nodes: 4 KiB GETs, compared with nginx.
@@ -167,6 +171,7 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     if OF_ONE_NODE.iter().any(|part| plan.parts.contains(part)) {
         one_node(plan, report)?;
     }
+    crate::operations::run(plan, report)?;
     crate::cluster::run(plan, report)
 }
 

@@ -39,7 +39,7 @@ impl Double {
         *self.fault.lock().unwrap() = None;
     }
 
-    /// The operation and path of each request so far, in order.
+    /// The operation, path and trace context of each request so far, in order.
     pub fn requests(&self) -> Vec<String> {
         self.log.lock().unwrap().clone()
     }
@@ -56,7 +56,10 @@ impl Double {
 
 impl Front for Double {
     fn before(&self, request: &RequestHead) -> Treatment {
-        let line = format!("{} {}", operation(request), request.uri.path());
+        let mut line = format!("{} {}", operation(request), request.uri.path());
+        if let Some(parent) = request.headers.get("traceparent") {
+            line = format!("{line} {parent:?}");
+        }
         self.log.lock().unwrap().push(line);
         let mut current = self.fault.lock().unwrap();
         current

@@ -2,9 +2,11 @@
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use cluster_tests::hooks::Failpoint;
 use cluster_tests::node::binary;
-use cluster_tests::{Client, Cluster, Store, backend, tools};
+use cluster_tests::{Client, Cluster, Store, backend, tools, wait};
 use http::Method;
 use serde_json::json;
 
@@ -23,6 +25,14 @@ pub(crate) async fn prepare(size: usize, store: &Store, keys: &str) -> Cluster {
         node.configure(&format!("master_key_file: {}", node.master_key().display()), keys);
     }
     cluster
+}
+
+/// Holds the leader before it commits a batch of rewrapped keys or a rewritten object.
+pub(crate) fn arm_key_batch(cluster: &Cluster) -> Failpoint {
+    Failpoint::arm(
+        "key_batch",
+        (0..cluster.size()).map(|number| cluster.node(number).hooks()),
+    )
 }
 
 pub(crate) async fn fill(client: &Client) {
@@ -101,6 +111,7 @@ async fn a_rolling_restart_rotates_the_master_key_without_a_failed_read() {
         }
     };
     let rotation = async {
+        let batch = arm_key_batch(&cluster);
         for number in 0..3 {
             assert_eq!(
                 admin(&cluster, number, "keys list --json").json()["master_keys"][0]["state"],
@@ -111,8 +122,10 @@ async fn a_rolling_restart_rotates_the_master_key_without_a_failed_read() {
             cluster.run_all().await;
             cluster.leader().await;
         }
-        let leader = cluster.leader().await;
+        let held = wait::within("the rewrap", Duration::from_secs(90), batch.reached()).await;
+        let leader = held.node;
         cluster.node_mut(leader).kill();
+        drop(batch);
         let address = cluster.node((leader + 1) % 3).address();
         let response = curl(
             address,

@@ -9,6 +9,7 @@
 
 mod admin_api;
 mod budgets;
+mod conversion;
 mod copies;
 mod credentials;
 mod draining;
@@ -16,6 +17,7 @@ mod first_start;
 mod job_board;
 mod key_rotation;
 mod maintenance;
+mod monitoring;
 mod orchestrator;
 mod provider;
 mod provider_faults;
@@ -24,5 +26,6 @@ mod real_servers;
 mod rebuild;
 mod repair;
 mod request_costs;
+mod telemetry;
 mod two_providers;
 mod vault;

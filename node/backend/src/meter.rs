@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures_util::StreamExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either};
 use raft_types::BackendName;
 use raft_types::records::Counts;
 
@@ -30,6 +30,15 @@ tokio::task_local! {
 /// Charges the blob requests of `work` as housekeeping instead of client traffic.
 pub fn housekeeping<F: Future>(work: F) -> impl Future<Output = F::Output> {
     HOUSEKEEPING.scope((), work)
+}
+
+/// Charges `work` like the calling task, also if it is spawned.
+pub fn charged_as_caller<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    if HOUSEKEEPING.try_with(|()| ()).is_ok() {
+        Either::Left(housekeeping(work))
+    } else {
+        Either::Right(work)
+    }
 }
 
 /// Why a request is made.

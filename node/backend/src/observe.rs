@@ -8,6 +8,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures_util::Stream;
 use metrics::{Counter, Histogram};
+use raft_trace::{Instrument, Span};
 use raft_types::BackendName;
 
 use crate::body::Body;
@@ -64,6 +65,7 @@ struct Running {
     meters: Arc<Meters>,
     operation: Operation,
     finished: bool,
+    span: Span,
 }
 
 /// A get's body stream, instrumented to count its bytes and outcome.
@@ -98,9 +100,15 @@ impl<B: Backend> Observe<B> {
             meters: Arc::clone(&self.meters),
             operation,
             finished: false,
+            span: raft_trace::span!(
+                "backend",
+                otel.name = format!("backend.{}", operation.label()),
+                otel.kind = "client",
+                s3o.backend.name = self.meters.backend.as_str(),
+            ),
         };
         let started = Instant::now();
-        let answer = reply.await;
+        let answer = reply.instrument(running.span.clone()).await;
         self.meters.took(operation, started);
         (running, answer)
     }
@@ -180,6 +188,9 @@ impl Running {
         if !self.finished {
             self.finished = true;
             self.meters.count(self.operation, failed);
+            if let Some(kind) = failed {
+                raft_trace::fail(&self.span, kind.label());
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Definitions that the configuration, server and storage crates share, so that storage depends on neither of the
 //! other two: metric names, fatal errors and the settings that storage applies.
 
+pub mod audit;
 mod budget;
 mod failure;
 mod maintenance;

@@ -56,6 +56,22 @@ pub const RESPONSE_SIZE: &str = "s3o_response_size_bytes";
 pub const INFLIGHT_REQUESTS: &str = "s3o_inflight_requests";
 pub const OPERATIONS: &str = "s3o_operations_total";
 pub const AUTH_ERRORS: &str = "s3o_auth_errors_total";
+pub const ERRORS: &str = "s3o_errors_total";
+pub const ACCESS_DENIED: &str = "s3o_access_denied_total";
+pub const TRANSFER_BYTES: &str = "s3o_transfer_bytes_total";
+pub const CLIENT_REQUESTS: &str = "s3o_client_requests_total";
+pub const CLIENT_REQUEST_DURATION: &str = "s3o_client_request_duration_seconds";
+pub const ENCRYPT_DURATION: &str = "s3o_encrypt_duration_seconds";
+pub const DECRYPT_DURATION: &str = "s3o_decrypt_duration_seconds";
+pub const ENCRYPTED_EXISTING: &str = "s3o_encrypt_existing_objects_total";
+pub const DECRYPTED_EXISTING: &str = "s3o_decrypt_existing_objects_total";
+pub const SPANS_EXPORTED: &str = "s3o_trace_spans_exported_total";
+pub const SPANS_DROPPED: &str = "s3o_trace_spans_dropped_total";
+pub const READY: &str = "s3o_ready";
+pub const QUORUM: &str = "holdfast_raft_quorum";
+pub const DATA_DIR_FREE: &str = "s3o_data_dir_free_bytes";
+pub const DATA_DIR_SIZE: &str = "s3o_data_dir_size_bytes";
+pub const TLS_CERTIFICATE_EXPIRY: &str = "s3o_tls_certificate_expiry_timestamp_seconds";
 pub const CONNECTIONS: &str = "s3o_connections";
 pub const BODY_MEMORY: &str = "s3o_body_memory_bytes";
 pub const TLS_HANDSHAKE_FAILURES: &str = "s3o_tls_handshake_failures_total";
@@ -236,6 +252,36 @@ pub const CATALOGUE: &[Metric] = &[
         &["reason"],
         "Requests that failed signature authentication.",
     ),
+    counter(ERRORS, &["code"], "Error responses by S3 error code."),
+    counter(
+        ACCESS_DENIED,
+        &["bucket", "user"],
+        "Authenticated requests that were denied.",
+    ),
+    counter(
+        TRANSFER_BYTES,
+        &["direction", "bucket", "user"],
+        "Body bytes of S3 requests (in) and responses (out).",
+    ),
+    counter(
+        CLIENT_REQUESTS,
+        &["method", "status_code", "bucket", "user"],
+        "Finished S3 requests; only with `metrics.labels`.",
+    ),
+    histogram(
+        CLIENT_REQUEST_DURATION,
+        &["method", "bucket"],
+        REQUEST_SECONDS,
+        "Request duration; only with the bucket label in `metrics.labels`.",
+    ),
+    gauge(READY, &[], "1 while the node passes its readiness check."),
+    gauge(DATA_DIR_FREE, &[], "Free bytes on the file system of `data_dir`."),
+    gauge(DATA_DIR_SIZE, &[], "Size of the file system of `data_dir`."),
+    gauge(
+        TLS_CERTIFICATE_EXPIRY,
+        &[],
+        "Expiry of the S3 listener's certificate as a Unix timestamp.",
+    ),
     gauge(CONNECTIONS, &[], "Open client connections."),
     gauge(
         BODY_MEMORY,
@@ -276,6 +322,12 @@ pub const CATALOGUE: &[Metric] = &[
         LOG_LINES_DROPPED,
         &[],
         "Log lines dropped because they could not be written fast enough.",
+    ),
+    counter(SPANS_EXPORTED, &[], "Spans that the collector has accepted."),
+    counter(
+        SPANS_DROPPED,
+        &["reason"],
+        "Spans that were lost; reason is queue_full or export_failed.",
     ),
     counter(
         CONFIG_RELOADS,
@@ -480,6 +532,28 @@ pub const CATALOGUE: &[Metric] = &[
         ENCRYPTION_ERRORS,
         &["op", "error_type"],
         "Blobs that failed to encrypt or decrypt; error_type is encrypt_failed, unpack_failed (the data key) or decrypt_failed.",
+    ),
+    histogram(
+        ENCRYPT_DURATION,
+        &[],
+        DISK_SECONDS,
+        "Time spent encrypting and framing one blob, without waits for I/O.",
+    ),
+    histogram(
+        DECRYPT_DURATION,
+        &[],
+        DISK_SECONDS,
+        "Time spent decrypting what is read of one blob, without waits for I/O.",
+    ),
+    counter(
+        ENCRYPTED_EXISTING,
+        &["status"],
+        "Object versions rewritten by `encrypt-existing`; status is success or error.",
+    ),
+    counter(
+        DECRYPTED_EXISTING,
+        &["status"],
+        "Object versions rewritten by `decrypt-existing`; status is success or error.",
     ),
     counter(
         KEY_ROTATIONS,
@@ -694,6 +768,9 @@ pub const CATALOGUE: &[Metric] = &[
         "1 while this node's clock is trusted: it is near the median, or there are too few clocks to compare.",
     ),
     gauge("holdfast_raft_leader", &[], "1 while this node is the leader."),
+    gauge(QUORUM, &[], "1 while a quorum confirms this node's reads."),
+    gauge("holdfast_raft_voters", &[], "Voters in the committed membership."),
+    gauge("holdfast_raft_voter", &[], "1 while this node is a voter."),
     gauge("holdfast_raft_term", &[], "Current Raft term."),
     gauge(
         BUILD_INFO,

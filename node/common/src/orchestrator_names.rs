@@ -147,16 +147,8 @@ const ORCHESTRATOR: &[(&str, &[&str], MetricMapping)] = &[
     ("encryption_errors_total", &["op", "error_type"], Same),
     ("encryption_unknown_key_id_total", &[], Same),
     ("key_rotation_objects_total", &["status"], Same),
-    (
-        "encrypt_existing_objects_total",
-        &["status"],
-        Later("encryption of existing objects"),
-    ),
-    (
-        "decrypt_existing_objects_total",
-        &["status"],
-        Later("encryption of existing objects"),
-    ),
+    ("encrypt_existing_objects_total", &["status"], Same),
+    ("decrypt_existing_objects_total", &["status"], Same),
     ("integrity_checks_total", &["operation"], Same),
     ("integrity_errors_total", &["operation"], Same),
     ("cache_hits_total", &[], Later("an object cache")),

@@ -60,7 +60,9 @@ pub use forms::{ListenAddr, ListenHost};
 pub use forms::{is_host_name, parse_duration};
 pub use limits::RequestLimits;
 pub use master_key::{MasterKeySource, VaultConfig};
-pub use node::{HttpProtocols, LogFormat, LogLevel, MetricsConfig, NodeConfig, RootAnswer, TlsVersion};
+pub use node::{
+    HttpProtocols, LogFormat, LogLevel, MetricsConfig, NodeConfig, RequestLabels, RootAnswer, TlsVersion,
+};
 pub use node_backend::breaker::BreakerSettings;
 pub use node_common::{
     Billing, BucketPolicy, Budget, BudgetSettings, MaintenanceSettings, ReplicationSettings, Shortage,
@@ -77,7 +79,7 @@ pub use schema::jobs::{GarbageSettings, SessionSettings, UploadSettings};
 pub use schema::metadata::MetadataConfig;
 pub use schema::server::{ServerConfig, TlsConfig};
 pub use schema::storage::{BackendSettings, EncryptionSettings};
-pub use schema::telemetry::LoggingConfig;
+pub use schema::telemetry::{LoggingConfig, TracingConfig};
 pub use secret::Secret;
 
 use check::Check;

@@ -25,6 +25,10 @@ pub struct NodeConfig {
     pub metrics: Option<MetricsConfig>,
     /// Log level and format.
     pub logging: LoggingConfig,
+    /// Trace export.
+    pub tracing: crate::TracingConfig,
+    /// Which names chosen by users appear in logs, traces and metrics.
+    pub request_labels: RequestLabels,
     /// Source of the master key. If encryption is enabled, this or `vault` is set.
     pub master_key: Option<MasterKeySource>,
     /// Sources of earlier master keys.
@@ -100,6 +104,20 @@ pub struct MetricsConfig {
     pub path: String,
 }
 
+/// Which names chosen by users appear in logs, traces and metrics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RequestLabels {
+    /// Whether logs and traces have object keys.
+    pub object_keys: bool,
+    /// Whether metrics are labelled by bucket.
+    pub bucket: bool,
+    /// Whether metrics are labelled by user.
+    pub user: bool,
+    /// The maximum number of combinations of the two.
+    pub max_sets: usize,
+}
+
 /// Severity of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogLevel {
@@ -113,6 +131,20 @@ pub enum LogLevel {
     Warn,
     /// Failures.
     Error,
+}
+
+impl LogLevel {
+    /// The level with this name, in any letter case.
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Trace, Self::Debug, Self::Info, Self::Warn, Self::Error]
+            .into_iter()
+            .find(|level| level.name().eq_ignore_ascii_case(name))
+    }
+
+    /// The name used in configuration files.
+    pub fn name(self) -> &'static str {
+        <Self as crate::field::FieldType>::WORDS[self as usize]
+    }
 }
 
 /// Format of a log line.

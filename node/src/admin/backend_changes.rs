@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::port::admin::{Admin, BackendAction, ChangeBackend, Error};
 use node_backend::identity::Verdict;
+use node_common::audit;
 use raft_machine::queries;
 use raft_types::commands::{DrainBackend, SetBackendState};
 use raft_types::records::{BackendCounters, BackendRecord, BackendState, DrainGoal};
@@ -46,7 +47,7 @@ impl AdminService {
                 "this release does not support the requested action".to_owned(),
             )),
         }?;
-        tracing::warn!(%admin, backend = name, ?action, "admin changed a backend");
+        audit!(WARN, "admin.backend", %admin, backend = name, ?action, "admin changed a backend");
         Ok(())
     }
 

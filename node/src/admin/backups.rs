@@ -4,6 +4,7 @@ use api::port::admin::{Admin, Backup, Error};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use node_common::audit;
 
 use super::service::AdminService;
 use crate::backup::BackupError;
@@ -25,7 +26,7 @@ impl AdminService {
         let begun = self.backup.stream().await;
         let pieces = begun.map_err(failed)?;
         let index = pieces.about().index;
-        tracing::info!(%admin, index, "admin started a backup");
+        audit!(INFO, "admin.backup", %admin, index, "admin started a backup");
         Ok(Backup {
             index,
             content: pieces
@@ -36,7 +37,7 @@ impl AdminService {
 
     pub(super) async fn confirm_backup(&self, admin: &Admin, index: u64) -> Result<(), Error> {
         self.backup.confirm(index).await.map_err(failed)?;
-        tracing::info!(%admin, index, "admin confirmed a backup");
+        audit!(INFO, "admin.backup.confirm", %admin, index, "admin confirmed a backup");
         Ok(())
     }
 }

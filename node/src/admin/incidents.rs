@@ -1,6 +1,7 @@
 //! `incidents`: lists and dismisses recorded invariant violations.
 
 use api::port::admin::{Admin, Error, Incident};
+use node_common::audit;
 use raft_machine::{ReadTables, queries};
 use raft_types::records::IncidentRecord;
 use raft_types::{Command, Outcome, Rejection, RowId, commands, limits};
@@ -34,7 +35,7 @@ impl AdminService {
                 )));
             }
         }
-        tracing::warn!(%admin, incident = id, detail = record.detail, "admin dismissed an incident");
+        audit!(WARN, "admin.incident.dismiss", %admin, incident = id, detail = record.detail, "admin dismissed an incident");
         Ok(to_incident((row, record)))
     }
 }

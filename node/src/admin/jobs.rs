@@ -1,6 +1,7 @@
 //! `jobs`: combines the pause flags in the replicated state with the leader's job reports.
 
 use api::port::admin::{self, Admin, ControlJob, Error, Hold, JobAction, Problem};
+use node_common::audit;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::JobChange;
 use raft_types::records::BackendState;
@@ -60,9 +61,27 @@ impl AdminService {
                 let known = JobId::ALL.map(JobId::name).join(", ");
                 Error::NotFound(format!("unknown job {name}; valid jobs are {known}"))
             })?;
+        let encrypts = self.keys.encrypts_all();
+        if action == JobAction::Run
+            && job
+                == if encrypts {
+                    JobId::DecryptExisting
+                } else {
+                    JobId::EncryptExisting
+                }
+        {
+            let why = format!(
+                "{name} requires encryption.enabled: {}; change that and restart every node",
+                !encrypts
+            );
+            return Err(Error::Refused(why));
+        }
         let record = self.query(move |tables| {
             require(tables, Feature::JobControl)?;
-            if job == JobId::Rewrap {
+            if matches!(
+                job,
+                JobId::Rewrap | JobId::EncryptExisting | JobId::DecryptExisting
+            ) {
                 require(tables, Feature::KeyRotation)?;
             }
             queries::job(tables, job.name()).map_err(fault)
@@ -86,7 +105,7 @@ impl AdminService {
         let executed = self.metadata.execute(job.control(change)).await;
         match executed.map_err(|error| no_outcome(&error))? {
             Outcome::Done => {
-                tracing::info!(%admin, job = name, action = verb, "admin sent a job control request");
+                audit!(INFO, "admin.job", %admin, job = name, action = verb, "admin sent a job control request");
                 Ok(())
             }
             outcome => Err(Error::Internal(format!(

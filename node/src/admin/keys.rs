@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use api::admin::proto::keys_server::Keys;
 use api::admin::proto::{
-    BucketKey, CheckVaultRequest, CheckVaultResponse, KeyList, ListKeysRequest, MasterKey,
-    RotateBucketKeyRequest,
+    BucketKey, CheckVaultRequest, CheckVaultResponse, Conversion, GetConversionRequest, KeyList,
+    ListKeysRequest, MasterKey, RotateBucketKeyRequest,
 };
 use api::port::admin::Error;
+use node_common::audit;
 use raft_machine::{ReadTables, queries};
 use raft_types::records::BucketRecord;
 use raft_types::{BucketId, BucketName, Feature};
@@ -91,7 +92,7 @@ impl Keys for Administrator {
         // A separate task, so that a client disconnect cannot interrupt it.
         let rotated = tokio::spawn(async move { keys.rotate(bucket).await }).await;
         rotated.unwrap_or(Err(KeysError::Ended)).map_err(failed)?;
-        tracing::info!(%admin, bucket = %name, "admin rotated a bucket key");
+        audit!(INFO, "admin.key.rotate", %admin, bucket = %name, "admin rotated a bucket key");
         Ok(Response::new(find(name).await?.1))
     }
 
@@ -106,6 +107,49 @@ impl Keys for Administrator {
             .await
             .map_err(failed)?;
         Ok(Response::new(CheckVaultResponse {}))
+    }
+
+    async fn get_conversion(
+        &self,
+        request: Request<GetConversionRequest>,
+    ) -> Result<Response<Conversion>, Status> {
+        let service = self.service()?;
+        let job = if request.get_ref().decrypt {
+            &[JobId::DecryptExisting]
+        } else {
+            &[JobId::EncryptExisting]
+        };
+        let holds = service.held_by(job).await?;
+        let conversion = service.query(move |tables| {
+            let (record, mut total) = (queries::job(tables, job[0].name()).map_err(fault)?, 0);
+            for (bucket, _) in queries::buckets_after(tables, None, usize::MAX).map_err(fault)? {
+                let counters = queries::bucket_counters(tables, bucket).map_err(fault)?;
+                total += counters.objects + counters.versions;
+            }
+            let progress = Progress::of(&record);
+            let running = progress.is_active(&record);
+            // A run that is requested but has not started must not show the figures of the last one.
+            let progress = if running && !progress.running {
+                Progress::default()
+            } else {
+                progress
+            };
+            Ok(Conversion {
+                running,
+                paused: record.paused,
+                objects: progress.replicas,
+                bytes: progress.bytes,
+                failed: progress.walk.failed,
+                checked: progress.walk.checked,
+                total,
+                waits_for: holds
+                    .into_iter()
+                    .filter(|_| running)
+                    .map(|hold| hold.reason)
+                    .collect(),
+            })
+        });
+        Ok(Response::new(conversion.await?))
     }
 }
 

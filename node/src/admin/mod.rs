@@ -28,6 +28,7 @@ mod jobs;
 mod keys;
 mod legacy_objects;
 mod local;
+mod logging;
 mod losses;
 mod nodes;
 mod objects;

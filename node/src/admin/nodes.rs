@@ -8,6 +8,7 @@ use std::time::Duration;
 use api::port::admin::{
     Admin, Error, IssueToken, IssuedToken, RemoveNode, ReplaceNode, SetVote, Token, TransferLeadership, Vote,
 };
+use node_common::audit;
 use raft::{MemberRole, TransferError};
 use raft_machine::queries;
 use raft_types::commands::{self, RetireNode, RevokeToken, SetNodeVote};
@@ -97,7 +98,7 @@ impl AdminService {
             error => Error::Unavailable(error.to_string()),
         })?;
         let name = name_of(&self.metadata.local(), leader)?;
-        tracing::info!(%admin, leader = name, "admin transferred leadership");
+        audit!(INFO, "admin.leader.transfer", %admin, leader = name, "admin transferred leadership");
         Ok(name)
     }
 
@@ -168,10 +169,12 @@ impl AdminService {
     /// Executes a membership command and logs which admin requested it.
     async fn wish(&self, admin: &Admin, command: Command) -> Result<(), Error> {
         let name = command.name();
+        // A token command holds the digest of a secret.
+        let detail = (!matches!(command, Command::IssueToken(_))).then(|| format!("{command:?}"));
         let executed = self.metadata.execute(command).await;
         match executed.map_err(|error| no_outcome(&error))? {
             Outcome::Done => {
-                tracing::info!(%admin, change = name, "admin requested a membership change");
+                audit!(INFO, "admin.membership", %admin, change = name, detail, "admin requested a membership change");
                 Ok(())
             }
             Outcome::Rejected(rejection) => Err(self.refusal(&rejection)?),

@@ -9,6 +9,7 @@ use api::admin::proto::{
 };
 use api::port::admin::{Error, Problem, StatObject};
 use node_backend::listing::MAX_DELETE_BATCH;
+use node_common::audit;
 use raft_machine::ReadTables;
 use raft_machine::queries::{self, PieceSpan};
 use raft_types::commands::CordonBackend;
@@ -33,6 +34,7 @@ impl Placement for Administrator {
     }
 
     async fn cordon(&self, request: Request<CordonRequest>) -> Result<Response<CordonResponse>, Status> {
+        let admin = api::admin::authenticated_admin(&request)?;
         let (
             service,
             CordonRequest {
@@ -52,7 +54,7 @@ impl Placement for Administrator {
         if executed.map_err(|error| no_outcome(&error))? != Outcome::Done {
             return Err(Error::Internal("the cordon command was rejected".to_owned()).into());
         }
-        tracing::info!(backend = %row.name, cordoned, "admin changed a cordon");
+        audit!(INFO, "admin.cordon", %admin, backend = %row.name, cordoned, "admin changed a cordon");
         Ok(Response::new(CordonResponse {
             backend: row.name.to_string(),
             cordoned,

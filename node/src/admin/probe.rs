@@ -2,6 +2,7 @@
 
 use api::port::admin::{Admin, Error, Probe};
 use node_backend::capabilities::{CreateSupport, ListOrder};
+use node_common::audit;
 
 use super::service::{AdminService, name_of};
 use crate::lifecycle::chain;
@@ -15,7 +16,7 @@ impl AdminService {
                 "backend {name} is not attached on node {node}"
             )));
         };
-        tracing::info!(%admin, backend = name, "probing backend");
+        audit!(INFO, "admin.backend.probe", %admin, backend = name, "probing backend");
         let found = attached
             .backend
             .probe()

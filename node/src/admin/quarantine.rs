@@ -1,6 +1,7 @@
 //! `quarantine`: lists earlier incarnations whose data is retained, and ends their quarantine.
 
 use api::port::admin::{Admin, Error, Quarantine};
+use node_common::audit;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands;
 use raft_types::{Command, Feature, IncarnationCounter, Outcome};
@@ -33,8 +34,7 @@ impl AdminService {
                 )));
             }
         }
-        tracing::warn!(
-            %admin,
+        audit!(WARN, "admin.quarantine.end", %admin,
             life = incarnation,
             "admin ended a quarantine; unreferenced data of that incarnation will be deleted"
         );

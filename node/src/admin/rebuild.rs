@@ -1,6 +1,7 @@
 //! `rebuild`: shows the report of `holdfast rebuild`, and accepts or deletes it.
 
 use api::port::admin::{Admin, Error, Finding, FindingCount, ListFindings, Problem, Rebuild};
+use node_common::audit;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{AcceptRebuild, ForgetRebuild};
 use raft_types::records::FindingKind;
@@ -53,7 +54,7 @@ impl AdminService {
             .await;
         match accepted.map_err(|error| no_outcome(&error))? {
             Outcome::Done => {
-                tracing::warn!(%admin, "admin accepted the rebuild; writes and deletions are enabled");
+                audit!(WARN, "admin.rebuild.accept", %admin, "admin accepted the rebuild; writes and deletions are enabled");
             }
             outcome => {
                 return Err(Error::Internal(format!(
@@ -67,7 +68,7 @@ impl AdminService {
     pub(super) async fn forget_rebuild(&self, admin: &Admin) -> Result<Rebuild, Error> {
         let rebuild = self.rebuild().await?;
         self.refuse_before_accept().await?;
-        tracing::info!(%admin, "admin requested deletion of the rebuild report");
+        audit!(INFO, "admin.rebuild.forget", %admin, "admin requested deletion of the rebuild report");
         // This terminates: each step deletes entries, and none are added.
         loop {
             let step = self

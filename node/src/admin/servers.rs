@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api::admin::proto::buckets_server::BucketsServer;
 use api::admin::proto::keys_server::KeysServer;
+use api::admin::proto::logging_server::LoggingServer;
 use api::admin::proto::placement_server::PlacementServer;
 use api::admin::proto::usage_server::UsageServer;
 use api::admin::{AdminStream, serve_with_routes, with_admin_service};
@@ -30,6 +31,7 @@ fn topic_services(administrator: &Administrator) -> Routes {
     Routes::default()
         .add_service(BucketsServer::new(administrator.clone()))
         .add_service(KeysServer::new(administrator.clone()))
+        .add_service(LoggingServer::new(administrator.clone()))
         .add_service(PlacementServer::new(administrator.clone()))
         .add_service(UsageServer::new(administrator.clone()))
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api::port::admin::{Admin, ApplyMode, ApplySettings, Difference, Error, Settings, SettingsApplied};
+use node_common::audit;
 use raft_machine::queries;
 use raft_types::commands::{ProposeSettings, SettingsProposal};
 use raft_types::records::SettingsRecord;
@@ -75,7 +76,7 @@ impl AdminService {
         made.map_err(|error| Error::Unavailable(chain(&error)))?;
         self.replace(&present, &new).await?;
         applied.revision = self.agreement.revision().map_err(fault)?;
-        tracing::info!(%admin, revision = applied.revision, "admin replaced the cluster settings");
+        audit!(INFO, "admin.settings.apply", %admin, revision = applied.revision, "admin replaced the cluster settings");
         let wait = Duration::from_millis(request.wait_ms).min(LONGEST_WAIT);
         applied.waiting_for = self
             .until_adopted(applied.revision, Instant::now() + wait)

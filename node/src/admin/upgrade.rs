@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::port::admin::{Admin, Error, LevelFeature, NodeLevels, Upgrade};
+use node_common::audit;
 use raft_machine::queries;
 use raft_types::commands::RaiseFeatureLevel;
 use raft_types::records::NodeRecord;
@@ -53,7 +54,7 @@ impl AdminService {
         let executed = self.metadata.execute(Command::RaiseFeatureLevel(raise)).await;
         match executed.map_err(|error| no_outcome(&error))? {
             Outcome::Done => {
-                tracing::info!(%admin, level = %levels.newest(), "admin raised the feature level");
+                audit!(INFO, "admin.upgrade.finalize", %admin, level = %levels.newest(), "admin raised the feature level");
                 self.upgrade().await
             }
             Outcome::Rejected(Rejection::LevelUnknownTo(node)) => Err(Error::Changed(format!(

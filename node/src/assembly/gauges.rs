@@ -1,11 +1,13 @@
-//! Gauges derived from the replicated state, read from a local view on each scrape.
+//! Gauges and drain events derived from the replicated state, read periodically from a local view.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use node_backend::BodyMemory;
 use raft::{Clock, SystemClock};
 use raft_machine::{Fault, ReadTables, queries};
+use raft_types::BackendId;
 use raft_types::records::{BackendState, WorkKind};
 use tokio::task::JoinHandle;
 
@@ -43,9 +45,10 @@ impl Gauges {
         } = parts;
         Self(tokio::spawn(async move {
             let mut ticks = tokio::time::interval(INTERVAL);
+            let mut drains = HashMap::new();
             loop {
                 ticks.tick().await;
-                if let Err(error) = set(&metadata, &backends) {
+                if let Err(error) = set(&metadata, &backends, &mut drains) {
                     tracing::warn!(
                         error = &error as &dyn std::error::Error,
                         "cannot read gauges from the metadata"
@@ -75,7 +78,8 @@ impl Drop for Gauges {
     }
 }
 
-fn set(metadata: &Metadata, backends: &Backends) -> Result<(), Fault> {
+/// `drains` holds, for each draining backend, whether it was empty at the last call.
+fn set(metadata: &Metadata, backends: &Backends, drains: &mut HashMap<BackendId, bool>) -> Result<(), Fault> {
     let view = metadata.local();
     let (mut waiting, mut draining) = (0, 0_u32);
     for (id, row) in queries::backends(&view)? {
@@ -95,6 +99,23 @@ fn set(metadata: &Metadata, backends: &Backends) -> Result<(), Fault> {
             .set(limit.saturating_sub(occupancy.used + occupancy.reserved) as f64);
         draining += u32::from(row.state == BackendState::Draining);
         waiting += counters.garbage;
+        let (backend, replicas) = (&name, counters.replicas);
+        if row.state == BackendState::Draining {
+            let was_empty = drains.insert(id, replicas == 0);
+            if was_empty.is_none() {
+                tracing::info!(backend, replicas, "drain started");
+            }
+            if replicas == 0 && was_empty != Some(true) {
+                tracing::info!(backend, "drain finished");
+            }
+        } else if drains.remove(&id) == Some(false) {
+            let outcome = if row.state == BackendState::Removed {
+                "finished"
+            } else {
+                "cancelled"
+            };
+            tracing::info!(backend, "drain {outcome}");
+        }
     }
     metrics::gauge!(names::DRAIN_ACTIVE).set(draining);
     for job in JobId::ALL.map(JobId::name) {

@@ -10,6 +10,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::metadata::Metadata;
+use crate::telemetry::names;
 
 /// Probe interval. Each probe costs as much as one read.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -32,6 +33,7 @@ impl ReadProbe {
         let asking = tokio::spawn(async move {
             loop {
                 let answered = metadata.can_serve_reads(LIMIT).await;
+                metrics::gauge!(names::QUORUM).set(u8::from(answered));
                 let changed =
                     answers.send_if_modified(|before| std::mem::replace(before, answered) != answered);
                 match (changed, answered) {

@@ -199,6 +199,9 @@ impl Lifecycle for RunningNode {
         if !self.reads.is_answered() {
             return Readiness::NotReady("reads are unavailable");
         }
+        if self.backends.are_all_down() {
+            return Readiness::NotReady("the circuit breaker of every backend is open");
+        }
         Readiness::Ready
     }
 

@@ -363,6 +363,7 @@ impl Started<'_> {
             },
         });
         let jobs = Jobs::start(JobParts {
+            gateway: gateway.clone(),
             reader: Arc::clone(&reader),
             metadata: metadata.clone(),
             backends: Arc::clone(&backends),
@@ -660,6 +661,7 @@ fn job_times(settings: &ClusterSettings, local: &NodeConfig) -> JobTimes {
     JobTimes {
         usage_flush: local.usage_flush,
         rotate_every: local.rotate_every,
+        logs_object_keys: local.request_labels.object_keys,
         tick: settings.garbage.interval,
         repair_tick: settings.garbage.interval.min(JobTimes::default().repair_tick),
         min_age: settings.garbage.min_age,

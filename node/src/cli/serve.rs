@@ -109,7 +109,7 @@ pub(super) fn stopped(data: &Path) -> String {
 
 fn start(loaded: Loaded, reload: Reload, ready: impl FnOnce(SocketAddr) + Send) -> Result<(), StartError> {
     // Dropped last, since dropping it writes the lines that still wait.
-    let logs = Logs::start(loaded.config.node.logging)?;
+    let logs = Logs::with_traces(&loaded.config.node)?;
     report_panics();
     raise_descriptor_limit(loaded.config.node.server.max_connections);
     let metrics = Metrics::install()?;
@@ -123,10 +123,10 @@ fn start(loaded: Loaded, reload: Reload, ready: impl FnOnce(SocketAddr) + Send) 
         .build()
         .map_err(StartError::Runtime)?;
     let process = Process {
-        loaded,
         assembly: NodeAssembly {
-            observer: RequestLog::new(),
+            observer: RequestLog::with_labels(loaded.config.node.request_labels),
         },
+        loaded,
         reload,
         ready: Box::new(ready),
         metrics,

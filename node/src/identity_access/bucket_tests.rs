@@ -43,6 +43,7 @@ fn tables(buckets: &[(&str, &str)]) -> MemoryTables {
             created: MillisUtc(1),
             versioning: Versioning::Off,
             key_version: None,
+            deleted_key_version: None,
         };
         let row = |key: Bytes, value: Bytes| (key, Some(value));
         tables.write([

@@ -161,7 +161,7 @@ async fn newest_keyring(
     let mut failure = None;
     for (source, key, size) in copies.iter().filter(|(_, key, _)| Some(key.name()) == newest) {
         match read_keyring(source, key, *size, master).await {
-            Ok(contents) => return Ok(Some(contents)),
+            Ok(contents) => return Ok(contents),
             Err(error) => failure = Some(error),
         }
     }
@@ -173,7 +173,7 @@ async fn read_keyring(
     key: &BackendKey,
     size: u64,
     master: LoadMaster<'_>,
-) -> Result<KeyringContents, RebuildError> {
+) -> Result<Option<KeyringContents>, RebuildError> {
     let unusable = |source| RebuildError::Keyring {
         backend: from.name().clone(),
         key: key.as_str().to_owned(),
@@ -184,5 +184,9 @@ async fn read_keyring(
     }
     let stored = StoredKeyring::parse(&from.read(key).await?).map_err(unusable)?;
     let master = master(stored.claims())?;
-    stored.authenticate(master.as_slice()).map_err(unusable)
+    // Every bucket was decrypted, and the master key is gone.
+    if master.is_empty() && stored.claims().keys.is_empty() {
+        return Ok(None);
+    }
+    stored.authenticate(master.as_slice()).map(Some).map_err(unusable)
 }

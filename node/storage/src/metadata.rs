@@ -21,6 +21,7 @@ use raft::{
     SessionOptions, StateCopy, View,
 };
 use raft_machine::Fault;
+use raft_trace::{Instrument, Span};
 use raft_types::{Command, Outcome, SessionId};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -88,6 +89,10 @@ pub struct RequestView {
     pub(crate) staleness: Option<Duration>,
 }
 
+pub(crate) fn commit_span(command: &Command) -> Span {
+    raft_trace::span!("raft.commit", raft.command = command.variant_name())
+}
+
 impl Metadata {
     pub fn new(handle: MetadataHandle, session: impl SessionPort, reads: Reads) -> Self {
         let applied = handle.applied();
@@ -139,7 +144,7 @@ impl Metadata {
     /// Waits for the barrier and takes the view after it.
     pub async fn view(&self, barrier: Barrier) -> Result<RequestView, Error> {
         let Barrier { round, guard, stale } = barrier;
-        let guard = Arc::new(guard);
+        let (guard, _span) = (Arc::new(guard), raft_trace::span!("raft.read_barrier"));
         // Without this shortcut every degraded read would first wait for its barrier to time out.
         if stale.is_some()
             && self.quorum.lock().is_lost
@@ -214,7 +219,8 @@ impl Metadata {
 
     /// Executes a command exactly once.
     pub async fn execute(&self, command: Command) -> Result<Outcome, ExecuteError> {
-        self.session().execute(command).await
+        let span = commit_span(&command);
+        self.session().execute(command).instrument(span).await
     }
 
     /// No read on this node needs data that became unreferenced at or before this index.

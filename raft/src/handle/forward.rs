@@ -30,6 +30,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// A command on its way to a leader.
 struct Forwarded {
     command: Bytes,
+    traceparent: String,
     answer: oneshot::Sender<Answer>,
     /// Given back when the command is answered.
     share: Share,
@@ -54,6 +55,7 @@ impl Forwarder {
         let (answer, answered) = oneshot::channel();
         let forwarded = Forwarded {
             command,
+            traceparent: raft_trace::traceparent().unwrap_or_default(),
             answer,
             share,
         };
@@ -186,7 +188,11 @@ impl Call {
                     let ticket = self.next_ticket;
                     self.next_ticket += 1;
                     let envelope = forwarded.command.clone();
-                    commands.push(wire::Command { ticket, envelope });
+                    commands.push(wire::Command {
+                        ticket,
+                        envelope,
+                        traceparent: forwarded.traceparent.clone(),
+                    });
                     self.on_their_way.insert(ticket, forwarded);
                 }
                 place.send(wire::ProposeRequest {

@@ -54,11 +54,22 @@ pub(crate) async fn watch_leadership(
 ) {
     let metrics = HandleMetrics::register();
     let mut server = raft.server_metrics();
+    let mut members = None;
     // Holds no borrow while it waits: that would stop the core.
     loop {
         let now = {
             let server = server.borrow_watched();
             sole.observe(alone_in(&server));
+            let committed = &server.committed_membership_config;
+            let voters: Vec<_> = committed.voter_ids().collect();
+            let learners: Vec<_> = committed.membership().learner_ids().collect();
+            metrics.voters.set(voters.len() as f64);
+            metrics.voter.set(u8::from(voters.contains(&server.id)));
+            let current = (voters, learners);
+            if !current.0.is_empty() && members.as_ref() != Some(&current) {
+                tracing::info!(voters = ?current.0, learners = ?current.1, "membership changed");
+                members = Some(current);
+            }
             Leadership {
                 term: server.vote.leader_id.term,
                 leader: server.current_leader.map(|id: RaftId| NodeId(id)),
@@ -69,7 +80,10 @@ pub(crate) async fn watch_leadership(
         metrics
             .leader
             .set(if now.role == Role::Leader { 1.0 } else { 0.0 });
-        leadership.send_if_modified(|before| std::mem::replace(before, now) != now);
+        if leadership.send_if_modified(|before| std::mem::replace(before, now) != now) {
+            let leader = now.leader.map(|leader| leader.0);
+            tracing::info!(term = now.term, leader, role = ?now.role, "leadership changed");
+        }
         if server.changed().await.is_err() {
             metrics.leader.set(0.0);
             sole.observe(None);

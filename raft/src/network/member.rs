@@ -10,6 +10,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, ReadPolicy, StreamAppendError, StreamAppendResult,
 };
 use raft_machine::queries;
+use raft_trace::Instrument;
 use raft_types::{NodeId, Record, SessionId};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -272,8 +273,11 @@ async fn propose_all(
         tokio::select! {
             message = messages.next(), if !ended && in_hand.len() < COMMANDS_IN_HAND => match message {
                 Some(Ok(request)) => {
-                    for wire::Command { ticket, envelope } in request.commands {
-                        let proposed = handle.clone().propose_here(envelope);
+                    for wire::Command { ticket, envelope, traceparent } in request.commands {
+                        let span = raft_trace::resume(&traceparent, || {
+                            raft_trace::root!("raft.propose", otel.kind = "server")
+                        });
+                        let proposed = handle.clone().propose_here(envelope).instrument(span);
                         in_hand.push(async move { answer(ticket, proposed.await) });
                     }
                 }

@@ -97,6 +97,10 @@ impl Connector {
         &self,
         mut request: Request<SdkBody>,
     ) -> impl Future<Output = Result<Response<Incoming>, ClientError>> + use<> {
+        // Added after signing, so that a proxy in front of the provider may replace it.
+        if let Some(Ok(context)) = raft_trace::traceparent().map(TryInto::try_into) {
+            request.headers_mut().insert(raft_trace::TRACEPARENT, context);
+        }
         let upload = (request.method() == Method::PUT).then(|| capture_connection(&mut request));
         let (latest, asked) = (Arc::clone(&self.clock), Instant::now());
         let response = self.pool.request(request);

@@ -12,8 +12,8 @@ use crate::schema::server::TlsKeys;
 use crate::tls::TlsFile;
 use crate::tls::listener as tls;
 use crate::{
-    ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, RequestLimits, Secret,
-    ServerConfig, TlsConfig, UsageFlush, master_key,
+    ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, RequestLabels, RequestLimits,
+    Secret, ServerConfig, TlsConfig, TracingConfig, UsageFlush, master_key,
 };
 
 /// First path segments that the S3 listener reserves for its own endpoints.
@@ -74,6 +74,8 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
     }
     let admin_token = admin_token(root, findings);
     Some(NodeConfig {
+        tracing: TracingConfig::from_keys(&root.telemetry.tracing),
+        request_labels: request_labels(root, findings),
         previous_keys,
         vault,
         rotate_every: *root.encryption.rotate_every,
@@ -97,6 +99,20 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         backend_secrets,
         cluster,
     })
+}
+
+fn request_labels(root: &RootKeys, findings: &mut Diagnostics) -> RequestLabels {
+    let labels = root.metrics.labels.value().unwrap_or_default();
+    let has = |name| labels.iter().any(|label| label == name);
+    if labels.iter().any(|label| label != "bucket" && label != "user") {
+        findings.problem(root.metrics.labels.path(), "may contain only `bucket` and `user`");
+    }
+    RequestLabels {
+        object_keys: *root.logging.object_keys,
+        bucket: has("bucket"),
+        user: has("user"),
+        max_sets: *root.metrics.max_label_sets,
+    }
 }
 
 fn admin_token(root: &RootKeys, findings: &mut Diagnostics) -> Option<Secret> {

@@ -1,6 +1,6 @@
 //! Schema of `logging`, `metrics` and `telemetry`.
 
-use super::{Form, Key, key};
+use super::{Form, key};
 use crate::field::FieldType;
 use crate::{ListenAddr, LogFormat, LogLevel};
 
@@ -10,6 +10,8 @@ section! {
         pub level: LogLevel = key(Form::Choice(LogLevel::WORDS)).default("info").local().live();
         /// `json`: one object per line. `text`: human-readable.
         pub format: LogFormat = key(Form::Choice(LogFormat::WORDS)).default("json").local();
+        /// Include object keys in the access log and in traces.
+        object_keys: bool = key(Form::Flag).default("true").local();
     }
 
     /// Logging to standard error.
@@ -26,6 +28,10 @@ section! {
         address: Option<ListenAddr> = key(Form::Address).aliases(&["listen"]).local();
         /// URL path of the metrics endpoint.
         path: Option<String> = key(Form::Text).default("/metrics").local();
+        /// Labels to fill in on the per-client metrics: `bucket`, `user` or both.
+        labels: Option<Vec<String>> = key(Form::Texts).local();
+        /// How many combinations of bucket and user get their own series. The rest share the value `(other)`.
+        max_label_sets: usize = key(Form::Count(1, 10_000)).default("100").local();
     }
 }
 
@@ -33,8 +39,8 @@ section! {
     struct TelemetryKeys {
         /// Prometheus metrics. Equivalent to `metrics`; set each key in only one of the two sections.
         metrics: MetricsAliasKeys = key(Form::Section(MetricsAliasKeys::KEYS));
-        /// Trace export over OTLP.
-        tracing = key(Form::Section(TRACING)).local().no_effect("spans are not exported yet");
+        /// Trace export over OTLP. The standard `OTEL_*` variables apply where a key is unset.
+        tracing: TracingKeys = key(Form::Section(TracingKeys::KEYS)).local();
     }
 }
 
@@ -49,13 +55,22 @@ section! {
     }
 }
 
-const TRACING: &[Key] = keys! {
-    /// Export spans.
-    enabled = key(Form::Flag).local();
-    /// Collector address (`host:port`).
-    endpoint = key(Form::Text).local();
-    /// Connect without TLS.
-    insecure = key(Form::Flag).local();
-    /// Fraction of requests to trace.
-    sample_rate = key(Form::Ratio).local();
-};
+section! {
+    struct TracingKeys {
+        /// Export spans. If unset, spans are exported if an `OTEL_EXPORTER_OTLP_*ENDPOINT` variable is set.
+        pub enabled: Option<bool> = key(Form::Flag).local();
+        /// Collector address: `host:port` or a URL.
+        pub endpoint: Option<String> = key(Form::Text).local();
+        /// Use HTTP with protobuf bodies instead of gRPC.
+        pub http: Option<bool> = key(Form::Flag).local();
+        /// Connect to a `host:port` endpoint without TLS.
+        pub insecure: Option<bool> = key(Form::Flag).local();
+        /// Fraction of requests and job steps to trace; all by default. A caller's `traceparent` overrides it.
+        pub sample_rate: Option<f64> = key(Form::Ratio).local();
+    }
+
+    /// Trace export.
+    #[derive(Clone, Debug, Default, PartialEq)]
+    #[non_exhaustive]
+    pub struct TracingConfig {}
+}

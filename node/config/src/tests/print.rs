@@ -104,9 +104,11 @@ uploads:
 logging:
   level: info
   format: json
+  object_keys: true
 metrics:
   enabled: true
   path: /metrics
+  max_label_sets: 100
 rate_limit:
   enabled: false
   requests_per_sec: 100

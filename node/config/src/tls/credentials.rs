@@ -154,7 +154,7 @@ fn bears(chain: &[CertificateDer<'_>], name: &NodeName) -> Result<u64, String> {
     end_of(first)
 }
 
-fn end_of(certificate: &CertificateDer<'_>) -> Result<u64, String> {
+pub(super) fn end_of(certificate: &CertificateDer<'_>) -> Result<u64, String> {
     let parsed = parse(certificate).map_err(|error| error.to_string())?;
     // Whatever ended before 1970 has ended.
     Ok(u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or_default())

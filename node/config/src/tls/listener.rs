@@ -3,12 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use node_common::names;
 use rustls::crypto::CryptoProvider;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::version::{TLS12, TLS13};
 use rustls::{RootCertStore, ServerConfig};
 
+use super::credentials::end_of;
 use crate::tls::{FromFiles, Reloadable, TlsError, TlsFile, read_chain, read_key};
 use crate::{HttpProtocols, TlsConfig, TlsVersion};
 
@@ -19,7 +21,14 @@ impl FromFiles for ServerConfig {
     type Files = TlsConfig;
 
     fn read(files: &TlsConfig) -> Result<Self, TlsError> {
-        server_config(files)
+        let config = server_config(files)?;
+        if let Some(Ok(end)) = read_chain(TlsFile::Certificate, &files.cert_file)?
+            .first()
+            .map(end_of)
+        {
+            metrics::gauge!(names::TLS_CERTIFICATE_EXPIRY).set(end as f64);
+        }
+        Ok(config)
     }
 }
 

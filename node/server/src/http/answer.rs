@@ -8,6 +8,7 @@ use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
 use pin_project_lite::pin_project;
+use raft_trace::Span;
 
 use super::BoxError;
 use super::activity::InFlight;
@@ -28,7 +29,7 @@ pin_project! {
     #[project = ContentProjection]
     enum Content<B> {
         Own { body: Full<Bytes> },
-        Surface { #[pin] body: B, request: RequestId },
+        Surface { #[pin] body: B, request: RequestId, span: Span },
     }
 }
 
@@ -43,9 +44,15 @@ impl<B> AnswerBody<B> {
     }
 
     /// An answer of the surface.
-    pub(super) fn surface(body: B, in_flight: InFlight, counted: Counted, request: RequestId) -> Self {
+    pub(super) fn surface(
+        body: B,
+        in_flight: InFlight,
+        counted: Counted,
+        request: RequestId,
+        span: Span,
+    ) -> Self {
         Self {
-            content: Content::Surface { body, request },
+            content: Content::Surface { body, request, span },
             in_flight,
             counted: Some(counted),
         }
@@ -70,7 +77,8 @@ where
             ContentProjection::Own { body } => Pin::new(body)
                 .poll_frame(context)
                 .map(|frame| frame.map(|frame| frame.map_err(|never| match never {}))),
-            ContentProjection::Surface { body, request } => step_of_request(*request, || {
+            ContentProjection::Surface { body, request, span } => step_of_request(*request, || {
+                let _entered = span.enter();
                 body.poll_frame(context)
                     .map(|frame| frame.map(|frame| frame.map_err(Into::into)))
             }),

@@ -12,6 +12,7 @@ use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use http_body::Body;
 use hyper::body::Incoming;
+use raft_trace::Instrument;
 use tokio::sync::{OwnedSemaphorePermit, SetOnce};
 use tokio::time::timeout;
 
@@ -20,7 +21,7 @@ use super::answer::AnswerBody;
 use super::phase::Phases;
 use super::routes::Routes;
 use super::{S3Surface, server::Counters};
-use crate::telemetry::{answered_for_the_surface, for_request};
+use crate::telemetry::{answered_for_the_surface, for_request, request_span};
 
 const CLOSE: HeaderValue = HeaderValue::from_static("close");
 
@@ -85,6 +86,7 @@ pub(super) async fn answer<S: S3Surface>(
         return Ok(response.map(|body| AnswerBody::own(body, in_flight)));
     }
     let mut answered = Answered::ByListener;
+    let client = shared.routes.limits().client(peer, request.headers());
     let (mut own, mut slot) = (shared.routes.answer(&request), None);
     // Health checks and metrics are never limited.
     if own.is_none() {
@@ -98,7 +100,7 @@ pub(super) async fn answer<S: S3Surface>(
             Err(rejection) => {
                 let id = shared.ids.next();
                 let response = shared.routes.slow_down(&rejection, id, request.uri().path());
-                answered_for_the_surface(id, &method, response.status());
+                answered_for_the_surface(id, client, &method, response.status());
                 own = Some(response);
             }
         }
@@ -111,7 +113,7 @@ pub(super) async fn answer<S: S3Surface>(
         (Some(own), _) => own.map(|body| AnswerBody::own(body, in_flight)),
         (None, None) => {
             let (id, status) = (shared.ids.next(), StatusCode::SERVICE_UNAVAILABLE);
-            answered_for_the_surface(id, request.method(), status);
+            answered_for_the_surface(id, client, request.method(), status);
             let answer = shared.routes.s3_error(status, id, request.uri().path());
             answer.map(|body| AnswerBody::own(body, in_flight))
         }
@@ -120,14 +122,18 @@ pub(super) async fn answer<S: S3Surface>(
             let id = shared.ids.next();
             let path = request.uri().clone();
             request.extensions_mut().insert(id);
+            request.extensions_mut().insert(client);
+            let span = request_span(request.headers());
             // The handler's state is thrown away with it, and the connection after it.
-            match AssertUnwindSafe(for_request(id, async { surface.call(request).await }))
-                .catch_unwind()
-                .await
+            match AssertUnwindSafe(
+                for_request(id, async { surface.call(request).await }).instrument(span.clone()),
+            )
+            .catch_unwind()
+            .await
             {
                 Ok(Ok(response)) => {
                     answered = Answered::BySurface;
-                    response.map(|body| AnswerBody::surface(body, in_flight, counted, id))
+                    response.map(|body| AnswerBody::surface(body, in_flight, counted, id, span))
                 }
                 Ok(Err(never)) => match never {},
                 Err(_) => {

@@ -18,7 +18,7 @@ use super::admin_api::{self, AdminApi};
 use super::health::Health;
 use super::limits::{Limits, Rejection};
 use crate::lifecycle::Readiness;
-use crate::telemetry::Metrics;
+use crate::telemetry::{Metrics, names};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
@@ -228,8 +228,10 @@ impl Routes {
         }
         let inner = &*self.0;
         let answer = match request.uri().path() {
-            "/health" => json(StatusCode::OK, r#"{"status":"ok"}"#),
-            "/health/ready" => match inner.health.readiness() {
+            // These two are valid bucket names.
+            "/healthz" | "/readyz" if !is_unsigned(request) => return None,
+            "/health" | "/healthz" => json(StatusCode::OK, r#"{"status":"ok"}"#),
+            "/health/ready" | "/readyz" => match inner.health.readiness() {
                 Readiness::Ready => json(StatusCode::OK, r#"{"status":"ready"}"#),
                 Readiness::NotReady(_) => json(StatusCode::SERVICE_UNAVAILABLE, r#"{"status":"not ready"}"#),
             },
@@ -241,6 +243,7 @@ impl Routes {
                     .metrics
                     .as_ref()
                     .filter(|(of_metrics, _)| of_metrics == path)?;
+                metrics::gauge!(names::READY).set(u8::from(inner.health.readiness() == Readiness::Ready));
                 text(metrics.render())
             }
         };

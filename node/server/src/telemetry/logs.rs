@@ -2,8 +2,11 @@
 
 use std::fmt::Result as FmtResult;
 use std::io;
+use std::sync::OnceLock;
 
-use node_config::{LogFormat, LogLevel, LoggingConfig};
+use node_config::{LogFormat, LogLevel, LoggingConfig, NodeConfig};
+use opentelemetry_sdk::trace::SdkTracer;
+use parking_lot::Mutex;
 use serde_json::json;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Subscriber};
@@ -19,6 +22,8 @@ use tracing_subscriber::{Layer, Registry, fmt};
 use super::current::current_request;
 use super::lines::{LineWriter, Lines};
 use super::requests::ACCESS;
+use super::trace_export::TraceExport;
+use super::trace_settings::TraceSettings;
 
 /// Where our own lines come from. All others are kept to warnings: at finer levels libraries repeat
 /// what passes through them, and that includes what must not be repeated.
@@ -42,9 +47,12 @@ const OURS: [&str; 13] = [
 /// cannot be reached.
 const CONSENSUS: &str = "openraft";
 
+/// The filter of the process's log, and its level.
+static FILTER: OnceLock<(reload::Handle<Targets, Registry>, Mutex<LogLevel>)> = OnceLock::new();
+
 /// The log of a process. What waits is written when this is dropped, so it is dropped last.
 pub struct Logs {
-    filter: reload::Handle<Targets, Registry>,
+    _traces: Option<TraceExport>,
     _writer: LineWriter,
 }
 
@@ -65,24 +73,90 @@ impl Logs {
     /// # Errors
     /// The process has one already, or no thread for it.
     pub fn start(config: LoggingConfig) -> Result<Self, LogError> {
+        Self::install(config, None)
+    }
+
+    /// Like [`start`](Self::start), and exports traces if they are configured. Unusable trace settings are logged and
+    /// leave tracing off.
+    ///
+    /// # Errors
+    /// As for `start`.
+    pub fn with_traces(config: &NodeConfig) -> Result<Self, LogError> {
+        let started = TraceSettings::resolve(&config.tracing, |name| std::env::var(name).ok())
+            .map_err(Into::into)
+            .and_then(|settings| {
+                settings
+                    .map(|settings| Ok((TraceExport::start(&settings, config.name.as_str())?, settings)))
+                    .transpose()
+            });
+        match started {
+            Ok(Some((traces, settings))) => {
+                let logs = Self::install(config.logging, Some(traces))?;
+                let TraceSettings {
+                    url,
+                    is_http,
+                    sampler,
+                } = settings;
+                sampler.install();
+                tracing::info!(endpoint = %url, http = is_http, sample_rate = sampler.ratio, "exporting traces");
+                Ok(logs)
+            }
+            Ok(None) => Self::start(config.logging),
+            Err::<_, Box<dyn std::error::Error>>(error) => {
+                Self::start(config.logging).inspect(|_| tracing::error!(%error, "tracing is off"))
+            }
+        }
+    }
+
+    fn install(config: LoggingConfig, traces: Option<(TraceExport, SdkTracer)>) -> Result<Self, LogError> {
+        let (traces, tracer) = traces.unzip();
+        let spans = tracer.map(|tracer| {
+            let layer = tracing_opentelemetry::layer().with_tracer(tracer);
+            let layer = layer
+                .with_location(false)
+                .with_threads(false)
+                .with_target(false)
+                .with_tracked_inactivity(false);
+            // Warnings become events of their span.
+            let targets = Targets::new().with_targets(OURS.map(|target| (target, Level::WARN)));
+            layer.with_filter(targets.with_target(raft_trace::TARGET, Level::INFO))
+        });
         let format = config.format;
         let (lines, writer) =
             Lines::start(io::stderr(), move |dropped| lost(format, dropped)).map_err(LogError::Thread)?;
         let (filter, handle) = reload::Layer::new(filter(config.level));
         tracing_subscriber::registry()
             .with(layer(format, lines).with_filter(filter))
+            .with(spans)
             .try_init()
             .map_err(|_| LogError::Twice)?;
+        FILTER
+            .set((handle, Mutex::new(config.level)))
+            .map_err(|_| LogError::Twice)?;
         Ok(Self {
-            filter: handle,
+            _traces: traces,
             _writer: writer,
         })
     }
 
     /// Changes the level.
     pub fn set_level(&self, level: LogLevel) {
+        set_log_level(level);
+    }
+}
+
+/// The level of this process's log, once it is started.
+pub fn log_level() -> Option<LogLevel> {
+    FILTER.get().map(|(_, level)| *level.lock())
+}
+
+/// Changes the level of this process's log.
+pub fn set_log_level(level: LogLevel) {
+    if let Some((handle, current)) = FILTER.get() {
+        let mut current = current.lock();
+        *current = level;
         // Fails only once the subscriber is gone, and then there is nothing to change.
-        let _ = self.filter.reload(filter(level));
+        let _ = handle.reload(filter(level));
     }
 }
 
@@ -101,6 +175,8 @@ fn filter(level: LogLevel) -> Targets {
         // Logs an error for each call that races with a clean stop. The caller receives and handles that error.
         .with_target("openraft::raft::raft_inner", LevelFilter::OFF)
         .with_targets(OURS.map(|target| (target, ours)))
+        .with_target(node_common::audit::TARGET, Level::INFO)
+        .with_target(raft_trace::TARGET, LevelFilter::OFF)
 }
 
 fn layer(format: LogFormat, lines: Lines) -> Box<dyn Layer<Registry> + Send + Sync> {
@@ -120,7 +196,7 @@ fn layer(format: LogFormat, lines: Lines) -> Box<dyn Layer<Registry> + Send + Sy
     }
 }
 
-/// Adds the id of the request that is running.
+/// Adds the ids of the current request and span.
 struct WithRequest<F> {
     inner: F,
     format: LogFormat,
@@ -140,15 +216,27 @@ where
     ) -> FmtResult {
         // The line of the request itself names it, whoever writes it.
         let names_it = event.metadata().target() == ACCESS;
-        let Some(id) = current_request().filter(|_| !names_it) else {
+        let (request, span) = (current_request().filter(|_| !names_it), raft_trace::ids());
+        if request.is_none() && span.is_none() {
             return self.inner.format_event(context, writer, event);
-        };
+        }
+        let ids = request
+            .map(|id| ("request_id", id.to_string()))
+            .into_iter()
+            .chain(span.iter().flat_map(|ids| {
+                [
+                    ("trace_id", ids.trace_id().to_string()),
+                    ("span_id", ids.span_id().to_string()),
+                ]
+            }));
         let mut line = String::new();
         self.inner.format_event(context, Writer::new(&mut line), event)?;
-        match (self.format, line.strip_prefix('{')) {
-            (LogFormat::Json, Some(rest)) => write!(writer, "{{\"request_id\":\"{id}\",{rest}"),
-            _ => writeln!(writer, "{} request_id={id}", line.trim_end()),
+        if let (LogFormat::Json, Some(rest)) = (self.format, line.strip_prefix('{')) {
+            let ids: String = ids.map(|(name, id)| format!("\"{name}\":\"{id}\",")).collect();
+            return write!(writer, "{{{ids}{rest}");
         }
+        let ids: String = ids.map(|(name, id)| format!(" {name}={id}")).collect();
+        writeln!(writer, "{}{ids}", line.trim_end())
     }
 }
 
@@ -169,7 +257,6 @@ mod tests {
     use std::sync::Arc;
 
     use api::port::RequestId;
-    use parking_lot::Mutex;
 
     use super::*;
     use crate::telemetry::current::step_of_request;

@@ -36,6 +36,8 @@ impl Metrics {
             }
         }
         process::introduce();
+        // From zero, so that `increase()` sees the first panic.
+        metrics::counter!(super::names::SERVICE_CRASHES).increment(0);
         Ok(Self(handle))
     }
 

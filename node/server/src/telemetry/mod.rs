@@ -1,13 +1,14 @@
-//! Logging, metrics and panic reporting.
+//! Logs, traces, metrics and panic reporting.
 //!
-//! This module owns the log format and output, the metrics exporter and the request log. The metric catalogue is
-//! `node_common::names`. Other modules emit their own events through `tracing` and `metrics`. Entry points:
-//! [`Logs::start`], [`Metrics::install`], [`RequestLog`].
+//! This module owns the log format and output, the exporters and the access log. The metric catalogue is
+//! `node_common::names`. Other modules emit their own events through `tracing`, `raft_trace` and `metrics`. Entry
+//! points: [`Logs::with_traces`], [`Metrics::install`], [`RequestLog`].
 //!
-//! Lines logged during a request include its ID. Logs contain no secrets: secret types do not implement
-//! `Debug`, libraries are limited to warnings because their verbose output includes the data they handle, and
-//! object keys appear only at `debug`.
+//! Lines logged during a request include its ID, and its trace ID if it is sampled. Logs contain no secrets: secret
+//! types do not implement `Debug`, and libraries are limited to warnings because their verbose output includes the
+//! data they handle.
 
+mod clients;
 mod current;
 mod lines;
 mod logs;
@@ -15,15 +16,17 @@ mod metrics;
 mod panics;
 mod process;
 mod requests;
+mod trace_export;
+mod trace_settings;
 
 #[cfg(test)]
 pub(crate) use current::current_request;
 
 pub(crate) use current::{for_request, step_of_request};
-pub use logs::{LogError, Logs};
+pub use logs::{LogError, Logs, log_level, set_log_level};
 pub(crate) use metrics::UPKEEP;
 pub use metrics::{Metrics, MetricsError};
 pub use node_common::names;
 pub use panics::report_panics;
 pub use requests::RequestLog;
-pub(crate) use requests::answered_for_the_surface;
+pub(crate) use requests::{answered_for_the_surface, request_span};

@@ -1,13 +1,22 @@
-//! Log line and metrics for each S3 request.
+//! Log line, span and metrics for each S3 request.
 
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api::port::{Operation, RequestId};
-use api::s3::{Ending, RequestObserver, RequestRecord};
-use http::{Method, StatusCode};
+use api::s3::{Ending, ErrorCode, RequestDetails, RequestObserver, RequestRecord};
+use http::{HeaderMap, Method, StatusCode};
 use metrics::{Counter, Histogram};
+use node_common::audit;
+use node_config::RequestLabels;
+use opentelemetry::KeyValue;
+use opentelemetry::trace::{Status, TraceContextExt};
+use raft_trace::Span;
+use tracing::Level;
+use tracing_opentelemetry::OpenTelemetrySpanExt;
 
+use super::clients::ClientMetrics;
 use super::names;
 
 /// Where the lines of requests come from.
@@ -22,6 +31,8 @@ const CLIENT_LEFT: u16 = 499;
 
 /// Logs and counts requests. Counters are looked up once, since every request passes here.
 pub struct RequestLog {
+    logs_keys: bool,
+    clients: ClientMetrics,
     by_method: [OfMethod; names::METHODS.len()],
     /// Ends of each operation; those that could not be told apart come last.
     by_operation: Vec<[OnceLock<Counter>; OUTCOMES.len()]>,
@@ -43,7 +54,15 @@ impl RequestLog {
     /// An observer of all requests. The recorder must be installed by now.
     #[must_use]
     pub fn new() -> Arc<Self> {
+        Self::with_labels(RequestLabels::default())
+    }
+
+    /// Like [`new`](Self::new), which logs no object keys and uses no optional labels.
+    #[must_use]
+    pub fn with_labels(labels: RequestLabels) -> Arc<Self> {
         Arc::new(Self {
+            logs_keys: labels.object_keys,
+            clients: ClientMetrics::new(labels),
             by_method: names::METHODS.map(OfMethod::new),
             by_operation: (0..=Operation::ALL.len()).map(|_| Default::default()).collect(),
         })
@@ -85,6 +104,10 @@ impl RequestLog {
         if let Some(reason) = record.unauthenticated {
             metrics::counter!(names::AUTH_ERRORS, "reason" => reason).increment(1);
         }
+        if let Some(error) = record.error {
+            metrics::counter!(names::ERRORS, "code" => error.name()).increment(1);
+        }
+        self.clients.count(record, status);
     }
 }
 
@@ -103,11 +126,11 @@ impl OfMethod {
 }
 
 /// Logs and counts a request that the listener has answered since there was no surface yet.
-pub(crate) fn answered_for_the_surface(id: RequestId, method: &Method, status: StatusCode) {
+pub(crate) fn answered_for_the_surface(id: RequestId, client: IpAddr, method: &Method, status: StatusCode) {
     let known = names::METHODS[names::method_index(method)];
     let status = status.as_u16();
     metrics::counter!(names::REQUESTS, "method" => known, "status_code" => status.to_string()).increment(1);
-    tracing::info!(target: ACCESS, request_id = %id, %method, status, "request");
+    tracing::info!(target: ACCESS, request_id = %id, %client, %method, status, "request");
 }
 
 /// Whole microseconds, so that a line shows no digits that mean nothing.
@@ -125,31 +148,114 @@ fn outcome(ending: Ending, status: u16) -> usize {
     }
 }
 
+/// The root span of a request, if it is sampled. It gets its name and attributes when the request ends.
+pub(crate) fn request_span(headers: &HeaderMap) -> Span {
+    let parent = headers
+        .get(raft_trace::TRACEPARENT)
+        .and_then(|parent| parent.to_str().ok());
+    raft_trace::start(parent, || raft_trace::root!("s3.request", otel.kind = "server"))
+}
+
+fn describe(span: &Span, record: &RequestRecord, details: &RequestDetails, key: Option<&str>, status: u16) {
+    let context = span.context();
+    let span = context.span();
+    if let Some(operation) = record.operation {
+        span.update_name(format!("s3.{}", operation.name()));
+    }
+    let texts = [
+        (
+            "http.request.method",
+            Some(names::METHODS[names::method_index(&record.method)].to_owned()),
+        ),
+        ("client.address", details.client.map(|client| client.to_string())),
+        ("user.name", record.user.as_deref().map(str::to_owned)),
+        ("error.type", record.error.map(|error| error.name().to_owned())),
+        ("s3o.request_id", Some(record.id.to_string())),
+        (
+            "s3o.bucket.virtual",
+            record.bucket.as_ref().map(|bucket| bucket.as_str().to_owned()),
+        ),
+        ("s3o.key", key.map(str::to_owned)),
+    ];
+    let numbers = [
+        ("http.response.status_code", u64::from(status)),
+        ("http.request.body.size", record.bytes_in),
+        ("http.response.body.size", record.bytes_out),
+    ];
+    span.set_attributes(
+        texts
+            .into_iter()
+            .filter_map(|(name, text)| Some(KeyValue::new(name, text?))),
+    );
+    span.set_attributes(numbers.map(|(name, number)| KeyValue::new(name, number as i64)));
+    if status >= 500 {
+        span.set_status(Status::error(record.error.map_or("", |error| error.name())));
+    }
+}
+
 impl RequestObserver for RequestLog {
     fn finished(&self, record: &RequestRecord) {
+        self.finished_with(record, &RequestDetails::default());
+    }
+
+    fn finished_with(&self, record: &RequestRecord, details: &RequestDetails) {
         let status = record.status.map_or(CLIENT_LEFT, |status| status.as_u16());
         self.count(record, status);
-        let bucket = record.bucket.as_ref().map(|bucket| bucket.as_str());
-        tracing::info!(
-            target: ACCESS,
-            request_id = %record.id,
-            operation = record.operation.map(Operation::name),
-            method = %record.method,
-            bucket,
-            user = record.user.as_deref(),
-            status,
-            error = record.error.map(|error| error.name()),
-            auth_error = record.unauthenticated,
-            bytes_in = record.bytes_in,
-            bytes_out = record.bytes_out,
-            duration_ms = milliseconds(record.duration),
-            first_byte_ms = milliseconds(record.first_byte),
-            aborted = record.ending == Ending::Aborted,
-            "request"
-        );
-        // Keys are the users' own words, so they are for who asks for them.
-        if let Some(key) = &record.key {
-            tracing::debug!(target: ACCESS, request_id = %record.id, bucket, key = key.as_str(), "key");
+        let key = record
+            .key
+            .as_ref()
+            .filter(|_| self.logs_keys)
+            .map(|key| key.as_str());
+        let span = raft_trace::current();
+        if !span.is_none() {
+            describe(&span, record, details, key, status);
+        }
+        // The signature of a request is valid, but that of its body or of a chunk is not.
+        let is_tampered = record.user.is_some()
+            && matches!(
+                record.error,
+                Some(ErrorCode::XAmzContentSha256Mismatch | ErrorCode::SignatureDoesNotMatch)
+            );
+        let event = is_tampered
+            .then_some("s3.PayloadHashMismatch")
+            .or(record.unauthenticated.map(|_| "s3.AuthFailure"));
+        event.into_iter().for_each(audit::count);
+        macro_rules! line {
+            ($level:expr) => {
+                tracing::event!(
+                    target: ACCESS,
+                    $level,
+                    request_id = %record.id,
+                    client = details.client.map(tracing::field::display),
+                    operation = record.operation.map(Operation::name),
+                    method = %record.method,
+                    bucket = record.bucket.as_ref().map(|bucket| bucket.as_str()),
+                    key,
+                    user = record.user.as_deref(),
+                    status,
+                    error = record.error.map(|error| error.name()),
+                    cause = details.unsupported.as_deref(),
+                    auth_error = record.unauthenticated,
+                    access_key = details.claimed_access_key.as_deref(),
+                    audit = event,
+                    security = is_tampered.then_some(true),
+                    bytes_in = record.bytes_in,
+                    bytes_out = record.bytes_out,
+                    duration_ms = milliseconds(record.duration),
+                    first_byte_ms = milliseconds(record.first_byte),
+                    aborted = record.ending == Ending::Aborted,
+                    "request"
+                )
+            };
+        }
+        if is_tampered || details.claimed_access_key.is_some() {
+            line!(Level::WARN);
+        } else {
+            line!(Level::INFO);
+        }
+        // It contains the object key.
+        if let Some(canonical_request) = details.canonical_request.as_deref().filter(|_| self.logs_keys) {
+            tracing::debug!(target: ACCESS, request_id = %record.id, canonical_request, "signature mismatch");
         }
     }
 }

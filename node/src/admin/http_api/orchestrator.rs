@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use api::admin::proto::keys_server::Keys;
 use api::admin::proto::usage_server::Usage;
-use api::admin::proto::{CheckVaultRequest, GetBackendUsageRequest, ListKeysRequest};
+use api::admin::proto::{CheckVaultRequest, GetBackendUsageRequest, GetConversionRequest, ListKeysRequest};
 use api::port::admin::{
     AdminGateway, BackendAction, BackendState, ChangeBackend, ControlJob, Error, JobAction, StatObject,
 };
 use axum::Extension;
 use axum::extract::{Path, RawQuery};
-use axum::routing::{MethodRouter, delete, get, post};
+use axum::routing::{MethodRouter, delete, get, post, put};
 use bytes::Bytes;
 use http::StatusCode;
 use percent_encoding::percent_decode_str;
@@ -23,8 +23,8 @@ use crate::admin::LOOK_EVERY;
 use crate::jobs::JobId;
 use crate::lifecycle::chain;
 
-/// How long `rotate-encryption-key` waits before it reports that the rotation goes on.
-const ROTATION_WAIT: Duration = Duration::from_secs(30);
+/// How long a request waits for a job before it reports that the job goes on.
+const JOB_WAIT: Duration = Duration::from_secs(30);
 
 pub(super) struct Endpoint {
     pub(super) method: &'static str,
@@ -45,6 +45,8 @@ pub(super) fn endpoints() -> Vec<Endpoint> {
         get "/status" => status, "Each backend's stored bytes and this month's usage.";
         get "/object-locations" => locations, "The replicas of the object given as `?key=BUCKET/KEY`.";
         get "/cleanup-queue" => cleanup_queue, "The number of replicas that are waiting to be deleted.";
+        get "/log-level" => |call| log_level(call, "GetLogLevel", Bytes::new()), "This node's log level.";
+        put "/log-level" => |call, body| log_level(call, "SetLogLevel", body), "Sets it from the field `level`.";
         post "/usage-flush" => flush_usage, "Reports this node's usage to the cluster now.";
         post "/replicate" => |call| run(call, JobId::Replicate), "Starts a check for missing replicas.";
         post "/over-replication" => |call| run(call, JobId::Replicate), "Starts a check for surplus replicas.";
@@ -53,6 +55,8 @@ pub(super) fn endpoints() -> Vec<Endpoint> {
         get "/backends/{name}/drain" => drain, "The progress of a drain.";
         delete "/backends/{name}/drain" => |call, name| change(call, name, BackendAction::Cancel), "Cancels a drain.";
         delete "/backends/{name}" => |call, name| change(call, name, BackendAction::Remove), "Removes an empty backend.";
+        post "/encrypt-existing" => |call| convert(call, false), "Encrypts unencrypted objects; waits up to 30 s.";
+        post "/decrypt-existing" => |call| convert(call, true), "Decrypts encrypted objects; waits up to 30 s.";
         post "/rotate-encryption-key" => rotate, "Waits up to 30 s until the configured master key wraps all bucket keys.";
     }
 }
@@ -141,6 +145,10 @@ async fn cleanup_queue(Extension(caller): Call) -> Reply {
     ))
 }
 
+async fn log_level(Extension(caller): Call, method: &str, body: Bytes) -> Reply {
+    Ok(ok(caller.call("Logging", method, parse(&body)?).await?))
+}
+
 async fn flush_usage(Extension(caller): Call) -> Reply {
     let flushed = caller.administrator.service()?.backends.usage().flush().await;
     flushed.map_err(|error| Error::Unavailable(chain(&error)))?;
@@ -200,6 +208,33 @@ async fn drain(Extension(caller): Call, Path(name): Path<String>) -> Reply {
     })))
 }
 
+async fn convert(call: Call, decrypt: bool) -> Reply {
+    let (node, began) = (call.administrator.clone(), Instant::now());
+    let (job, done) = if decrypt {
+        (JobId::DecryptExisting, "decrypted")
+    } else {
+        (JobId::EncryptExisting, "encrypted")
+    };
+    let get = async || {
+        node.get_conversion(Request::new(GetConversionRequest { decrypt }))
+            .await
+    };
+    // A repeated request only waits, so that it reports the figures of the run that it finds.
+    if !get().await?.get_ref().running {
+        run(call, job).await?;
+    }
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let now = get().await?.into_inner();
+        if !now.running || began.elapsed() >= JOB_WAIT {
+            let status = if now.running { "running" } else { "complete" };
+            return Ok(ok(
+                json!({"status": status, done: now.objects, "failed": now.failed, "total": now.objects + now.failed}),
+            ));
+        }
+    }
+}
+
 /// The leader rotates by itself, away from every earlier key, so `old_key_id` is only checked.
 async fn rotate(Extension(caller): Call, body: Bytes) -> Reply {
     let (node, request, began) = (&caller.administrator, parse(&body)?, Instant::now());
@@ -209,7 +244,7 @@ async fn rotate(Extension(caller): Call, body: Bytes) -> Reply {
         .any(|prefix| old.strip_prefix(prefix).is_some_and(|n| n.parse::<u8>().is_ok()));
     node.check_vault(Request::new(CheckVaultRequest {})).await?;
     loop {
-        let is_late = began.elapsed() >= ROTATION_WAIT;
+        let is_late = began.elapsed() >= JOB_WAIT;
         let list = match node.list_keys(Request::new(ListKeysRequest::default())).await {
             Err(status) if status.code() == Code::Unavailable && !is_late => None,
             list => Some(list?.into_inner()),

@@ -1,14 +1,16 @@
 //! `holdfast admin keys`.
 
 use api::admin::proto::keys_client::KeysClient;
-use api::admin::proto::{BucketKey, KeyList, ListKeysRequest, MasterKey, RotateBucketKeyRequest};
+use api::admin::proto::{
+    BucketKey, Conversion, GetConversionRequest, KeyList, ListKeysRequest, MasterKey, RotateBucketKeyRequest,
+};
 use api::admin::{AdminClient, CallError};
 use api::port::admin::{ControlJob, Error, JobAction};
 use clap::Subcommand;
 
 use super::follow::Follower;
-use super::table::{moment, table, text};
-use super::{AdminError, OutputFormat};
+use super::table::{bytes, moment, table, text};
+use super::{AdminError, OutputFormat, consent};
 
 #[derive(Subcommand)]
 pub(super) enum KeysCommand {
@@ -29,6 +31,22 @@ pub(super) enum KeysCommand {
     },
     /// Move all data keys to the newest key of their bucket. The job continues if this command is interrupted.
     Rewrap,
+    /// Rewrite the objects that are stored unencrypted. ETags, version ids and dates stay the same. The job continues
+    /// if this command is interrupted. Exits with 1 if an object could not be rewritten.
+    EncryptExisting {
+        /// Return once the job is started.
+        #[arg(long)]
+        detach: bool,
+    },
+    /// Rewrite all objects unencrypted, and store new ones so. Requires `encryption.enabled: false`.
+    DecryptExisting {
+        /// Return once the job is started.
+        #[arg(long)]
+        detach: bool,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 impl KeysCommand {
@@ -36,6 +54,13 @@ impl KeysCommand {
         let follows = match self {
             Self::List => return form.write(&list(node).await?, show),
             Self::Rewrap => true,
+            Self::EncryptExisting { detach } => return convert(node, false, detach, form).await,
+            Self::DecryptExisting { detach, yes } => {
+                if !yes {
+                    consent::obtain("store every object unencrypted on the backends").await?;
+                }
+                return convert(node, true, detach, form).await;
+            }
             Self::Rotate {
                 mut buckets,
                 all,
@@ -72,6 +97,69 @@ impl KeysCommand {
     }
 }
 
+async fn convert(
+    node: &mut AdminClient,
+    decrypt: bool,
+    detach: bool,
+    form: OutputFormat,
+) -> Result<(), AdminError> {
+    let (job, done) = if decrypt {
+        ("decrypt-existing", "decrypted")
+    } else {
+        ("encrypt-existing", "encrypted")
+    };
+    node.control_job(ControlJob {
+        job: job.to_owned(),
+        action: JobAction::Run,
+    })
+    .await?;
+    let (mut client, mut follower) = (KeysClient::new(node.channel()), Follower::new());
+    let line = |now: &Conversion| {
+        format!(
+            "{done} {} objects ({}); {} failed",
+            now.objects,
+            bytes(now.bytes),
+            now.failed
+        )
+    };
+    let end = loop {
+        let get = async || {
+            Ok(client
+                .get_conversion(GetConversionRequest { decrypt })
+                .await?
+                .into_inner())
+        };
+        let now = follower.poll(get).await?;
+        if detach || now.paused || !now.running {
+            break now;
+        }
+        follower.show(
+            now.total,
+            now.total.saturating_sub(now.checked),
+            [vec![line(&now)], now.waits_for].concat().join("; "),
+        );
+    };
+    drop(follower);
+    form.write(&end, |end| match end {
+        Conversion { running: true, .. } => {
+            format!("{job} is not finished; `holdfast admin jobs` shows its progress")
+        }
+        Conversion { objects: 0, .. } => line(end),
+        _ => format!(
+            "{}\ntake a metadata backup now: earlier backups refer to the replaced blobs",
+            line(end)
+        ),
+    })?;
+    let why = match (end.paused, end.failed) {
+        (true, _) => format!("the job is paused; `holdfast admin jobs resume {job}` continues it"),
+        (false, 1..) => {
+            "the leader's log names the objects that failed; run this again to retry them".to_owned()
+        }
+        (false, 0) => return Ok(()),
+    };
+    Err(CallError::Said(Error::Changed(why)).into())
+}
+
 async fn list(node: &AdminClient) -> Result<KeyList, CallError> {
     let mut client = KeysClient::new(node.channel());
     let mut whole = client.list_keys(ListKeysRequest::default()).await?.into_inner();
@@ -105,7 +193,7 @@ async fn follow(node: &AdminClient) -> Result<KeyList, CallError> {
 
 fn show(keys: &KeyList) -> String {
     if keys.master_keys.is_empty() {
-        return "no master key is in use: nothing has been encrypted yet".to_owned();
+        return "no master key is in use: nothing is encrypted".to_owned();
     }
     let mut table = table(&[
         ">VERSION",

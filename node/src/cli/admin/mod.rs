@@ -28,7 +28,8 @@ use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use api::admin::proto::VerifyObjectRequest;
+use api::admin::proto::logging_client::LoggingClient;
+use api::admin::proto::{GetLogLevelRequest, LogLevel, VerifyObjectRequest};
 use api::admin::{AdminClient, CallError};
 use api::port::admin::{ClusterStatus, Error, ObjectStat, StatObject};
 use clap::{Args, Subcommand};
@@ -115,6 +116,13 @@ enum AdminCommand {
     Upgrade(UpgradeArgs),
     /// List recorded invariant violations. Each one is a bug in Holdfast; please report it.
     Incidents(IncidentsArgs),
+    /// Show or change the log level of the node that this command connects to. A change lasts until that node's next
+    /// reload or restart.
+    LogLevel {
+        /// The new level.
+        #[arg(value_parser = ["trace", "debug", "info", "warn", "error"])]
+        level: Option<String>,
+    },
     /// Inspect buckets.
     #[command(subcommand)]
     Buckets(BucketsCommand),
@@ -246,6 +254,14 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
         AdminCommand::Rebuild(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Upgrade(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Incidents(arguments) => arguments.at(&mut way.open().await?, form).await?,
+        AdminCommand::LogLevel { level } => {
+            let mut client = LoggingClient::new(way.open().await?.channel());
+            let current = match level {
+                Some(level) => client.set_log_level(LogLevel { level }).await?,
+                None => client.get_log_level(GetLogLevelRequest {}).await?,
+            };
+            form.write(current.get_ref(), |current| current.level.clone())?;
+        }
         AdminCommand::Buckets(command) => command.at(&way.open().await?, form).await?,
         AdminCommand::Keys(command) => command.at(&mut way.open().await?, form).await?,
         AdminCommand::Usage(arguments) => arguments.at(&way.open().await?, form).await?,

@@ -32,10 +32,14 @@ pub enum JobId {
     Scrub,
     /// Moves data keys to the newest key of their bucket.
     Rewrap,
+    /// Rewrites unencrypted objects encrypted.
+    EncryptExisting,
+    /// Rewrites encrypted objects unencrypted.
+    DecryptExisting,
 }
 
 impl JobId {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::Collect,
         Self::Release,
         Self::Sweep,
@@ -45,6 +49,8 @@ impl JobId {
         Self::Rebalance,
         Self::Scrub,
         Self::Rewrap,
+        Self::EncryptExisting,
+        Self::DecryptExisting,
     ];
 
     /// For operators and metrics, and the key of its row.
@@ -59,6 +65,8 @@ impl JobId {
             Self::Rebalance => "rebalance",
             Self::Scrub => "scrub",
             Self::Rewrap => "rewrap",
+            Self::EncryptExisting => "encrypt-existing",
+            Self::DecryptExisting => "decrypt-existing",
         }
     }
 

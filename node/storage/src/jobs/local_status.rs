@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
+use node_common::names;
 use parking_lot::Mutex;
 use raft::{Clock, SystemClock};
 use raft_types::FeatureLevel;
@@ -60,6 +61,8 @@ impl Disk {
     fn measure(&self, path: &Path) {
         if let Ok(found) = rustix::fs::statvfs(path) {
             let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+            metrics::gauge!(names::DATA_DIR_FREE).set(bytes(found.f_bavail) as f64);
+            metrics::gauge!(names::DATA_DIR_SIZE).set(bytes(found.f_blocks) as f64);
             *self.room.lock() = (bytes(found.f_bavail), bytes(found.f_blocks));
         }
     }

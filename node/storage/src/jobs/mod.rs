@@ -13,6 +13,7 @@ mod activate;
 mod ages;
 mod collect;
 mod control;
+mod convert;
 mod deletion;
 mod discard;
 mod drain;
@@ -65,6 +66,7 @@ use stuck::Stuck;
 
 use crate::keys::{BucketKeys, KeysError};
 use crate::metadata::Metadata;
+use crate::objects::Gateway;
 use crate::replicas::{Backends, BlobReader, Discarded, Epochs, Suspicion};
 
 /// Shutdown timeout for a job's current step. A job that hangs, or waits for a majority that is also stopping, is
@@ -91,6 +93,7 @@ pub struct JobTimes {
     pub usage_flush: UsageFlush,
     /// The age at which a bucket key is replaced.
     pub rotate_every: Option<Duration>,
+    pub logs_object_keys: bool,
 }
 
 impl Default for JobTimes {
@@ -104,6 +107,7 @@ impl Default for JobTimes {
             second_sweep_after: Duration::from_secs(24 * 60 * 60),
             silent_after: Duration::from_secs(60 * 60),
             rotate_every: None,
+            logs_object_keys: false,
             usage_flush: UsageFlush {
                 interval: Duration::from_secs(30),
                 fast_interval: Duration::from_secs(5),
@@ -116,6 +120,7 @@ impl Default for JobTimes {
 /// What the jobs work with.
 #[derive(Debug)]
 pub struct JobParts {
+    pub gateway: Gateway,
     pub metadata: Metadata,
     pub backends: Arc<Backends>,
     pub epochs: Arc<Epochs>,
@@ -200,6 +205,7 @@ impl JobError {
 /// What every executor shares.
 #[derive(Debug, Clone)]
 struct Shared {
+    gateway: Gateway,
     metadata: Metadata,
     backends: Arc<Backends>,
     epochs: Arc<Epochs>,
@@ -217,6 +223,7 @@ impl Shared {
     /// Splits the parts into what all jobs share and the queues that belong to one job each.
     fn new(parts: JobParts) -> (Self, mpsc::Receiver<Discarded>, mpsc::Receiver<Suspicion>) {
         let shared = Self {
+            gateway: parts.gateway,
             metadata: parts.metadata,
             backends: parts.backends,
             epochs: parts.epochs,
@@ -247,6 +254,8 @@ impl Jobs {
             activate::ActivateBackends,
             collect::Collect,
             collect::Reclaim,
+            convert::Convert::<true>::default(),
+            convert::Convert::<false>::default(),
             discard::Discard { queue: discards, batch: Vec::new() },
             drain::Drain,
             fence_silent::FenceSilent::default(),
@@ -258,7 +267,7 @@ impl Jobs {
             repair::Repair::new(&shared, &claims, &stopped),
             repair::Walk::new(&shared, &claims, &stopped),
             report::SendReports::default(),
-            report_usage::ReportUsage { clients_flushed: Instant::now() },
+            report_usage::ReportUsage { clients_flushed: Instant::now(), reached: Default::default() },
             rewrap::Rewrap { checked: Instant::now() },
             rotate_masters::FollowMasters::default(),
             rotate_masters::RotateMasters::default(),

@@ -27,12 +27,40 @@ pub struct Progress {
     /// How many run requests have been served.
     #[prost(uint64, tag = "5")]
     runs: u64,
-    /// Replicas handled in the current or last run.
+    /// Replicas or objects handled in the current or last run.
     #[prost(uint64, tag = "6")]
     pub replicas: u64,
     /// Their bytes.
     #[prost(uint64, tag = "7")]
     pub bytes: u64,
+    /// For the jobs that walk objects instead of blobs.
+    #[prost(message, required, tag = "8")]
+    pub walk: ObjectWalk,
+}
+
+/// One walk over all object versions.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ObjectWalk {
+    /// The last bucket that is done; empty before the first.
+    #[prost(string, tag = "1")]
+    pub(super) after_bucket: String,
+    /// The keys of the next bucket are done up to here.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(super) after_key: Bytes,
+    #[prost(bool, tag = "3")]
+    pub(super) has_rewritten: bool,
+    /// Versions that were looked at.
+    #[prost(uint64, tag = "4")]
+    pub checked: u64,
+    /// Versions that could not be rewritten, and open uploads with parts in the other form.
+    #[prost(uint64, tag = "5")]
+    pub failed: u64,
+    /// The bucket that `after_key` is in.
+    #[prost(uint64, tag = "6")]
+    pub(super) bucket: u64,
+    /// Whether a version was left for a later walk.
+    #[prost(bool, tag = "7")]
+    pub(super) has_deferred: bool,
 }
 
 impl Progress {

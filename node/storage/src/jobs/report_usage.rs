@@ -1,5 +1,6 @@
 //! Reports this node's usage to the Raft log, and exports the cluster's usage as metrics.
 
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use node_common::{UsageFlush, names};
@@ -14,9 +15,13 @@ const TICK: Duration = Duration::from_millis(500);
 const REFUSAL_SHOWN: Duration = Duration::from_secs(300);
 /// The fraction of a budget at which only its reserve is left.
 const USED_UP: f64 = 0.995;
+/// The fractions of a budget that are logged when they are reached.
+const THRESHOLDS: [f64; 4] = [0.5, 0.8, 0.95, USED_UP];
 
 pub(super) struct ReportUsage {
     pub(super) clients_flushed: Instant,
+    /// How many of the thresholds each budget has reached, by backend and budget name.
+    pub(super) reached: HashMap<(String, String), usize>,
 }
 
 impl Job for ReportUsage {
@@ -37,7 +42,7 @@ impl Job for ReportUsage {
             threshold,
         } = shared.times.usage_flush;
         for account in usage.accounts() {
-            export(&account)?;
+            export(&account, &mut self.reached)?;
             let fullness = account.fullness()?;
             // A budget that is used up is reported for the whole cluster instead.
             let refused = account
@@ -66,7 +71,7 @@ impl Job for ReportUsage {
     }
 }
 
-fn export(account: &Account) -> Result<(), JobError> {
+fn export(account: &Account, reached: &mut HashMap<(String, String), usize>) -> Result<(), JobError> {
     let Some(usage) = account.this_month()? else {
         return Ok(());
     };
@@ -82,6 +87,21 @@ fn export(account: &Account) -> Result<(), JobError> {
         let ratio = budget.limit.used(&usage.committed) as f64 / budget.limit.max as f64;
         metrics::gauge!(names::BUDGET_USED, "backend" => backend.clone(), "budget" => budget.name.clone())
             .set(ratio);
+        let before = reached.entry((backend.clone(), budget.name.clone())).or_default();
+        let count = THRESHOLDS.iter().filter(|threshold| ratio >= **threshold).count();
+        if count > *before {
+            let used_percent = (ratio * 100.0).round();
+            tracing::info!(
+                backend,
+                budget = budget.name,
+                used_percent,
+                "monthly budget reached a threshold"
+            );
+        }
+        // Returned grants lower the ratio a little. Only a new month or a higher limit rearms the thresholds.
+        if count > *before || ratio < THRESHOLDS[before.saturating_sub(1)] - 0.2 {
+            *before = count;
+        }
     }
     Ok(())
 }

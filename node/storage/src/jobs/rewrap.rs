@@ -49,7 +49,9 @@ impl Job for Rewrap {
             return Ok(());
         };
         let (pass, mut saved) = (shared.begin_pass(JobId::Rewrap, None), None::<Instant>);
-        progress.running = true;
+        if !std::mem::replace(&mut progress.running, true) {
+            tracing::info!("rewrapping of data keys started");
+        }
         while !*stopped.borrow() && shared.may_run(JobId::Rewrap) {
             if saved.is_none_or(|at| at.elapsed() >= SAVE_INTERVAL) {
                 progress.save(shared, JobId::Rewrap).await?;
@@ -93,6 +95,7 @@ impl Job for Rewrap {
             progress.set_after(blobs.last().map(|(blob, _)| *blob));
             if blobs.is_empty() {
                 progress.finish();
+                tracing::info!("rewrapping of data keys finished");
                 break;
             }
         }

@@ -7,6 +7,7 @@ use raft_machine::queries;
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, Shared};
+use crate::keys::Rotation;
 use crate::node_report::{LIVE_WITHIN, NodeReport};
 
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -47,6 +48,7 @@ impl Job for FollowMasters {
 #[derive(Default)]
 pub(super) struct RotateMasters {
     leads_since: Option<Instant>,
+    is_rotating: bool,
     has_failed: bool,
 }
 
@@ -76,6 +78,13 @@ impl Job for RotateMasters {
             }
         }
         if !queries::rebuild_pending(&view)? {
+            let step = shared.keys.rotation(&nodes)?;
+            match (self.is_rotating, &step) {
+                (true, Rotation::Complete) => tracing::info!("master key rotation finished"),
+                (false, Rotation::Complete) | (true, _) => {}
+                (false, _) => tracing::info!(?step, "master key rotation started"),
+            }
+            self.is_rotating = !matches!(step, Rotation::Complete);
             let result = shared.keys.advance_rotation(&nodes).await;
             self.has_failed = result.is_err();
             result?;

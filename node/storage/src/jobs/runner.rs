@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use raft_trace::{Instrument, Span};
 use raft_types::BackendId;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -30,6 +31,8 @@ pub(super) enum Scope {
 /// is the retry.
 pub(super) trait Job: Send + Sized + 'static {
     const SCOPE: Scope;
+    /// A job whose steps can take days starts a trace for each piece of work instead.
+    const TRACES_STEPS: bool = true;
 
     /// Completes when the next step is due. It is dropped on shutdown and on a run request.
     fn wait(&mut self, shared: &Shared) -> impl Future<Output = ()> + Send {
@@ -72,8 +75,9 @@ impl Turn {
         F: Future<Output = ()> + Send + 'static,
     {
         if self.shared.local_status.job_status.take_turn(job, backend) {
+            let work = work(self.shared.clone(), self.stopped.clone());
             self.backends
-                .start(backend, work(self.shared.clone(), self.stopped.clone()));
+                .start(backend, work.instrument(raft_trace::current()));
         }
     }
 }
@@ -103,7 +107,15 @@ pub(super) async fn run<J: Job>(mut job: J, shared: Shared, stopped: watch::Rece
             }
         };
         let outcome = if may_run {
-            job.step(&mut turn).await
+            // The per-node jobs only poll and report. The exporter discards steps that had nothing to do.
+            let span = match J::SCOPE {
+                Scope::EveryNode(_) => Span::none(),
+                _ if !J::TRACES_STEPS => Span::none(),
+                _ => raft_trace::start(None, || {
+                    raft_trace::root!("job", otel.name = format!("job.{name}"))
+                }),
+            };
+            job.step(&mut turn).instrument(span).await
         } else {
             job.stand_by(&mut turn).await
         };

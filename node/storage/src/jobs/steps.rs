@@ -164,6 +164,7 @@ impl Steps {
         let (_, no_discards) = mpsc::channel(1);
         let (_, no_suspicions) = mpsc::channel(1);
         let Shared {
+            gateway,
             metadata,
             backends,
             epochs,
@@ -176,6 +177,7 @@ impl Steps {
             ..
         } = self.shared.clone();
         JobParts {
+            gateway,
             metadata,
             backends,
             epochs,

@@ -197,7 +197,12 @@ impl BucketKeys {
 
     /// Whether writes to the bucket are encrypted.
     pub(crate) fn encrypts(&self, record: &BucketRecord) -> bool {
-        record.key_version.is_some() || self.disabled.is_none()
+        record.key_version.is_some() || self.encrypts_all()
+    }
+
+    /// Whether this node runs with `encryption.enabled`.
+    pub fn encrypts_all(&self) -> bool {
+        self.disabled.is_none()
     }
 
     /// The number of bucket keys that this node could not unwrap at the last load. It can neither read nor write the
@@ -312,7 +317,13 @@ impl BucketKeys {
             let newest = keys.last().map(|(place, row)| (place.version, row.state));
             match newest {
                 Some((version, KeyState::Pending)) => Ok(version),
-                other => Err(other.map(|(version, _)| node_crypto::KeyVersion(version.0))),
+                other => {
+                    let record = queries::bucket(&view, bucket).map_err(ContentsError::from)?;
+                    let used = other
+                        .map(|(version, _)| version)
+                        .max(record.and_then(|record| record.deleted_key_version));
+                    Err(used.map(|version| node_crypto::KeyVersion(version.0)))
+                }
             }
         };
         let version = match pending {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::port::{Caller, Error};
+use api::port::Error;
 use bytes::Bytes;
 use node_backend::{BodyMemory, Taken};
 use parking_lot::Mutex;
@@ -58,20 +58,20 @@ impl BodyBudget {
         Self { wait, ..self }
     }
 
-    /// Takes `bytes` for the caller only if half of the whole budget stays free.
-    pub(super) fn take_spare(&self, caller: &Caller, bytes: u64) -> Option<Taken> {
+    /// Takes `bytes` for a user only if half of the whole budget stays free.
+    pub(super) fn take_spare(&self, user: &Arc<str>, bytes: u64) -> Option<Taken> {
         let is_spare = self.memory.in_use() + bytes <= self.memory.size() / 2;
-        is_spare.then(|| self.of(caller).memory.try_take(bytes))?
+        is_spare.then(|| self.of(user).memory.try_take(bytes))?
     }
 
-    /// What the caller's user may have of it.
-    pub(super) fn of(&self, caller: &Caller) -> UserBudget {
+    /// What a user may have of it.
+    pub(super) fn of(&self, user: &Arc<str>) -> UserBudget {
         let mut shares = self.shares.lock();
-        let memory = match shares.get(caller.user()) {
+        let memory = match shares.get(user) {
             Some(share) => share.clone(),
             None => {
                 let share = self.memory.share(share_of(self.memory.size()));
-                shares.insert(Arc::clone(caller.user()), share.clone());
+                shares.insert(Arc::clone(user), share.clone());
                 share
             }
         };

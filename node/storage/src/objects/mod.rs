@@ -26,6 +26,7 @@ mod multipart;
 mod put;
 mod read;
 mod read_only;
+mod rewrite;
 mod sealed;
 #[cfg(test)]
 mod tests;
@@ -39,4 +40,5 @@ pub(crate) use body::ObjectBody;
 pub use gateway::{Gateway, GatewayParts, ObjectLimits};
 pub use granted::{Access, Granted, ReadGranted};
 pub use memory::BodyBudget;
+pub(crate) use rewrite::{RewriteError, StoredBody};
 pub use translate::{headers_of_footer, versioning_of_footer};

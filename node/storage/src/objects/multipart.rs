@@ -166,7 +166,7 @@ impl Gateway {
             computed,
             source_memory,
         };
-        let (written, _) = self.write_body(&caller, facts, body, route).await?;
+        let (written, _) = self.write_body(caller.user(), facts, body, route).await?;
         let WrittenBody {
             written,
             digests,

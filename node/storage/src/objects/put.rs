@@ -1,5 +1,6 @@
 //! PUT: place, write, commit.
 
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::port::{
@@ -81,7 +82,7 @@ impl Gateway {
             computed: None,
             source_memory,
         };
-        let (written, encryption) = self.write_body(&caller, facts, body, route).await?;
+        let (written, encryption) = self.write_body(caller.user(), facts, body, route).await?;
         let WrittenBody {
             written,
             digests,
@@ -145,10 +146,10 @@ impl Gateway {
         Ok(AcceptedPut { bucket, key, route })
     }
 
-    /// Writes a body of the caller under the bucket's key.
+    /// Writes a user's body under the bucket's key.
     pub(super) async fn write_body<B: VerifiedBody>(
         &self,
-        caller: &Caller,
+        user: &Arc<str>,
         of: BodyOf<'_>,
         body: B,
         mut route: Route,
@@ -173,11 +174,11 @@ impl Gateway {
         let plentiful = writer.retry_memory(length, &route);
         let memory;
         (memory, route.replay_bytes) =
-            match plentiful.and_then(|replay| budget.take_spare(caller, needed + replay).zip(plentiful)) {
+            match plentiful.and_then(|replay| budget.take_spare(user, needed + replay).zip(plentiful)) {
                 Some(taken) => taken,
                 None => {
                     let replay = writer.replay_memory(length, &route);
-                    (budget.of(caller).take(needed + replay).await?, replay)
+                    (budget.of(user).take(needed + replay).await?, replay)
                 }
             };
         let session = self.parts.metadata.session();

@@ -73,7 +73,7 @@ impl Gateway {
             metadata: self.parts.metadata.clone(),
             reader: Arc::clone(&self.parts.reader),
             keys: Arc::clone(&self.parts.keys),
-            budget: self.parts.budget.of(&caller),
+            budget: self.parts.budget.of(caller.user()),
             guard: view.guard(),
             content: record.content.clone(),
             known,

@@ -128,7 +128,7 @@ pub(crate) fn user_metadata(metadata: &ObjectMetadata) -> Vec<MetadataPair> {
         .collect()
 }
 
-fn port_metadata(headers: Option<SystemHeaders>, user: &[MetadataPair]) -> ObjectMetadata {
+pub(super) fn port_metadata(headers: Option<SystemHeaders>, user: &[MetadataPair]) -> ObjectMetadata {
     let headers = headers.unwrap_or_default();
     ObjectMetadata {
         content_type: headers.content_type,

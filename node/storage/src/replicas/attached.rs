@@ -220,6 +220,15 @@ impl Backends {
             .any(|attached| **attached.backend.name() == *name && attached.takes_writes())
     }
 
+    /// Whether there are backends and the circuit breaker of each one is open.
+    pub fn are_all_down(&self) -> bool {
+        let attached = self.by_id.load();
+        !attached.is_empty()
+            && attached
+                .values()
+                .all(|attached| attached.circuit.reading().open_for.is_some())
+    }
+
     /// Whether the last identity check failed to reach the named backend.
     pub fn is_cut_off(&self, name: &BackendName) -> bool {
         let attached = self.by_id.load();

@@ -2,11 +2,12 @@
 
 use futures_util::future::BoxFuture;
 use raft::ExecuteError;
+use raft_trace::Instrument;
 use raft_types::{Command, Outcome};
 use tokio::sync::oneshot;
 
 use super::ticket::Ticket;
-use crate::metadata::Metadata;
+use crate::metadata::{Metadata, commit_span};
 
 /// Executes `command` in a separate task that continues if the client disconnects. Otherwise the outcome would never
 /// be observed and the write's attempts would stay unresolved.
@@ -31,9 +32,10 @@ pub(super) async fn commit_then(
 ) -> Result<Outcome, ExecuteError> {
     let session = metadata.session();
     let (answer, answered) = oneshot::channel();
+    let span = commit_span(&command);
     tokio::spawn(async move {
         let named = Named(tickets);
-        let result = session.execute(command).await;
+        let result = session.execute(command).instrument(span).await;
         let is_in_effect = if let Err(ExecuteError::Unknown { number }) = result {
             // Tell the client immediately that the outcome is unknown. Keep the tickets until it is known, so their
             // epoch cannot end first.

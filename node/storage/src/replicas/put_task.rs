@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use node_backend::Taken;
+use node_backend::meter::charged_as_caller;
+use raft_trace::Instrument;
 use raft_types::BlobAttempt;
 use tokio::task::JoinHandle;
 
@@ -35,7 +37,7 @@ impl PutTask {
         F: Future<Output = Result<VerifiedReplica, FailedReplica>> + Send + 'static,
     {
         let (attempt, backend) = (destination.attempt.clone(), Arc::clone(&destination.backend));
-        let put = put(destination);
+        let put = charged_as_caller(put(destination)).instrument(raft_trace::current());
         let task = tokio::spawn(async move {
             let _memory = memory;
             put.await

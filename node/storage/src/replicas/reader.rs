@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::attached::{AttachedBackend, Backends};
 use super::pieces::{OpenError, PieceOpener, PieceRead};
-use crate::telemetry::sealing::{self, SealingFailure, SealingOperation};
+use crate::telemetry::sealing::{self, CipherTime, SealingFailure, SealingOperation};
 
 /// Capacity of the queue of suspect replicas to report. An overflow indicates a failing backend or node, for which
 /// more per-replica reports add nothing.
@@ -104,6 +104,7 @@ pub struct PieceStream {
     reader: Arc<BlobReader>,
     piece: PieceRead,
     decoder: Decoder,
+    cipher_time: CipherTime,
     /// Replicas still to be tried, best last.
     untried: Vec<Replica>,
     tried: Vec<AttemptAddress>,
@@ -164,6 +165,7 @@ impl BlobReader {
         let reader = Arc::clone(self);
         Ok(PieceStream {
             reader,
+            cipher_time: CipherTime::decrypting(piece.content.frame.sealing.is_some()),
             piece,
             decoder,
             untried,
@@ -268,7 +270,10 @@ impl PieceStream {
     /// Decodes until plaintext is available, the range is complete, or the source fails.
     async fn advance(&mut self, source: &mut Source) -> Result<Option<Bytes>, ReplicaError> {
         loop {
-            if let Some(bytes) = self.decoder.push(&mut source.buffered)? {
+            if let Some(bytes) = self
+                .cipher_time
+                .measure(|| self.decoder.push(&mut source.buffered))?
+            {
                 return Ok(Some(bytes));
             }
             match source.body.next().await {

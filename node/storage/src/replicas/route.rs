@@ -143,6 +143,13 @@ impl Route {
         self
     }
 
+    /// Makes the write fail unless every replica is stored. `None` if too few backends can take one now.
+    pub(crate) fn fully_replicated(mut self) -> Option<Self> {
+        (self.replication.write_copies, self.replication.shortage) =
+            (self.replication.factor, Shortage::Refused);
+        (self.first_choice().len() >= self.factor()).then_some(self)
+    }
+
     /// The backends that receive the replicas if none fails.
     pub(crate) fn first_choice(&self) -> Vec<BackendId> {
         self.place(self.factor(), &[])

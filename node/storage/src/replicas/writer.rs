@@ -23,7 +23,7 @@ use super::epoch::Epochs;
 use super::fanout::{FanOut, Finished};
 use super::replay::Replay;
 use super::route::Route;
-use crate::telemetry::sealing::{SealingFailure, SealingOperation};
+use crate::telemetry::sealing::{CipherTime, SealingFailure, SealingOperation};
 
 /// Bodies up to this size are sealed in memory and stored in one call. For small objects, passing pieces between tasks
 /// would cost more than processing the data.
@@ -211,6 +211,7 @@ impl BlobWriter {
             let mut one = OneBlob {
                 blob,
                 size,
+                cipher_time: CipherTime::encrypting(matches!(encoder.protection(), Protection::Encrypted(_))),
                 encoder,
                 fanout,
                 whole,
@@ -287,6 +288,7 @@ struct OneBlob<'a> {
     blob: BlobId,
     size: u64,
     encoder: Encoder,
+    cipher_time: CipherTime,
     fanout: FanOut<'a>,
     /// The sealed bytes so far, for a blob that is stored in one call. `None` for a streamed blob.
     whole: Option<BytesMut>,
@@ -300,8 +302,8 @@ impl OneBlob<'_> {
             let mut piece = next_piece(body, rest, missing).await?;
             missing -= piece.len() as u64;
             while let Some(sealed) = self
-                .encoder
-                .push(&mut piece)
+                .cipher_time
+                .measure(|| self.encoder.push(&mut piece))
                 .map_err(|error| internal(self.blob, &error))?
             {
                 match &mut self.whole {
@@ -320,6 +322,7 @@ impl OneBlob<'_> {
             blob,
             size,
             encoder,
+            mut cipher_time,
             mut fanout,
             whole,
         } = self;
@@ -332,7 +335,9 @@ impl OneBlob<'_> {
             tail,
             stored_len,
             crc64_nvme,
-        } = encoder.finish(results).map_err(|error| internal(blob, &error))?;
+        } = cipher_time
+            .measure(|| encoder.finish(results))
+            .map_err(|error| internal(blob, &error))?;
         if frame.sealing.is_some() {
             SealingOperation::Encrypt.done();
         }

@@ -1,7 +1,7 @@
 //! Logs and metrics for failing backends and under-replicated writes.
 
 use node_backend::breaker::CircuitState;
-use node_common::names;
+use node_common::{audit, names};
 use raft_types::{BackendName, BlobId};
 
 /// Shows the position of a circuit breaker.
@@ -21,30 +21,21 @@ pub(crate) fn circuit_changed(backend: &BackendName, from: CircuitState, to: Cir
     metrics::counter!(names::BREAKER_TRANSITIONS, "name" => name, "from" => label(from), "to" => label(to))
         .increment(1);
     if from == CircuitState::Closed {
-        let audit = counted("backend.circuit.opened");
-        tracing::warn!(audit, %backend, "circuit breaker opened: backend keeps failing");
+        audit!(WARN, "backend.circuit.opened", %backend, "circuit breaker opened: backend keeps failing");
     } else if to == CircuitState::Closed {
-        let audit = counted("backend.circuit.closed");
-        tracing::info!(audit, %backend, "circuit breaker closed: backend is back in use");
+        audit!(INFO, "backend.circuit.closed", %backend, "circuit breaker closed: backend is back in use");
     }
 }
 
 /// A write has ended and left its blob with fewer copies than the factor.
 pub(crate) fn shortage(blob: BlobId, copies: usize, wanted: usize) {
     metrics::counter!(names::WRITE_SHORTAGES).increment(1);
-    let audit = counted("replication.shortage");
-    tracing::warn!(audit, %blob, copies, wanted, "write is under-replicated; repair will add the missing replicas");
+    audit!(WARN, "replication.shortage", %blob, copies, wanted, "write is under-replicated; repair will add the missing replicas");
 }
 
 /// Another backend takes the place of one that failed during a write.
 pub(crate) fn failover(failed: &BackendName) {
     metrics::counter!(names::WRITE_FAILOVERS, "failed_backend" => failed.to_string()).increment(1);
-}
-
-/// Counts an audit event, whether or not the level of the log lets its line through.
-fn counted(event: &'static str) -> &'static str {
-    metrics::counter!(names::AUDIT_EVENTS, "event" => event).increment(1);
-    event
 }
 
 fn label(state: CircuitState) -> &'static str {

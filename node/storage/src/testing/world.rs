@@ -277,33 +277,37 @@ impl World {
         let lives = lives.collect();
         let (reader, suspicions) = BlobReader::new(identity.cluster, lives, Arc::clone(&attached));
         let reader = Arc::new(reader);
-        let granted = Granted {
+        let granted = || Granted {
             revision: u64::MAX,
             policy: options
                 .access
                 .clone()
                 .unwrap_or_else(|| Arc::new(Everything(credential(USER)))),
         };
-        let gateway = Gateway::new(GatewayParts {
-            metadata: metadata.clone(),
-            access: Arc::new(Access::new(Arc::new(WithoutSettings), granted)),
-            backends: Arc::clone(&attached),
-            writer: BlobWriter::new(Arc::clone(&epochs), ChunkSize::from_bytes(CHUNK).unwrap())
-                .with_blobs_of(options.blob_bytes),
-            reader: Arc::clone(&reader),
-            keys: Arc::clone(&keys),
-            budget: options.budget.clone(),
-            bodies: bodies(),
-            cluster: identity.cluster,
-            incarnation: identity.incarnation.counter,
-            is_writable: false.into(),
-            limits: ObjectLimits {
-                max_object_size: 1 << 30,
-                completed_retention: Duration::from_secs(24 * 3600),
-                reserved_buckets: Vec::new(),
-                max_staleness: None,
-            },
-        });
+        // The jobs get their own, so that a test can change the other.
+        let gateway = || {
+            Gateway::new(GatewayParts {
+                metadata: metadata.clone(),
+                access: Arc::new(Access::new(Arc::new(WithoutSettings), granted())),
+                backends: Arc::clone(&attached),
+                writer: BlobWriter::new(Arc::clone(&epochs), ChunkSize::from_bytes(CHUNK).unwrap())
+                    .with_blobs_of(options.blob_bytes),
+                reader: Arc::clone(&reader),
+                keys: Arc::clone(&keys),
+                budget: options.budget.clone(),
+                bodies: bodies(),
+                cluster: identity.cluster,
+                incarnation: identity.incarnation.counter,
+                is_writable: false.into(),
+                limits: ObjectLimits {
+                    max_object_size: 1 << 30,
+                    completed_retention: Duration::from_secs(24 * 3600),
+                    reserved_buckets: Vec::new(),
+                    max_staleness: None,
+                },
+            })
+        };
+        let (gateway, of_jobs) = (gateway(), gateway());
         let local_status = Arc::new(LocalNodeStatus::new(
             folder.path().to_owned(),
             "127.0.0.1:9000".to_owned(),
@@ -311,6 +315,7 @@ impl World {
             SharedSettingsStatus::default(),
         ));
         let jobs = Steps::new(JobParts {
+            gateway: of_jobs,
             metadata: metadata.clone(),
             backends: Arc::clone(&attached),
             epochs: Arc::clone(&epochs),

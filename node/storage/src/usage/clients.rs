@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use api::s3::{ErrorCode, RequestObserver, RequestRecord};
+use api::s3::{ErrorCode, RequestDetails, RequestObserver, RequestRecord};
 use node_common::Billing;
 use parking_lot::Mutex;
 use raft::{Clock, ExecuteError, SystemClock};
@@ -32,6 +32,11 @@ impl RequestObserver for Counting {
     fn finished(&self, record: &RequestRecord) {
         self.0.count(record);
         self.1.finished(record);
+    }
+
+    fn finished_with(&self, record: &RequestRecord, details: &RequestDetails) {
+        self.0.count(record);
+        self.1.finished_with(record, details);
     }
 }
 

@@ -282,6 +282,9 @@ pub struct Command {
     /// An encoded envelope.
     #[prost(bytes = "bytes", tag = "2")]
     pub envelope: ::prost::bytes::Bytes,
+    /// The W3C trace context of the request, if it is sampled.
+    #[prost(string, tag = "3")]
+    pub traceparent: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProposeReply {

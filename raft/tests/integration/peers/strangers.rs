@@ -87,6 +87,7 @@ async fn a_certificate_alone_is_enough_to_be_greeted_and_for_nothing_that_member
         nonce: BootNonce([9; 16]),
     };
     let command = wire::Command {
+        traceparent: String::new(),
         ticket: 1,
         envelope: Envelope::new(Proposal::OpenSession(open)).encode(),
     };

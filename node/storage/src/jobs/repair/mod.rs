@@ -19,6 +19,7 @@ mod work;
 mod worker_pool;
 
 pub(super) use claims::Claims;
+pub(super) use pace::{Cost, Pace, UrgentWork};
 pub(super) use rebalance::Rebalance;
 pub use rebalance::RebalancePlan;
 pub(super) use walk::Walk;

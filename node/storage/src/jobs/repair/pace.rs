@@ -42,7 +42,7 @@ const SLACK: Duration = Duration::from_millis(5);
 
 /// What is about to be done.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Cost {
+pub(in crate::jobs) enum Cost {
     /// The requests and commands for one blob.
     Blob,
     /// So many bytes are moved.
@@ -52,7 +52,7 @@ pub(super) enum Cost {
 /// Whether any of a job's tasks is for an at-risk blob. That task may be waiting for a transfer slot, so no transfer
 /// is throttled meanwhile.
 #[derive(Debug, Clone, Default)]
-pub(super) struct UrgentWork(watch::Sender<()>);
+pub(in crate::jobs) struct UrgentWork(watch::Sender<()>);
 
 /// Disables throttling until it is dropped.
 pub(super) type UrgentWorkGuard = watch::Receiver<()>;
@@ -69,7 +69,7 @@ impl UrgentWork {
 
 /// Spaces out the work of all transfers of a job, which take turns at it.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(in crate::jobs) struct Pace {
     reads: Reads,
     haste: UrgentWork,
     sample: Sample,
@@ -100,7 +100,7 @@ impl Sample {
 }
 
 impl Pace {
-    pub(super) fn new(reads: &Reads, haste: &UrgentWork) -> Self {
+    pub(in crate::jobs) fn new(reads: &Reads, haste: &UrgentWork) -> Self {
         Self {
             reads: reads.clone(),
             haste: haste.clone(),
@@ -131,7 +131,7 @@ impl Pace {
     }
 
     /// Waits until it may be done.
-    pub(super) async fn admit(&mut self, cost: Cost, concurrency: usize) {
+    pub(in crate::jobs) async fn admit(&mut self, cost: Cost, concurrency: usize) {
         self.observe();
         if !self.is_busy || self.haste.is_called_for() {
             return;

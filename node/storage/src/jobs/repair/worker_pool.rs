@@ -11,6 +11,7 @@ use node_planner::repair::{Findings, Lane, Move, Obstacle, Page, Policies, Polic
 use parking_lot::Mutex;
 use raft::View;
 use raft_machine::{Fault, queries};
+use raft_trace::Instrument;
 use raft_types::records::BackendState;
 use raft_types::{BackendId, BlobId};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore, watch};
@@ -279,8 +280,9 @@ impl WorkerPool {
             permit: None,
             haste: None,
         };
+        let span = raft_trace::span!("repair", s3o.blob = %blob);
         self.tasks.spawn(async move {
-            match housekeeping(Box::pin(visit.run())).await {
+            match housekeeping(Box::pin(visit.run())).instrument(span).await {
                 // A blob that waits for an upload costs no requests, and is due as soon as the upload's attempt is
                 // abandoned.
                 None | Some(Obstacle::Pending) => context.blobs.lock().succeed((lane, blob)),

@@ -1,0 +1,255 @@
+//! The cost of tracing and of key rotation. Each measurement has nodes of its own.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use cluster_tests_kit::wait;
+use serde_json::{Value, json};
+
+use crate::cpu::CpuClock;
+use crate::load::{Load, Outcome, Requests, Until};
+use crate::presign::Presigner;
+use crate::report::{Figure, Goal, Report, median};
+use crate::servers::{Holdfast, HoldfastSetup, directory, output};
+use crate::suite::{
+    ACCESS_KEY, BUCKET, CLIENTS, KIB_4, Part, Plan, SECRET_KEY, SuiteError, checked, noise, object,
+};
+
+/// The objects that GETs choose from.
+const READ_OBJECTS: usize = 1_000;
+/// The CPU figures differ by a few percent, so they need more rounds than the others.
+const ROUNDS_FACTOR: usize = 4;
+
+pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
+    if plan.parts.contains(&Part::Tracing) {
+        tracing(plan, report)?;
+    }
+    if plan.parts.contains(&Part::Keys) {
+        keys(plan, report, READ_OBJECTS)?;
+        keys(plan, report, (plan.objects / 10).max(READ_OBJECTS))?;
+    }
+    Ok(())
+}
+
+struct Subject<'a> {
+    plan: &'a Plan,
+    node: Holdfast,
+    folder: PathBuf,
+}
+
+impl<'a> Subject<'a> {
+    /// `yaml` follows the keys of the `encryption` section.
+    fn start(plan: &'a Plan, name: &str, key: &str, yaml: &str) -> Result<Self, SuiteError> {
+        let folder = plan.disk.join(name);
+        let node = Holdfast::start(&HoldfastSetup {
+            binary: &plan.holdfast,
+            folder: &folder,
+            storage: &format!("{yaml}\n{}", directory(&plan.memory.join(name))?),
+            access_key: ACCESS_KEY,
+            secret_key: SECRET_KEY,
+            address: None,
+            data: None,
+            master_key: Some(&folder.join(key)),
+            extra: "",
+        })?;
+        Ok(Self { plan, node, folder })
+    }
+
+    fn send(
+        &self,
+        method: &str,
+        paths: Vec<String>,
+        length: usize,
+        until: Until,
+    ) -> Result<Outcome, SuiteError> {
+        let address = self.node.address;
+        let signer = Presigner::new(ACCESS_KEY, SECRET_KEY, &address.to_string());
+        let head = |path: String| {
+            let target = signer.target(method, &path, &[]);
+            format!("{method} {target} HTTP/1.1\r\nHost: {address}\r\nContent-Length: {length}\r\n\r\n")
+                .into_bytes()
+        };
+        let requests = Requests {
+            heads: paths.into_iter().map(head).collect(),
+            block: noise(length),
+            repeat: usize::from(length > 0),
+        };
+        checked(
+            "send requests",
+            Load {
+                addresses: vec![address],
+                clients: CLIENTS,
+                until,
+                pace: None,
+                requests,
+            }
+            .run()?,
+        )
+    }
+
+    fn fill(&self, objects: usize) -> Result<Outcome, SuiteError> {
+        self.send("PUT", vec![format!("/{BUCKET}")], 0, Until::AllSent)?;
+        self.send(
+            "PUT",
+            (0..objects).map(|n| object("s", n)).collect(),
+            KIB_4,
+            Until::AllSent,
+        )
+    }
+
+    fn read(&self, until: Until) -> Result<Outcome, SuiteError> {
+        self.send(
+            "GET",
+            (0..READ_OBJECTS).map(|n| object("s", n)).collect(),
+            0,
+            until,
+        )
+    }
+
+    fn admin(&self, words: &str) -> Result<Value, SuiteError> {
+        let mut command = Command::new(&self.plan.holdfast);
+        command
+            .args(["admin", "--json", "--data-dir"])
+            .arg(self.folder.join("data"));
+        Ok(serde_json::from_slice(&output(command.args(words.split(' ')))?).map_err(io::Error::from)?)
+    }
+}
+
+/// A node that samples nothing runs all the code of a node with tracing off, and more.
+fn tracing(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
+    let collector = TcpListener::bind("127.0.0.1:0")?;
+    let endpoint = collector.local_addr()?;
+    std::thread::spawn(move || {
+        for stream in collector.incoming().flatten() {
+            std::thread::spawn(move || discard_requests(&stream));
+        }
+    });
+    let mut subjects = Vec::new();
+    for (enabled, rate) in [(false, 0.0), (true, 0.0), (true, 0.1)] {
+        let yaml = format!(
+            "telemetry: {{tracing: {{enabled: {enabled}, endpoint: 'http://{endpoint}', http: true, sample_rate: {rate}}}}}"
+        );
+        let subject = Subject::start(plan, &format!("tracing-{enabled}-{rate}"), "key", &yaml)?;
+        subject.fill(READ_OBJECTS)?;
+        subjects.push(subject);
+    }
+    let mut rounds = Vec::new();
+    for _ in 0..plan.rounds * ROUNDS_FACTOR {
+        let mut microseconds = Vec::new();
+        for subject in &subjects {
+            let clock = CpuClock::of(vec![subject.node.pid()]);
+            let outcome = subject.read(Until::Elapsed(
+                Duration::from_secs(plan.seconds) / ROUNDS_FACTOR as u32,
+            ))?;
+            microseconds.push(1e6 * clock.elapsed_seconds() / outcome.ok as f64);
+        }
+        rounds.push(microseconds);
+    }
+    for (index, name, goal) in [(1, "not sampled", 1.0), (2, "10 % sampled", 5.0)] {
+        let node = &subjects[index].node;
+        report.add(Figure {
+            name: format!("CPU added to a 4 KiB GET by tracing, {name}"),
+            value: median(
+                rounds
+                    .iter()
+                    .map(|round| 100.0 * (round[index] / round[0] - 1.0))
+                    .collect(),
+            ),
+            unit: "%",
+            goal: Goal::Under(goal),
+            detail: json!({
+                "microseconds": rounds,
+                "exported": node.metric("s3o_trace_spans_exported_total"),
+                "dropped": node.metric_sum("s3o_trace_spans_dropped_total"),
+            }),
+        });
+    }
+    Ok(())
+}
+
+fn discard_requests(mut stream: &TcpStream) -> io::Result<()> {
+    let (mut reader, mut line, mut length) = (BufReader::new(stream), String::new(), 0);
+    while reader.read_line(&mut line)? > 0 {
+        if let Some(value) = line.strip_prefix("content-length:") {
+            length = value.trim().parse().map_err(io::Error::other)?;
+        } else if line == "\r\n" {
+            io::copy(&mut reader.by_ref().take(length), &mut io::sink())?;
+            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")?;
+        }
+        line.clear();
+    }
+    Ok(())
+}
+
+fn keys(plan: &Plan, report: &mut Report, objects: usize) -> Result<(), SuiteError> {
+    let name = format!("keys-{objects}");
+    let subject = Subject::start(plan, &name, "old", "")?;
+    subject.fill(objects)?;
+    let previous = format!("  previous_keys: ['file:{}/old']", subject.folder.display());
+    subject.node.stop()?;
+    let subject = Subject::start(plan, &name, "new", &previous)?;
+    let began = Instant::now();
+    let is_rotated = || {
+        subject
+            .admin("keys list")
+            .ok()
+            .filter(|list| list["master_keys"][0]["safe_to_drop"] == true)
+    };
+    wait::blocking(Duration::from_secs(60), Duration::from_millis(20), is_rotated)
+        .ok_or_else(|| SuiteError::Stuck("the master key is not rotated".to_owned()))?;
+    let mut add = |name: &str, value, unit, goal, detail| {
+        report.add(Figure {
+            name: format!("{name}, {objects} objects"),
+            value,
+            unit,
+            goal,
+            detail,
+        });
+    };
+    add(
+        "master key rotation",
+        began.elapsed().as_secs_f64(),
+        "s",
+        Goal::None,
+        json!(null),
+    );
+
+    let backend_requests = || subject.node.metric_sum("s3o_backend_requests_total");
+    let (stop, before) = (Arc::new(AtomicBool::new(false)), backend_requests());
+    let (rotated, seconds, traffic) = std::thread::scope(|scope| {
+        let (traffic, began) = (
+            scope.spawn(|| subject.read(Until::Told(Arc::clone(&stop)))),
+            Instant::now(),
+        );
+        let (rotated, seconds) = (subject.admin("keys rotate --all"), began.elapsed().as_secs_f64());
+        stop.store(true, Ordering::Relaxed);
+        (rotated, seconds, traffic.join())
+    });
+    let (rotated, traffic) = (rotated?, traffic.map_err(|_| SuiteError::Generator)??);
+    if rotated[0]["data_keys"] != objects {
+        return Err(SuiteError::Stuck(format!(
+            "not all data keys are rewrapped: {rotated}"
+        )));
+    }
+    let extra = backend_requests() - before - traffic.ok as f64;
+    add(
+        "bucket key rotation beside GETs",
+        seconds,
+        "s",
+        Goal::Under(30.0),
+        json!(traffic),
+    );
+    add(
+        "backend requests of that rotation",
+        extra,
+        "requests",
+        Goal::Under(100.0),
+        json!(null),
+    );
+    Ok(())
+}

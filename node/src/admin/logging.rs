@@ -1,0 +1,29 @@
+//! The `Logging` service of `api/proto/logging.proto`. It also works while the node is starting.
+
+use api::admin::proto::logging_server::Logging;
+use api::admin::proto::{GetLogLevelRequest, LogLevel};
+use node_common::audit;
+use tonic::{Request, Response, Status};
+
+use super::gateway::Administrator;
+use crate::{config, telemetry};
+
+#[tonic::async_trait]
+impl Logging for Administrator {
+    async fn get_log_level(&self, _: Request<GetLogLevelRequest>) -> Result<Response<LogLevel>, Status> {
+        let level =
+            telemetry::log_level().ok_or_else(|| Status::failed_precondition("this process has no log"))?;
+        Ok(Response::new(LogLevel {
+            level: level.name().to_owned(),
+        }))
+    }
+
+    async fn set_log_level(&self, request: Request<LogLevel>) -> Result<Response<LogLevel>, Status> {
+        let admin = api::admin::authenticated_admin(&request)?;
+        let level = config::LogLevel::named(&request.get_ref().level)
+            .ok_or_else(|| Status::invalid_argument("the level must be trace, debug, info, warn or error"))?;
+        telemetry::set_log_level(level);
+        audit!(INFO, "admin.log_level", %admin, log_level = level.name(), "admin changed the log level");
+        self.get_log_level(Request::new(GetLogLevelRequest {})).await
+    }
+}

@@ -1,0 +1,332 @@
+//! The `encrypt-existing` and `decrypt-existing` jobs: walk every version of every bucket and rewrite those that are
+//! stored in the other form.
+//!
+//! Writes that were in flight can land behind the walk, so a run repeats it until it neither rewrites nor defers
+//! anything.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::{FutureExt, StreamExt, stream};
+use node_backend::meter::housekeeping;
+use node_common::{chain, names};
+use raft_machine::queries::{
+    self, UploadEntry, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
+};
+use raft_trace::Instrument;
+use raft_types::commands::ClearBucketKey;
+use raft_types::records::{ObjectRecord, VersionEntry};
+use raft_types::{BucketId, BucketName, Command, ObjectKey};
+use tokio::sync::Mutex;
+use tokio::time::sleep;
+
+use super::repair::{Cost, Pace, UrgentWork};
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, JobId, Pass, Progress, Shared};
+use crate::objects::{RewriteError, StoredBody};
+
+const CONCURRENCY: usize = 4;
+const PAGE: usize = 100;
+const SAVE_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a rewrite in progress checks for a pause or a new leader.
+const POLL: Duration = Duration::from_millis(250);
+/// The delay between checks for keys that can be deleted. A walk that has deferred objects is repeated after ten times
+/// its duration, within these bounds.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+const LONGEST_DELAY: Duration = Duration::from_secs(600);
+/// How much of a key the saved position keeps.
+const POSITION_BYTES: usize = 512;
+
+#[derive(Default)]
+pub(super) struct Convert<const ENCRYPT: bool> {
+    delay: Option<Duration>,
+}
+
+struct Run<'a> {
+    shared: &'a Shared,
+    job: JobId,
+    encrypts: bool,
+    pass: Pass,
+    pace: Arc<Mutex<Pace>>,
+}
+
+impl<const ENCRYPT: bool> Convert<ENCRYPT> {
+    const ID: JobId = if ENCRYPT {
+        JobId::EncryptExisting
+    } else {
+        JobId::DecryptExisting
+    };
+}
+
+impl<const ENCRYPT: bool> Job for Convert<ENCRYPT> {
+    const SCOPE: Scope = Scope::Controlled(Self::ID);
+    const TRACES_STEPS: bool = false;
+
+    async fn wait(&mut self, shared: &Shared) {
+        sleep(self.delay.unwrap_or(shared.times.repair_tick)).await;
+    }
+
+    async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
+        self.delay = Some(RETRY_AFTER);
+        let (job, record) = (Self::ID, shared.job_record(Self::ID)?);
+        let is_allowed = shared.keys.encrypts_all() == ENCRYPT;
+        let Some(mut progress) = Progress::due(&record, None) else {
+            let has_decrypted = !ENCRYPT && is_allowed && record.runs_requested > 0;
+            return if has_decrypted {
+                delete_unused_keys(shared).await
+            } else {
+                Ok(())
+            };
+        };
+        let pass = shared.begin_pass(job, None);
+        if !is_allowed {
+            pass.hold(
+                format!("waiting: the leader does not run with encryption.enabled: {ENCRYPT}"),
+                0,
+            );
+            return Ok(());
+        }
+        if !std::mem::replace(&mut progress.running, true) {
+            progress.walk = Default::default();
+            tracing::info!(job = job.name(), "conversion started");
+        }
+        let pace = Arc::new(Mutex::new(Pace::new(
+            shared.metadata.reads(),
+            &UrgentWork::default(),
+        )));
+        let run = Run {
+            shared,
+            job,
+            encrypts: ENCRYPT,
+            pass,
+            pace,
+        };
+        let interrupted = async {
+            while !*stopped.borrow() && shared.may_run(job) {
+                sleep(POLL).await;
+            }
+        };
+        let began = Instant::now();
+        let walked = tokio::select! {
+            walked = Box::pin(run.walk(&mut progress)) => walked,
+            () = interrupted => Ok(()),
+        };
+        self.delay =
+            Some((10 * began.elapsed()).clamp(RETRY_AFTER, LONGEST_DELAY)).filter(|_| shared.may_run(job));
+        progress.save(shared, job).await.and(walked)
+    }
+
+    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+        self.delay = None;
+        Ok(())
+    }
+}
+
+impl Run<'_> {
+    /// Returns when the run is finished or has to wait.
+    async fn walk(&self, progress: &mut Progress) -> Result<(), JobError> {
+        loop {
+            let after = BucketName::new(progress.walk.after_bucket.as_str()).ok();
+            let next = queries::buckets_after(&self.shared.metadata.local(), after.as_ref(), 1)?.pop();
+            let Some((bucket, record)) = next else {
+                if progress.walk.has_deferred {
+                    progress.walk = Default::default();
+                    return Ok(());
+                }
+                if progress.walk.has_rewritten {
+                    progress.walk = Default::default();
+                    continue;
+                }
+                progress.finish();
+                let (objects, failed) = (progress.replicas, progress.walk.failed);
+                tracing::info!(
+                    job = self.job.name(),
+                    objects,
+                    bytes = progress.bytes,
+                    failed,
+                    "conversion finished; take a metadata backup, because earlier ones refer to the replaced blobs"
+                );
+                return Ok(());
+            };
+            if !self.encrypts && record.key_version.is_some() {
+                clear_key(self.shared, bucket).await?;
+            }
+            if std::mem::replace(&mut progress.walk.bucket, bucket.0) != bucket.0 {
+                progress.walk.after_key.clear();
+            }
+            self.walk_bucket(bucket, &record.name, progress).await?;
+            progress.walk.failed += self.count_open_uploads(bucket, &record.name).await?;
+            progress.walk.after_bucket = record.name.to_string();
+        }
+    }
+
+    async fn walk_bucket(
+        &self,
+        bucket: BucketId,
+        name: &BucketName,
+        progress: &mut Progress,
+    ) -> Result<(), JobError> {
+        let resumed = Some(progress.walk.after_key.clone()).filter(|key| !key.is_empty());
+        let (mut next, mut saved) = (
+            Some(resumed.map_or(VersionStart::Beginning, VersionStart::AfterKey)),
+            Instant::now(),
+        );
+        let metric = if self.encrypts {
+            names::ENCRYPTED_EXISTING
+        } else {
+            names::DECRYPTED_EXISTING
+        };
+        while let Some(start) = next {
+            let query = VersionsQuery {
+                bucket,
+                prefix: Bytes::new(),
+                delimiter: Bytes::new(),
+                start,
+                limit: PAGE,
+            };
+            let view = self.shared.metadata.local();
+            let page = tokio::task::spawn_blocking(move || queries::list_versions(&view, &query)).await??;
+            next = page.next;
+            let objects = page.entries.into_iter().filter_map(|entry| match entry {
+                VersionListEntry::Version {
+                    key,
+                    entry: VersionEntry::Object(object),
+                    ..
+                } => Some((key, object)),
+                _ => None,
+            });
+            let converting: Vec<_> = objects
+                .map(|(key, object)| async move { (self.convert(bucket, &key, &object).await, key, object) })
+                .collect();
+            let mut converted = stream::iter(converting).buffered(CONCURRENCY);
+            while let Some((outcome, key, object)) = converted.next().await {
+                match outcome {
+                    Ok(false) => {}
+                    Ok(true) => {
+                        metrics::counter!(metric, "status" => "success").increment(1);
+                        self.pass.advance(1, object.size);
+                        (progress.replicas, progress.bytes) =
+                            (progress.replicas + 1, progress.bytes + object.size);
+                        progress.walk.has_rewritten = true;
+                    }
+                    Err(wait @ RewriteError::Wait(_)) => {
+                        self.pass.hold(wait, 1);
+                        progress.walk.has_deferred = true;
+                    }
+                    Err(error) => {
+                        metrics::counter!(metric, "status" => "error").increment(1);
+                        let key = Some(key.as_str()).filter(|_| self.shared.times.logs_object_keys);
+                        let (version, error) = (object.version, chain(&error));
+                        tracing::warn!(bucket = %name, key, %version, error, "cannot convert an object");
+                        self.pass
+                            .hold("skipped: the object cannot be rewritten; see the leader's log", 1);
+                        progress.walk.failed += 1;
+                    }
+                }
+                // A proper prefix sorts before the key, so a resumed walk sees the key's other versions too.
+                let key = key.as_str().as_bytes();
+                progress.walk.after_key = Bytes::copy_from_slice(&key[..POSITION_BYTES.min(key.len() - 1)]);
+                progress.walk.checked += 1;
+                if saved.elapsed() >= SAVE_INTERVAL {
+                    progress.save(self.shared, self.job).await?;
+                    saved = Instant::now();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts the open uploads that would become objects in the wrong form.
+    async fn count_open_uploads(&self, bucket: BucketId, name: &BucketName) -> Result<u64, JobError> {
+        let (view, encrypts, name) = (self.shared.metadata.local(), self.encrypts, name.clone());
+        let count = move || {
+            let (mut next, mut count) = (Some(UploadStart::Beginning), 0);
+            while let Some(start) = next {
+                let query = UploadsQuery {
+                    bucket,
+                    prefix: Bytes::new(),
+                    delimiter: Bytes::new(),
+                    start,
+                    limit: PAGE,
+                };
+                let page = queries::list_uploads(&view, &query)?;
+                next = page.next;
+                for entry in page.entries {
+                    let UploadEntry::Upload(_, upload, _) = entry else {
+                        continue;
+                    };
+                    for part in StoredBody::of_upload(&view, upload)? {
+                        if part.is_encrypted(&view)? == Some(!encrypts) {
+                            tracing::warn!(bucket = %name, %upload, "cannot convert an open upload; complete or abort it");
+                            count += 1;
+                            break;
+                        }
+                    }
+                }
+            }
+            Ok(count)
+        };
+        tokio::task::spawn_blocking(count).await?
+    }
+
+    /// Returns whether anything was rewritten.
+    async fn convert(
+        &self,
+        bucket: BucketId,
+        key: &ObjectKey,
+        object: &ObjectRecord,
+    ) -> Result<bool, RewriteError> {
+        let (metadata, mut has_rewritten) = (&self.shared.metadata, false);
+        let mut bodies = StoredBody::all_of(&metadata.local(), object)?;
+        // An object shows as encrypted if its first part is, so that part is encrypted last and decrypted first.
+        if self.encrypts {
+            bodies.reverse();
+        }
+        for body in bodies {
+            if body.is_encrypted(&metadata.local())? == Some(!self.encrypts) {
+                self.pace.lock().await.admit(Cost::Blob, CONCURRENCY).await;
+                let pace = Arc::clone(&self.pace);
+                let throttle = move |bytes| {
+                    let pace = Arc::clone(&pace);
+                    async move { pace.lock().await.admit(Cost::Bytes(bytes), CONCURRENCY).await }.boxed()
+                };
+                let rewriting = self.shared.gateway.rewrite(
+                    (bucket, key, object),
+                    body,
+                    self.encrypts,
+                    Box::new(throttle),
+                );
+                let span = raft_trace::start(None, || {
+                    raft_trace::root!("job", otel.name = format!("job.{}", self.job.name()))
+                });
+                has_rewritten |= housekeeping(Box::pin(rewriting)).instrument(span).await?;
+            }
+        }
+        Ok(has_rewritten)
+    }
+}
+
+async fn clear_key(shared: &Shared, bucket: BucketId) -> Result<(), JobError> {
+    shared
+        .compare_and_set(Command::ClearBucketKey(ClearBucketKey { bucket }))
+        .await
+        .map(drop)
+}
+
+/// Deletes the keys of decrypted buckets once garbage collection has deleted their encrypted blobs.
+async fn delete_unused_keys(shared: &Shared) -> Result<(), JobError> {
+    let mut buckets: Vec<_> = queries::bucket_keys(&shared.metadata.local(), None)?
+        .iter()
+        .map(|(key, _)| key.bucket)
+        .collect();
+    buckets.dedup();
+    for bucket in buckets {
+        let view = shared.metadata.local();
+        let is_decrypted = queries::bucket(&view, bucket)?.is_some_and(|record| record.key_version.is_none());
+        if is_decrypted && queries::unused_keys(&view, bucket)?.is_some() {
+            clear_key(shared, bucket).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,274 @@
+//! Stores a version or one of its parts again, under the encryption that its bucket has now.
+
+use std::sync::{Arc, OnceLock};
+
+use api::port::{ChecksumAlgorithm, Error, VerifiedBody};
+use futures_util::future::{BoxFuture, ready};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use node_crypto::footer::UploadPart;
+use raft_machine::{Fault, ReadTables, listed, queries};
+use raft_types::commands::{OrderStamp, ReplaceBlobs};
+use raft_types::records::{Content, ObjectRecord, PartRecord, Piece, Versioning};
+use raft_types::{BucketId, Command, ETag, ObjectKey, Outcome, PartNumber, Rejection, UploadId};
+
+use super::body::source_memory;
+use super::errors::{execute_failed, read_failed, state_fault, unexpected};
+use super::gateway::Gateway;
+use super::put::BodyOf;
+use super::translate;
+use crate::replicas::{PieceRead, PlaceError, ReadError, Route, WrittenBody};
+
+/// Whose share of the body memory rewrites use. Users cannot have an empty name.
+const USER: &str = "";
+
+/// Awaited with the length of each piece that is read.
+type Throttle = Box<dyn Fn(usize) -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// What one PUT or UploadPart has stored.
+#[derive(Debug)]
+pub(crate) struct StoredBody {
+    part: Option<(UploadId, PartNumber)>,
+    pub(crate) record: PartRecord,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RewriteError {
+    /// A later try may succeed.
+    #[error("waiting: {0}")]
+    Wait(&'static str),
+    #[error(transparent)]
+    Failed(#[from] Error),
+}
+
+impl From<Fault> for RewriteError {
+    fn from(fault: Fault) -> Self {
+        Self::Failed(state_fault(fault))
+    }
+}
+
+const OVER_BUDGET: RewriteError = RewriteError::Wait("a monthly budget is spent");
+
+const NO_BACKENDS: RewriteError =
+    RewriteError::Wait("too few backends can take replicas: check their state, quotas and budgets");
+
+impl StoredBody {
+    /// The bodies of a version, in order.
+    pub(crate) fn all_of(tables: &impl ReadTables, object: &ObjectRecord) -> Result<Vec<Self>, Fault> {
+        let pieces = match &object.content {
+            &Content::Blob(blob) => vec![Piece {
+                blob,
+                length: object.size,
+            }],
+            Content::Blobs(list) => list.pieces.clone(),
+            &Content::Manifest(upload) => {
+                let listed = queries::manifest(tables, upload)?
+                    .map(|manifest| manifest.listed)
+                    .unwrap_or_default();
+                let mut parts = Self::of_upload(tables, upload)?;
+                parts.retain(|body| {
+                    body.part
+                        .is_some_and(|(_, number)| listed::contains(&listed, number))
+                });
+                return Ok(parts);
+            }
+        };
+        let &ObjectRecord {
+            size, etag, modified, ..
+        } = object;
+        Ok(vec![Self {
+            part: None,
+            record: PartRecord {
+                pieces,
+                size,
+                etag,
+                checksums: object.checksums.clone(),
+                modified,
+            },
+        }])
+    }
+
+    /// The parts of an open upload.
+    pub(crate) fn of_upload(tables: &impl ReadTables, upload: UploadId) -> Result<Vec<Self>, Fault> {
+        let parts = queries::list_parts(tables, upload, None, usize::MAX)?.into_iter();
+        Ok(parts
+            .map(|(number, record)| Self {
+                part: Some((upload, number)),
+                record,
+            })
+            .collect())
+    }
+
+    /// `None` if its blobs are gone. They are all encrypted or all unencrypted.
+    pub(crate) fn is_encrypted(&self, tables: &impl ReadTables) -> Result<Option<bool>, Fault> {
+        let first = self
+            .record
+            .pieces
+            .first()
+            .map(|piece| queries::blob(tables, piece.blob))
+            .transpose()?;
+        Ok(first
+            .flatten()
+            .and_then(|row| Some(row.content?.frame.sealing.is_some())))
+    }
+}
+
+impl Gateway {
+    /// Returns whether the body was replaced; it is not if the version is gone.
+    pub(crate) async fn rewrite(
+        &self,
+        (bucket, key, object): (BucketId, &ObjectKey, &ObjectRecord),
+        StoredBody { part, record: old }: StoredBody,
+        encrypts: bool,
+        throttle: Throttle,
+    ) -> Result<bool, RewriteError> {
+        let parts = &self.parts;
+        let (view, mut reads) = (parts.metadata.local(), Vec::new());
+        for Piece { blob, length } in old.pieces {
+            let row = queries::blob(&view, blob)?.filter(|row| row.is_live());
+            let Some((content, replicas)) = row.and_then(|row| Some((row.content?, row.replicas))) else {
+                return Ok(false);
+            };
+            reads.push(PieceRead {
+                blob,
+                content,
+                replicas,
+                range: 0..length,
+            });
+        }
+        let (Some(record), Some(first)) = (
+            queries::bucket(&view, bucket)?,
+            reads.first().map(|read| read.blob),
+        ) else {
+            return Ok(false);
+        };
+        if parts.keys.encrypts(&record) != encrypts {
+            return Err(RewriteError::Wait(
+                "a node that runs with encryption.enabled: true has written to the bucket",
+            ));
+        }
+        let route = match Route::plan(&parts.backends, &view, &record.name, old.size) {
+            // A rewrite must not leave an object with fewer replicas.
+            Ok(route) => route.fully_replicated().ok_or(NO_BACKENDS)?,
+            Err(PlaceError::TooFew { .. } | PlaceError::NoCapacity { .. }) => return Err(NO_BACKENDS),
+            Err(PlaceError::OverBudget) => return Err(OVER_BUDGET),
+            Err(PlaceError::Fault(fault)) => return Err(fault.into()),
+        };
+        drop(view);
+
+        let algorithm = old
+            .checksums
+            .first()
+            .map(|checksum| translate::port_algorithm(checksum.algorithm));
+        let (body, failure) = self.plaintext_of(reads, algorithm, throttle);
+
+        // The footer describes the original write, so that a rebuild keeps the order and the times of the versions.
+        let metadata = translate::port_metadata(object.headers.clone(), &object.metadata);
+        let mut headers = translate::footer_headers(&metadata);
+        headers.extend(translate::footer_versioning(match record.versioning {
+            _ if !object.is_null => Versioning::Enabled,
+            Versioning::Off => Versioning::Off,
+            Versioning::Enabled | Versioning::Suspended => Versioning::Suspended,
+        }));
+        let (headers, user_metadata) = if part.is_some() {
+            Default::default()
+        } else {
+            (headers, metadata.user)
+        };
+        let facts = BodyOf {
+            bucket,
+            record: &record,
+            key,
+            upload: part.map(|(upload, number)| UploadPart {
+                upload_id: upload.as_bytes().to_vec(),
+                part_number: number.get().into(),
+            }),
+            headers,
+            user_metadata,
+            order: OrderStamp {
+                incarnation: object.version.incarnation,
+                read_index: object.version.index.saturating_sub(1),
+                time: object.modified,
+            },
+            computed: None,
+            source_memory: source_memory(old.size),
+        };
+        let written = self.write_body(&USER.into(), facts, body, route).await;
+        let (
+            WrittenBody {
+                written,
+                digests,
+                attempts,
+            },
+            _,
+        ) = written.map_err(|error| match failure.get() {
+            Some(ReadError::Replicas { last: Some(last), .. }) if last.is_over_budget() => OVER_BUDGET,
+            Some(unread) => read_failed(unread).into(),
+            None => match error {
+                Error::QuotaExceeded | Error::Unavailable { .. } => NO_BACKENDS,
+                Error::SlowDown { .. } => RewriteError::Wait("clients hold all of server.body_memory"),
+                error => error.into(),
+            },
+        })?;
+        if ETag::of_whole(digests.md5) != old.etag {
+            return Err(Error::ChecksumMismatch.into());
+        }
+        if written
+            .blobs
+            .iter()
+            .any(|blob| blob.replicas.len() < written.wanted as usize)
+        {
+            return Err(NO_BACKENDS);
+        }
+        let replace = ReplaceBlobs {
+            bucket,
+            key: key.clone(),
+            version: object.version,
+            part: part.map(|(_, number)| number),
+            old: first,
+            written,
+        };
+        let committed = attempts
+            .commit(&parts.metadata, Command::ReplaceBlobs(Box::new(replace)))
+            .await;
+        match committed.map_err(execute_failed)? {
+            Outcome::Done => Ok(true),
+            Outcome::Rejected(Rejection::Changed | Rejection::NoSuchBucket) => Ok(false),
+            other => Err(unexpected("ReplaceBlobs", &other).into()),
+        }
+    }
+
+    /// The blobs as a request body, and why it broke off if it does.
+    fn plaintext_of(
+        &self,
+        reads: Vec<PieceRead>,
+        checksum: Option<ChecksumAlgorithm>,
+        throttle: Throttle,
+    ) -> (impl VerifiedBody + use<>, Arc<OnceLock<ReadError>>) {
+        let length = reads.iter().map(|read| read.range.end).sum();
+        let (gateway, failure) = (self.clone(), Arc::new(OnceLock::<ReadError>::new()));
+        let plaintext = stream::iter(reads)
+            .filter(|read| ready(!read.range.is_empty()))
+            .map(move |read| {
+                let keys = gateway.parts.keys.for_reading(&read.content);
+                let pieces = gateway.parts.reader.open(read, keys.opener())?;
+                Ok::<_, ReadError>(stream::try_unfold(pieces, |mut pieces| async move {
+                    Ok(pieces.next().await?.map(|bytes| (bytes, pieces)))
+                }))
+            })
+            .try_flatten()
+            .scan(Arc::clone(&failure), |failure, bytes| {
+                ready(bytes.map_err(|error| failure.set(error)).ok())
+            })
+            .then(move |bytes| {
+                let turn = throttle(bytes.len());
+                async move {
+                    turn.await;
+                    bytes
+                }
+            });
+        (
+            self.parts.bodies.copied(plaintext.boxed(), length, checksum),
+            failure,
+        )
+    }
+}
