@@ -15,6 +15,7 @@
 
 pub mod auth;
 pub mod body;
+pub mod proxy;
 
 mod checksum;
 mod code;

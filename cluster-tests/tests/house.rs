@@ -38,9 +38,14 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-planner",
             "node-common",
             "node-config",
+            "node-proxy",
             "node-server",
             "node-storage",
         ],
+    ),
+    (
+        "node-proxy",
+        &["raft-trace", "api", "node-backend", "node-common", "node-crypto"],
     ),
     ("node-common", &["raft-types", "node-backend", "node-planner"]),
     (

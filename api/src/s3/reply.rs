@@ -37,6 +37,8 @@ pub(crate) enum Content<R> {
         /// How many are still to come.
         remaining: u64,
     },
+    /// Bytes of unknown length.
+    Unsized(R),
     /// A document that is not finished yet.
     KeepAlive(KeepAlive),
 }
@@ -108,7 +110,7 @@ impl<R> Reply<R> {
         let body = response.body_mut();
         let length = match &body.content {
             // A HEAD says the length of what it does not send.
-            Content::Empty | Content::KeepAlive(_) => None,
+            Content::Empty | Content::Unsized(_) | Content::KeepAlive(_) => None,
             Content::Whole(bytes) => Some(bytes.len() as u64),
             Content::Stream { remaining, .. } => Some(*remaining),
         };
@@ -156,7 +158,10 @@ where
     ) -> Poll<Option<Result<Frame<Bytes>, port::Error>>> {
         let this = self.get_mut();
         let (bytes, error) = match ready!(this.content.poll_next(context)) {
-            None => return Poll::Ready(None),
+            None => {
+                this.end();
+                return Poll::Ready(None);
+            }
             Some(Ok(next)) => next,
             Some(Err(error)) => {
                 // Dropping the watch unfinished tells that the answer broke off.
@@ -172,6 +177,7 @@ where
         let ended = match &this.content {
             Content::Empty | Content::Whole(_) => true,
             Content::Stream { remaining, .. } => *remaining == 0,
+            Content::Unsized(_) => false,
             Content::KeepAlive(keep_alive) => keep_alive.ended,
         };
         if ended {
@@ -189,7 +195,7 @@ where
             Content::Empty => SizeHint::with_exact(0),
             Content::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Content::Stream { remaining, .. } => SizeHint::with_exact(*remaining),
-            Content::KeepAlive(_) => SizeHint::default(),
+            Content::Unsized(_) | Content::KeepAlive(_) => SizeHint::default(),
         }
     }
 }
@@ -209,6 +215,7 @@ where
                 let next = ready!(stream.poll_next_unpin(context));
                 take(next, remaining).map(|bytes| (bytes, None))
             }
+            Self::Unsized(stream) => return stream.poll_next_unpin(context).map_ok(|bytes| (bytes, None)),
             Self::KeepAlive(keep_alive) => Ok(ready!(keep_alive.poll_next(context))),
         };
         Poll::Ready(Some(next))
@@ -255,7 +262,7 @@ impl<R> std::fmt::Debug for ReplyBody<R> {
         let content = match &self.content {
             Content::Empty => "Empty",
             Content::Whole(_) => "Whole",
-            Content::Stream { .. } => "Stream",
+            Content::Stream { .. } | Content::Unsized(_) => "Stream",
             Content::KeepAlive(_) => "KeepAlive",
         };
         f.debug_tuple("ReplyBody").field(&content).finish()

@@ -42,7 +42,6 @@ pub(crate) struct Inner<G> {
     pub(crate) config: S3Config,
     options: S3Options,
     auth: AuthConfig,
-    host_id: HeaderValue,
     pub(crate) bodies: BodyResources,
     pub(crate) documents: DocumentMemory,
     signing_keys: SigningKeys,
@@ -94,7 +93,6 @@ impl<G: ObjectGateway> S3Service<G> {
             gateway,
             options,
             auth: config.auth(),
-            host_id: HeaderValue::from_str(&config.host_id).unwrap_or(HeaderValue::from_static("-")),
             documents: DocumentMemory::new(config.limits.document_memory),
             config,
             bodies,
@@ -105,6 +103,16 @@ impl<G: ObjectGateway> S3Service<G> {
         Self {
             inner: Arc::new(inner),
         }
+    }
+
+    /// The gateway behind this front end.
+    pub fn gateway(&self) -> &G {
+        &self.inner.gateway
+    }
+
+    /// The observer of its requests.
+    pub fn observer(&self) -> Arc<dyn RequestObserver> {
+        Arc::clone(&self.inner.observer)
     }
 
     /// Answers one request.
@@ -127,7 +135,7 @@ impl<G: ObjectGateway> S3Service<G> {
             Ok(outcome) => outcome,
             Err(_) => Err(S3Error::new(ErrorCode::InternalError).close()),
         };
-        let mut response = self.inner.finish(&parts, outcome, watch);
+        let mut response = finish(&parts, outcome, watch, &self.inner.config.host_id);
         if let Some(staleness) = staleness {
             response
                 .headers_mut()
@@ -178,17 +186,14 @@ impl<G: ObjectGateway> Inner<G> {
         let operation = route(&parts.method, &target, &query, copies)?;
         record.operation = Some(operation);
 
-        let now = SystemTime::now();
-        let auth = match parse(parts, &self.auth, now) {
-            Err(AuthError::VersionTwo)
-                if self.options.presigned_v2 && !parts.headers.contains_key(AUTHORIZATION) =>
-            {
-                let domain = self.config.domain.as_deref();
-                let virtual_hosted = domain.is_some_and(|domain| bucket_of_host(host, domain).is_some());
-                parse_version_two(parts, &target, &query, virtual_hosted, now)
-            }
-            other => other,
-        };
+        let auth = parse_auth(
+            parts,
+            &target,
+            &query,
+            &self.auth,
+            &self.options,
+            self.config.domain.as_deref(),
+        );
         let auth = auth.map_err(|error| refused(&error, record))?;
         let info = RequestInfo {
             id: record.id,
@@ -260,59 +265,84 @@ impl<G: ObjectGateway> Inner<G> {
         record.user = Some(Arc::clone(&credential.user));
         Ok((view, Caller::verified(credential), verified))
     }
+}
 
-    fn finish(
-        &self,
-        parts: &Parts,
-        outcome: Result<Reply<G::ReadBody>, S3Error>,
-        mut watch: Watch,
-    ) -> Answer<G> {
-        let id = watch.record().id;
-        let mut framing = if watch.body_ended() {
-            Framing::Sound
-        } else {
-            Framing::Doubtful
-        };
-        let mut reply = outcome.unwrap_or_else(|error| {
-            if error.framing() == Framing::Doubtful {
-                framing = Framing::Doubtful;
-            }
-            watch.failed(&error, parts);
-            self.refusal(parts, &error, watch.record())
-        });
-        watch.record().status = Some(reply.status);
-        reply.headers.insert(REQUEST_ID, id_header(id));
-        reply.headers.insert(HOST_ID, self.host_id.clone());
-        let ends = framing == Framing::Doubtful || (expects_continue(parts) && !watch.has_body());
-        if ends && parts.version <= Version::HTTP_11 {
-            reply.headers.insert(CONNECTION, CLOSE);
+/// Parses the signature of a request, in version 2 too if that is allowed.
+pub(super) fn parse_auth<'r>(
+    parts: &'r Parts,
+    target: &Target,
+    query: &Query<'_>,
+    config: &AuthConfig,
+    options: &S3Options,
+    domain: Option<&str>,
+) -> Result<AuthRequest<'r>, AuthError> {
+    let now = SystemTime::now();
+    match parse(parts, config, now) {
+        Err(AuthError::VersionTwo) if options.presigned_v2 && !parts.headers.contains_key(AUTHORIZATION) => {
+            let virtual_hosted = domain
+                .zip(host(parts).ok())
+                .is_some_and(|(domain, host)| bucket_of_host(host, domain).is_some());
+            parse_version_two(parts, target, query, virtual_hosted, now)
         }
-        reply.into_response(watch)
+        other => other,
     }
+}
 
-    /// The answer that tells an error.
-    fn refusal(&self, parts: &Parts, error: &S3Error, record: &RequestRecord) -> Reply<G::ReadBody> {
-        let mut reply = Reply::empty(error.code().status());
-        for (name, value) in error.headers() {
-            reply.headers.insert(name.clone(), value.clone());
+/// Adds the common headers, and turns an error into its document.
+pub(super) fn finish<R>(
+    parts: &Parts,
+    outcome: Result<Reply<R>, S3Error>,
+    mut watch: Watch,
+    host_id: &str,
+) -> Response<ReplyBody<R>> {
+    let id = watch.record().id;
+    let mut framing = if watch.body_ended() {
+        Framing::Sound
+    } else {
+        Framing::Doubtful
+    };
+    let mut reply = outcome.unwrap_or_else(|error| {
+        if error.framing() == Framing::Doubtful {
+            framing = Framing::Doubtful;
         }
-        if parts.method == Method::HEAD {
-            return reply;
-        }
-        let context = ErrorContext {
-            bucket: record.bucket.as_ref(),
-            key: record.key.as_ref(),
-            resource: parts.uri.path(),
-            request_id: record.id,
-            host_id: &self.config.host_id,
-        };
-        let document = error_document(error, &context);
-        reply
-            .headers
-            .insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
-        reply.content = Content::Whole([DECLARATION, &document].concat().into());
-        reply
+        watch.failed(&error, parts);
+        refusal(parts, &error, watch.record(), host_id)
+    });
+    watch.record().status = Some(reply.status);
+    reply.headers.insert(REQUEST_ID, id_header(id));
+    reply.headers.insert(
+        HOST_ID,
+        HeaderValue::from_str(host_id).unwrap_or(HeaderValue::from_static("-")),
+    );
+    let ends = framing == Framing::Doubtful || (expects_continue(parts) && !watch.has_body());
+    if ends && parts.version <= Version::HTTP_11 {
+        reply.headers.insert(CONNECTION, CLOSE);
     }
+    reply.into_response(watch)
+}
+
+/// The answer that tells an error.
+fn refusal<R>(parts: &Parts, error: &S3Error, record: &RequestRecord, host_id: &str) -> Reply<R> {
+    let mut reply = Reply::empty(error.code().status());
+    for (name, value) in error.headers() {
+        reply.headers.insert(name.clone(), value.clone());
+    }
+    if parts.method == Method::HEAD {
+        return reply;
+    }
+    let context = ErrorContext {
+        bucket: record.bucket.as_ref(),
+        key: record.key.as_ref(),
+        resource: parts.uri.path(),
+        request_id: record.id,
+        host_id,
+    };
+    let document = error_document(error, &context);
+    reply
+        .headers
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+    reply.content = Content::Whole([DECLARATION, &document].concat().into());
+    reply
 }
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
@@ -334,7 +364,7 @@ fn expects_continue(parts: &Parts) -> bool {
         .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"))
 }
 
-fn refused(error: &AuthError, record: &mut RequestRecord) -> S3Error {
+pub(super) fn refused(error: &AuthError, record: &mut RequestRecord) -> S3Error {
     record.unauthenticated = Some(error.reason());
     error.into()
 }

@@ -8,6 +8,7 @@
 //! the first put.
 
 mod access_key;
+mod account;
 mod chain;
 mod client;
 mod clock;
@@ -38,6 +39,7 @@ use tokio::sync::Mutex as AsyncMutex;
 use tokio::task::JoinSet;
 
 pub use access_key::{AccessKey, KeySource};
+pub use account::Account;
 pub use options::{Addressing, Checksums, Endpoint, InvalidEndpoint, Payload, S3Options, SdkHeaders};
 
 use crate::body::Body;

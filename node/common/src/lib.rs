@@ -3,6 +3,7 @@
 
 pub mod audit;
 mod budget;
+mod cipher_time;
 mod failure;
 mod maintenance;
 pub mod names;
@@ -11,6 +12,7 @@ mod orchestrator_names;
 mod replication;
 
 pub use budget::{Billing, Budget, BudgetSettings, Price, UsageFlush};
+pub use cipher_time::CipherTime;
 pub use failure::{Failure, chain};
 pub use maintenance::{BucketPolicy, MaintenanceSettings, RebalanceSettings, ScrubMode, ScrubSettings};
 pub use replication::{ReplicationSettings, Shortage};

@@ -67,6 +67,7 @@ pub const ENCRYPTED_EXISTING: &str = "s3o_encrypt_existing_objects_total";
 pub const DECRYPTED_EXISTING: &str = "s3o_decrypt_existing_objects_total";
 pub const SPANS_EXPORTED: &str = "s3o_trace_spans_exported_total";
 pub const SPANS_DROPPED: &str = "s3o_trace_spans_dropped_total";
+pub const PASS_THROUGH_READS: &str = "s3o_pass_through_reads_total";
 pub const READY: &str = "s3o_ready";
 pub const QUORUM: &str = "holdfast_raft_quorum";
 pub const DATA_DIR_FREE: &str = "s3o_data_dir_free_bytes";
@@ -273,6 +274,11 @@ pub const CATALOGUE: &[Metric] = &[
         &["method", "bucket"],
         REQUEST_SECONDS,
         "Request duration; only with the bucket label in `metrics.labels`.",
+    ),
+    counter(
+        PASS_THROUGH_READS,
+        &["format"],
+        "GETs of objects in encrypting pass-through buckets; format is encrypted, s3proxy or plaintext.",
     ),
     gauge(READY, &[], "1 while the node passes its readiness check."),
     gauge(DATA_DIR_FREE, &[], "Free bytes on the file system of `data_dir`."),

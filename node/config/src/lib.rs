@@ -77,6 +77,7 @@ pub use schema::access::{BucketSettings, UserSettings};
 pub use schema::cluster::ClusterConfig;
 pub use schema::jobs::{GarbageSettings, SessionSettings, UploadSettings};
 pub use schema::metadata::MetadataConfig;
+pub use schema::pass_through::{AccountConfig, PassThroughConfig};
 pub use schema::server::{ServerConfig, TlsConfig};
 pub use schema::storage::{BackendSettings, EncryptionSettings};
 pub use schema::telemetry::{LoggingConfig, TracingConfig};

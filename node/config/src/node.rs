@@ -25,6 +25,8 @@ pub struct NodeConfig {
     pub metrics: Option<MetricsConfig>,
     /// Log level and format.
     pub logging: LoggingConfig,
+    /// The buckets that are passed through to a provider account.
+    pub pass_through: Option<crate::PassThroughConfig>,
     /// Trace export.
     pub tracing: crate::TracingConfig,
     /// Which names chosen by users appear in logs, traces and metrics.

@@ -54,6 +54,8 @@ pub(crate) mod label {
     pub(crate) const MASTER_SEED: &[u8] = b"holdfast/master-seed/v1\0";
     /// Authenticates a keyring object.
     pub(crate) const KEYRING: &[u8] = b"holdfast/keyring/v1\0";
+    /// Wraps the data keys of pass-through objects.
+    pub(crate) const ENVELOPE: &[u8] = b"holdfast/pass-through/v1\0";
     /// Salt of everything below the cluster secret.
     pub(crate) const CLUSTER_SECRET: &[u8] = b"holdfast/cluster-secret/v1\0";
 }
@@ -101,7 +103,6 @@ impl WrappingKey {
         Self(KwpAes256::new((&*prk.expand::<KEY_LEN>(info)).into()))
     }
 
-    #[cfg(test)]
     pub(crate) fn from_bytes(key: &[u8; KEY_LEN]) -> Self {
         Self(KwpAes256::new(key.into()))
     }

@@ -27,6 +27,7 @@ pub mod aead;
 mod checksum;
 mod cluster_secret;
 mod encryption;
+pub mod envelope;
 pub mod footer;
 pub mod frame;
 mod ids;

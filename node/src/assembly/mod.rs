@@ -7,12 +7,14 @@ mod digests;
 mod fatal_startup;
 mod gauges;
 mod inventory;
+mod pass_through;
 mod read_probe;
 mod running;
 mod start;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use pass_through::PassThroughAssembly;
 pub use running::RunningNode;
 pub use start::NodeAssembly;
 

@@ -359,6 +359,11 @@ impl Started<'_> {
                 max_object_size: settings.max_object_size,
                 completed_retention: settings.uploads.completed_retention,
                 reserved_buckets: local.reserved_bucket_names(),
+                pass_through_buckets: local
+                    .pass_through
+                    .as_ref()
+                    .and_then(|passed| passed.buckets.clone())
+                    .unwrap_or_default(),
                 max_staleness: local.max_staleness,
             },
         });

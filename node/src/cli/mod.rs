@@ -16,6 +16,7 @@ mod demo;
 mod pki;
 mod rebuild;
 mod recover;
+mod s3proxy;
 mod serve;
 
 use std::ffi::OsString;
@@ -35,6 +36,7 @@ use demo::{Demo, DemoArgs, DemoError, DemoNodeArgs};
 use pki::PkiCommand;
 use rebuild::RebuildArgs;
 use recover::{IncarnationError, RecoverArgs, RestoreArgs};
+use s3proxy::S3ProxyArgs;
 use serve::StartError;
 
 const REFUSED: u8 = 1;
@@ -60,7 +62,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Run a node. SIGTERM shuts it down gracefully; SIGHUP reloads its configuration.
-    Serve(ConfigFile),
+    Serve(ServeArgs),
     /// Run a local three-node demo cluster with an embedded configuration.
     Demo(DemoArgs),
     /// Run one node of a multi-node demo. Used internally by `demo`.
@@ -96,10 +98,12 @@ enum Command {
 }
 
 #[derive(Args)]
-struct ConfigFile {
+struct ServeArgs {
     /// Configuration file. `-config FILE` is also accepted.
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present = "host")]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    s3proxy: S3ProxyArgs,
 }
 
 // A file given as a positional argument or with `--config`. No doc comment: clap would show it.
@@ -187,7 +191,10 @@ fn exit_at_once(code: u8) -> ! {
 fn execute(command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Admin(arguments) => return Ok(admin::admin(arguments)?),
-        Command::Serve(ConfigFile { config }) => serve::serve(config)?,
+        Command::Serve(ServeArgs {
+            config: Some(file), ..
+        }) => serve::serve(move || Loader::new().file(&file))?,
+        Command::Serve(ServeArgs { s3proxy, .. }) => serve::serve(move || s3proxy.loader())?,
         Command::Demo(arguments) => demo(&arguments)?,
         Command::DemoNode(DemoNodeArgs { demo, number, parent }) => {
             serve::demo_node(Demo::prepare(&demo)?, number, parent)?;
@@ -241,8 +248,16 @@ fn understood(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
 }
 
 fn with_two_dashes(argument: OsString) -> OsString {
+    let is_known = |name| name == "config" || s3proxy::FLAGS.contains(&name);
     match argument.to_str() {
-        Some(text) if text == "-config" || text.starts_with("-config=") => format!("-{text}").into(),
+        Some(text)
+            if text
+                .strip_prefix('-')
+                .and_then(|flag| flag.split('=').next())
+                .is_some_and(is_known) =>
+        {
+            format!("-{text}").into()
+        }
         _ => argument,
     }
 }
@@ -344,7 +359,7 @@ mod tests {
             &["--config=a.yaml"],
         ] {
             let parsed = parse(given).map(|arguments| match arguments.command {
-                Command::Serve(ConfigFile { config }) => Some(config),
+                Command::Serve(ServeArgs { config, .. }) => config,
                 _ => None,
             });
             assert_eq!(parsed.ok().flatten(), Some(PathBuf::from("a.yaml")), "{given:?}");

@@ -2,14 +2,14 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::demo::nodes::live_no_longer_than;
 use super::demo::{Demo, Place};
 use super::print_line;
-use crate::assembly::NodeAssembly;
+use crate::assembly::{NodeAssembly, PassThroughAssembly};
 use crate::config::{Loaded, Loader, NodeConfig, Problem, Problems};
 use crate::http::{BindError, try_bind};
 use crate::supervisor::{Process, Reload, RunError, raise_descriptor_limit, run};
@@ -42,11 +42,10 @@ pub(super) enum StartError {
     Parent(io::Error),
 }
 
-/// Runs a node on a configuration file.
-pub(super) fn serve(file: PathBuf) -> Result<(), StartError> {
-    let named = file.clone();
-    let reload: Reload = Arc::new(move || Loader::new().file(&file).load());
-    let loaded = Loader::new().file(&named).load_here(taken_ports)?;
+/// Runs a node on the configuration that `loader` reads.
+pub(super) fn serve(loader: impl Fn() -> Loader + Send + Sync + 'static) -> Result<(), StartError> {
+    let loaded = loader().load_here(taken_ports)?;
+    let reload: Reload = Arc::new(move || loader().load());
     start(loaded, reload, |_| {})
 }
 
@@ -122,17 +121,32 @@ fn start(loaded: Loaded, reload: Reload, ready: impl FnOnce(SocketAddr) + Send) 
         .max_blocking_threads(BLOCKING_THREADS)
         .build()
         .map_err(StartError::Runtime)?;
-    let process = Process {
-        assembly: NodeAssembly {
-            observer: RequestLog::with_labels(loaded.config.node.request_labels),
-        },
-        loaded,
-        reload,
-        ready: Box::new(ready),
-        metrics,
-        logs: Some(&logs),
+    let (observer, ready, logs) = (
+        RequestLog::with_labels(loaded.config.node.request_labels),
+        Box::new(ready),
+        Some(&logs),
+    );
+    let ended = match loaded.config.node.pass_through.clone() {
+        Some(settings) => {
+            let assembly = PassThroughAssembly { observer, settings };
+            runtime.block_on(run(Process {
+                loaded,
+                assembly,
+                reload,
+                ready,
+                metrics,
+                logs,
+            }))
+        }
+        None => runtime.block_on(run(Process {
+            loaded,
+            assembly: NodeAssembly { observer },
+            reload,
+            ready,
+            metrics,
+            logs,
+        })),
     };
-    let ended = runtime.block_on(run(process));
     // A thread that is still blocked at this point is waiting for a hung disk.
     runtime.shutdown_timeout(EXIT_TIMEOUT);
     Ok(ended?)

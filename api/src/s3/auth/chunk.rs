@@ -8,7 +8,8 @@ use super::keys::SigningKey;
 
 /// Verifies the signatures of chunks, each of which covers the one before it.
 pub struct ChunkSigner {
-    key: Arc<SigningKey>,
+    /// `None` accepts any signature.
+    key: Option<Arc<SigningKey>>,
     /// `<date>\n<scope>\n`, the same in every string to sign of one request.
     context: Box<[u8]>,
     /// The signature before the next chunk, in hex as strings to sign have it.
@@ -27,10 +28,24 @@ impl ChunkSigner {
         context.extend_from_slice(scope.as_bytes());
         context.push(b'\n');
         Self {
-            key,
+            key: Some(key),
             context: context.into(),
             previous: hex_of(seed),
         }
+    }
+
+    pub(super) fn unverified() -> Self {
+        Self {
+            key: None,
+            context: Box::default(),
+            previous: [0; 64],
+        }
+    }
+
+    fn verifies(&self, pieces: &[&[u8]], signature: &[u8; 32]) -> bool {
+        self.key
+            .as_ref()
+            .is_none_or(|key| key.verifies(pieces, signature))
     }
 
     /// Whether `signature` is that of the next chunk, whose bytes have this SHA-256. Goes on to the
@@ -38,7 +53,7 @@ impl ChunkSigner {
     #[must_use]
     pub fn verify_chunk(&mut self, sha256: &[u8; 32], signature: &[u8; 32]) -> bool {
         let hash = hex_of(sha256);
-        let genuine = self.key.verifies(
+        let genuine = self.verifies(
             &[
                 b"AWS4-HMAC-SHA256-PAYLOAD\n",
                 &self.context,
@@ -60,7 +75,7 @@ impl ChunkSigner {
     #[must_use]
     pub fn verify_trailer(&mut self, sha256: &[u8; 32], signature: &[u8; 32]) -> bool {
         let hash = hex_of(sha256);
-        self.key.verifies(
+        self.verifies(
             &[
                 b"AWS4-HMAC-SHA256-TRAILER\n",
                 &self.context,

@@ -48,6 +48,7 @@ pub use chunk::ChunkSigner;
 pub(in crate::s3) use chunk::parse_signature;
 pub use error::{AuthError, Mechanism, SignatureMismatch};
 pub use keys::SigningKeys;
+pub(in crate::s3) use payload::unverified_payload;
 pub use payload::{PayloadMode, TrailerMode};
 pub(in crate::s3) use request::parse_version_two;
 pub use request::{AuthConfig, AuthRequest, AuthScheme, VerifiedAuth, parse};

@@ -109,6 +109,15 @@ impl BodySpec {
         self.length
     }
 
+    /// The checksum in the headers, and the algorithm of the one in the trailer.
+    pub(crate) fn checksum(&self) -> (Option<Checksum>, Option<ChecksumAlgorithm>) {
+        match self.checksum {
+            DeclaredChecksum::None => (None, None),
+            DeclaredChecksum::Header(checksum) => (Some(checksum), None),
+            DeclaredChecksum::Trailer(algorithm) => (None, Some(algorithm)),
+        }
+    }
+
     /// Whether the client vouches for the payload's integrity by `Content-MD5` or a checksum, as
     /// DeleteObjects demands.
     #[must_use]

@@ -6,7 +6,9 @@ use http::{HeaderMap, HeaderValue};
 use super::multipart::checksum_algorithm;
 use super::slow::SlowReply;
 use super::{Call, parameter, put, write_stored};
-use crate::port::{ByteRange, CopyObject, CopyPart, CopySource, Error, ObjectGateway, VersionId};
+use crate::port::{
+    BucketName, ByteRange, CopyObject, CopyPart, CopySource, Error, ObjectGateway, ObjectKey, VersionId,
+};
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 use crate::s3::percent::{Plus, decode};
@@ -86,8 +88,7 @@ pub(super) async fn copy_part<G: ObjectGateway>(call: Call<'_, G>) -> Result<Rep
 }
 
 /// Parses `[/]bucket/key[?versionId=id]`.
-fn source(headers: &Headers<'_>) -> Result<CopySource, S3Error> {
-    let value = headers.amz(COPY_SOURCE)?.unwrap_or_default();
+pub(crate) fn copy_source_target(value: &str) -> Result<(BucketName, ObjectKey, Option<VersionId>), S3Error> {
     let invalid = || {
         let message =
             "The copy source must be a URL-encoded bucket/key, optionally followed by ?versionId=ID.";
@@ -107,6 +108,11 @@ fn source(headers: &Headers<'_>) -> Result<CopySource, S3Error> {
     let Target::Object(bucket, key) = Target::named(bucket, key)? else {
         return Err(invalid());
     };
+    Ok((bucket, key, version))
+}
+
+fn source(headers: &Headers<'_>) -> Result<CopySource, S3Error> {
+    let (bucket, key, version) = copy_source_target(headers.amz(COPY_SOURCE)?.unwrap_or_default())?;
     Ok(CopySource {
         bucket,
         key,

@@ -23,7 +23,7 @@ use http::header::{ETAG, HeaderName, HeaderValue};
 use http::request::Parts;
 use http_body::Body;
 
-pub(crate) use copy::COPY_SOURCE;
+pub(crate) use copy::{COPY_SOURCE, copy_source_target};
 pub(crate) use document::DocumentMemory;
 
 use super::checksum::encode_object;

@@ -29,7 +29,8 @@ use crate::key::BackendKey;
 /// Maximum size of an error response body to read. S3 errors have a few hundred bytes.
 const MAX_REFUSAL: usize = 64 << 10;
 /// Some firewalls reject requests without a `User-Agent`.
-const AGENT: HeaderValue = HeaderValue::from_static(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
+pub(super) const AGENT: HeaderValue =
+    HeaderValue::from_static(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
 /// The characters that SigV4 escapes in a path.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
@@ -162,7 +163,7 @@ impl S3Backend {
 }
 
 /// The signing settings in which S3 differs from other AWS services.
-fn settings() -> SigningSettings {
+pub(super) fn settings() -> SigningSettings {
     let mut settings = SigningSettings::default();
     settings.percent_encoding_mode = PercentEncodingMode::Single;
     settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;

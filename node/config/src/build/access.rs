@@ -45,7 +45,9 @@ pub(super) fn build(
         .filter_map(|section| user(section, &mut seen, findings))
         .collect();
     own_names(&seen, findings);
-    if seen.access_keys.is_empty() && findings.problems.is_empty() {
+    let has_other_clients =
+        *root.pass_through.accept_master_credentials || *root.pass_through.allow_any_client;
+    if seen.access_keys.is_empty() && !has_other_clients && findings.problems.is_empty() {
         findings.warning(
             root.users.path(),
             "no users or bucket credentials are configured, so no request can be authenticated",

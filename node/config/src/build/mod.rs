@@ -8,6 +8,7 @@ mod budgets;
 mod copies;
 mod maintenance;
 mod node;
+mod pass_through;
 mod peers;
 mod s3;
 mod storage;

@@ -76,6 +76,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
     Some(NodeConfig {
         tracing: TracingConfig::from_keys(&root.telemetry.tracing),
         request_labels: request_labels(root, findings),
+        pass_through: super::pass_through::build(root, findings),
         previous_keys,
         vault,
         rotate_every: *root.encryption.rotate_every,

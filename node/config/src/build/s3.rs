@@ -43,7 +43,7 @@ pub(super) fn options(section: &BackendKeys, findings: &mut Diagnostics) -> Opti
         }
     }
     let prefix = prefix(section, findings);
-    let endpoint = endpoint(section, findings)?;
+    let endpoint = endpoint(&section.endpoint, findings)?;
     let profile = Profile::of(*section.provider);
     let is_unsigned = section.unsigned_payload.unwrap_or(!endpoint.is_plain());
     Some(S3Options {
@@ -74,9 +74,9 @@ pub(super) fn options(section: &BackendKeys, findings: &mut Diagnostics) -> Opti
     })
 }
 
-fn endpoint(section: &BackendKeys, findings: &mut Diagnostics) -> Option<Endpoint> {
-    let key = section.endpoint.path();
-    let endpoint = section.endpoint.as_deref()?.parse::<Endpoint>();
+pub(super) fn endpoint(entry: &Entry<Option<String>>, findings: &mut Diagnostics) -> Option<Endpoint> {
+    let key = entry.path();
+    let endpoint = entry.as_deref()?.parse::<Endpoint>();
     let endpoint = endpoint
         .map_err(|invalid| findings.problem(key, invalid.to_string()))
         .ok()?;

@@ -18,6 +18,9 @@ pub(super) fn backends(
     data_dir: Option<&Path>,
     findings: &mut Diagnostics,
 ) -> Vec<BackendSettings> {
+    if !root.backends.is_given() && !root.master_credentials.is_given() {
+        findings.problem(root.backends.path(), "is required");
+    }
     if root.backends.checked().is_some_and(Vec::is_empty) {
         findings.problem(root.backends.path(), "must list at least one backend");
     }

@@ -17,6 +17,7 @@ mod later;
 pub(super) mod limits;
 pub(super) mod maintenance;
 pub(super) mod metadata;
+pub(super) mod pass_through;
 pub(super) mod server;
 pub(super) mod storage;
 pub(super) mod telemetry;
@@ -34,6 +35,7 @@ use self::later::{DatabaseKeys, UiKeys};
 use self::limits::{DegradedKeys, RateLimitKeys};
 use self::maintenance::{CleanupKeys, HousekeepingKeys, IntegrityKeys, RebalanceKeys};
 use self::metadata::MetadataKeys;
+use self::pass_through::{AccountKeys, PassThroughKeys};
 use self::server::{AdminApiKeys, ServerKeys};
 use self::storage::{BackendKeys, BreakerKeys, EncryptionKeys, ReplicationKeys};
 use self::telemetry::{LoggingKeys, MetricsKeys, TelemetryKeys};
@@ -326,8 +328,8 @@ section! {
         buckets: List<BucketKeys> = key(Form::Sections(BucketKeys::KEYS)).live();
         /// Users and the buckets they can access.
         users: List<UserKeys> = key(Form::Sections(UserKeys::KEYS)).live();
-        /// Storage backends for object data; at least one is required.
-        backends: List<BackendKeys> = key(Form::Sections(BackendKeys::KEYS)).required().live();
+        /// Storage backends for object data; at least one is required, unless all buckets are passed through.
+        backends: List<BackendKeys> = key(Form::Sections(BackendKeys::KEYS)).live();
         /// How a backend is chosen for a new object. `pack` fills backends in file order. `spread` picks the one
         /// with the lowest quota utilization or, among backends without a quota, the one that stores the least.
         routing_strategy: RoutingStrategy = key(Form::Choice(RoutingStrategy::WORDS)).default("pack").live();
@@ -382,9 +384,11 @@ section! {
         notifications = key(Form::Any).not_built(&[], "notifications are not sent yet");
         /// Verification of request bodies.
         security = key(Form::Section(later::SECURITY));
-        /// Pass-through to a provider account, exposing all its buckets under their own names.
-        master_credentials = key(Form::Any)
-            .not_built(&[], "accounts cannot be passed through yet; configure a bucket under backends");
+        /// A provider account whose buckets are passed through under their own names. Without `backends`, all of
+        /// them are, and the process keeps no state.
+        master_credentials: AccountKeys = key(Form::Section(AccountKeys::KEYS)).local().switch();
+        /// Which buckets of `master_credentials` are passed through, and their encryption.
+        pass_through: PassThroughKeys = key(Form::Section(PassThroughKeys::KEYS)).local().switch();
         /// Scheduled metadata backups.
         backup =
             key(Form::Any).not_built(&[], "backups cannot be scheduled yet; run `holdfast admin backup`");

@@ -44,13 +44,16 @@ fn the_orchestrators_nomad_template_loads() {
 }
 
 #[test]
-fn the_iam_proxy_is_refused_for_its_provider_account_and_its_missing_backends() {
-    assert_eq!(
-        problems(IAM),
-        [
-            "backends: is required",
-            "master_credentials: is not built yet: accounts cannot be passed through yet; configure a bucket under backends. Remove this key",
-        ]
+fn the_iam_proxy_passes_its_account_through() {
+    let config = load(IAM).unwrap_or_else(|problems| panic!("{problems}")).config;
+    let passed = config.node.pass_through.unwrap();
+    assert!(
+        passed.buckets.is_none() && passed.encryption_key.is_none() && config.cluster.backends.is_empty()
+    );
+    let beside = problems(&format!("{MINIMAL}{IAM}"));
+    assert!(
+        beside[0].starts_with("pass_through.buckets: is required beside backends"),
+        "{beside:?}"
     );
 }
 

@@ -56,6 +56,19 @@ impl Gateway {
                 break;
             }
         }
+        let passed = self.parts.limits.pass_through_buckets.iter().filter(|name| {
+            name.starts_with(&request.prefix)
+                && request.after.as_deref() < Some(name.as_str())
+                && may_use(&*policy, caller, name, None)
+        });
+        let created = translate::millis(raft_types::MillisUtc(0));
+        buckets.extend(passed.filter_map(|name| {
+            Some(BucketInfo {
+                name: api::port::BucketName::new(name).ok()?,
+                created,
+            })
+        }));
+        buckets.sort_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
         let truncated = buckets.len() > limit;
         buckets.truncate(limit);
         Ok(BucketList {

@@ -33,6 +33,8 @@ pub struct ObjectLimits {
     pub completed_retention: Duration,
     /// Names that no bucket may bear, because the listener answers such paths itself.
     pub reserved_buckets: Vec<String>,
+    /// Buckets that another front end serves. ListBuckets shows them too.
+    pub pass_through_buckets: Vec<String>,
     /// For how long reads are served without a quorum; `None` if they are not.
     pub max_staleness: Option<Duration>,
 }

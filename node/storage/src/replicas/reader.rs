@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use node_backend::{BackendKey, ByteRange, Class, ErrorKind, GetOptions, ReadBody};
+use node_common::CipherTime;
 use node_crypto::frame::Decoder;
 use node_crypto::keys;
 use raft_types::address::{AttemptAddress, PhysicalKey};
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 
 use super::attached::{AttachedBackend, Backends};
 use super::pieces::{OpenError, PieceOpener, PieceRead};
-use crate::telemetry::sealing::{self, CipherTime, SealingFailure, SealingOperation};
+use crate::telemetry::sealing::{self, SealingFailure, SealingOperation};
 
 /// Capacity of the queue of suspect replicas to report. An overflow indicates a failing backend or node, for which
 /// more per-replica reports add nothing.

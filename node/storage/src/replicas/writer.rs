@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api::port::{BodyError, ChecksumAlgorithm, Digests, VerifiedBody};
 use bytes::{Buf, Bytes, BytesMut};
 use node_backend::{Taken, budget};
+use node_common::CipherTime;
 use node_crypto::footer::{
     BodyResults, Checksum as FooterChecksum, ChecksumAlgorithm as FooterAlgorithm, Expected, FooterFacts,
     FooterPlan, FooterResults, Place,
@@ -23,7 +24,7 @@ use super::epoch::Epochs;
 use super::fanout::{FanOut, Finished};
 use super::replay::Replay;
 use super::route::Route;
-use crate::telemetry::sealing::{CipherTime, SealingFailure, SealingOperation};
+use crate::telemetry::sealing::{SealingFailure, SealingOperation};
 
 /// Bodies up to this size are sealed in memory and stored in one call. For small objects, passing pieces between tasks
 /// would cost more than processing the data.

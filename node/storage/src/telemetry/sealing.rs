@@ -1,7 +1,5 @@
 //! Encryption metrics, using the metric names of s3-orchestrator.
 
-use std::time::{Duration, Instant};
-
 use node_common::names;
 
 /// What is done to a blob.
@@ -65,43 +63,4 @@ pub(crate) fn verifying_read() {
 /// They were not those that were stored.
 pub(crate) fn wrong_read() {
     metrics::counter!(names::INTEGRITY_ERRORS, "operation" => "read").increment(1);
-}
-
-/// Adds up the time that one blob spends in the cipher, and records it when dropped.
-#[derive(Debug)]
-pub(crate) struct CipherTime {
-    /// `None` for an unencrypted blob.
-    metric: Option<&'static str>,
-    spent: Duration,
-}
-
-impl CipherTime {
-    pub(crate) fn encrypting(is_encrypted: bool) -> Self {
-        Self {
-            metric: is_encrypted.then_some(names::ENCRYPT_DURATION),
-            spent: Duration::ZERO,
-        }
-    }
-
-    pub(crate) fn decrypting(is_encrypted: bool) -> Self {
-        Self {
-            metric: is_encrypted.then_some(names::DECRYPT_DURATION),
-            spent: Duration::ZERO,
-        }
-    }
-
-    pub(crate) fn measure<T>(&mut self, work: impl FnOnce() -> T) -> T {
-        let began = Instant::now();
-        let result = work();
-        self.spent += began.elapsed();
-        result
-    }
-}
-
-impl Drop for CipherTime {
-    fn drop(&mut self) {
-        if let Some(metric) = self.metric {
-            metrics::histogram!(metric).record(self.spent);
-        }
-    }
 }

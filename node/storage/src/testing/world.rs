@@ -303,6 +303,7 @@ impl World {
                     max_object_size: 1 << 30,
                     completed_retention: Duration::from_secs(24 * 3600),
                     reserved_buckets: Vec::new(),
+                    pass_through_buckets: Vec::new(),
                     max_staleness: None,
                 },
             })

@@ -1,0 +1,282 @@
+//! Turns a client's request into a [`Forward`], and decides whether it is allowed.
+
+use http::header::CONTENT_ENCODING;
+use http::request::Parts;
+use http::{HeaderValue, Method};
+
+use super::document::{MALFORMED, root};
+use super::{Failure, Forward};
+use crate::port::ChecksumAlgorithm;
+use crate::s3::ErrorCode;
+use crate::s3::body::stored_content_encoding;
+use crate::s3::error::S3Error;
+use crate::s3::ops::{COPY_SOURCE, copy_source_target};
+use crate::s3::request::{Headers, Query, Target};
+
+/// Holdfast's own folder on a backend.
+pub(super) const OWN_FOLDER: &str = ".holdfast";
+
+/// The headers without the `x-amz-` prefix that are forwarded.
+const STANDARD: [&str; 13] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-md5",
+    "content-type",
+    "expires",
+    "if-match",
+    "if-modified-since",
+    "if-none-match",
+    "if-unmodified-since",
+    "origin",
+    "range",
+];
+
+/// The `x-amz-` headers that describe the client's signature and framing.
+const OF_THE_CLIENT: [&str; 8] = [
+    "x-amz-content-sha256",
+    "x-amz-date",
+    "x-amz-decoded-content-length",
+    "x-amz-sdk-checksum-algorithm",
+    "x-amz-security-token",
+    "x-amz-trailer",
+    "x-amz-user-agent",
+    COPY_SOURCE,
+];
+
+/// The query parameters with which any user may change a bucket or an object. Others, such as `policy`, `acl`,
+/// `replication`, `logging` and whatever a provider has added, could expose data.
+const OF_BUCKET: [&str; 7] = [
+    "x-id",
+    "cors",
+    "delete",
+    "encryption",
+    "object-lock",
+    "tagging",
+    "versioning",
+];
+const OF_OBJECT: [&str; 10] = [
+    "x-id",
+    "legal-hold",
+    "partNumber",
+    "retention",
+    "select",
+    "select-type",
+    "tagging",
+    "uploadId",
+    "uploads",
+    "versionId",
+];
+
+const NEEDS_RIGHT: Failure = Failure::new(
+    ErrorCode::AccessDenied,
+    "This request could give others access. It requires a user listed in pass_through.access_admins.",
+);
+const UNREACHABLE: Failure = Failure::new(
+    ErrorCode::AccessDenied,
+    "Keys with a path segment `.`, `..` or `.holdfast` are not passed through.",
+);
+
+/// Whether a key may be passed through. A provider or a proxy before it could resolve dot segments to another bucket.
+pub fn is_reachable(key: &str) -> bool {
+    key.split(['/', '\\'])
+        .map(str::trim)
+        .all(|segment| !matches!(segment, "." | ".." | OWN_FOLDER))
+}
+
+fn forward_to(method: Method, target: &Target) -> Forward {
+    let (bucket, key) = (target.bucket(), target.key());
+    Forward::new(
+        method,
+        bucket.map_or("", |bucket| bucket.as_str()),
+        key.map_or("", |key| key.as_str()),
+    )
+}
+
+/// The request without its body and without the body's checksum.
+pub(super) fn forward(parts: &Parts, target: &Target, query: &Query<'_>) -> Result<Forward, S3Error> {
+    let (mut forward, headers) = (
+        forward_to(parts.method.clone(), target),
+        Headers::new(&parts.headers, query)?,
+    );
+    forward.query = query
+        .asked()
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect();
+    for (name, value) in parts
+        .headers
+        .iter()
+        .filter(|(name, _)| STANDARD.contains(&name.as_str()))
+    {
+        let value = match value.to_str() {
+            Ok(codings) if name == CONTENT_ENCODING => {
+                stored_content_encoding(codings).and_then(|rest| rest.parse().ok())
+            }
+            _ => Some(value.clone()),
+        };
+        forward.headers.extend(value.map(|value| (name.clone(), value)));
+    }
+    // The checksum of a completion is that of the object.
+    let is_completion = parts.method == Method::POST && query.has("uploadId");
+    for header in headers.all_amz() {
+        let (name, value) = header?;
+        let is_checksum = ChecksumAlgorithm::ALL
+            .iter()
+            .any(|algorithm| name == algorithm.header());
+        if !OF_THE_CLIENT.contains(&name.as_str()) && (is_completion || !is_checksum) {
+            let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| ErrorCode::InvalidArgument)?;
+            forward.headers.append(name, value);
+        }
+    }
+    if let Some(source) = headers.amz(COPY_SOURCE)? {
+        let (bucket, key, version) = copy_source_target(source)?;
+        let mut source = Forward::new(Method::GET, bucket.as_str(), key.as_str());
+        source
+            .query
+            .extend(version.map(|version| ("versionId".to_owned(), version.as_str().to_owned())));
+        forward.source = Some(Box::new(source));
+    }
+    Ok(forward)
+}
+
+pub(super) fn authorize(
+    request: &Forward,
+    may_use: impl Fn(&str) -> bool,
+    is_admin: bool,
+) -> Result<(), Failure> {
+    // Providers serve other APIs at their root, such as STS.
+    if request.bucket.is_empty() {
+        let is_listing = request.method == Method::GET
+            && request.source.is_none()
+            && request.parameter("Action").is_none();
+        return if is_listing {
+            Ok(())
+        } else {
+            Err(ErrorCode::MethodNotAllowed.into())
+        };
+    }
+    for named in std::iter::once(request).chain(request.source.as_deref()) {
+        // MinIO serves its admin API under this name.
+        if !may_use(&named.bucket) || named.bucket == "minio" {
+            return Err(ErrorCode::AccessDenied.into());
+        }
+        if !is_reachable(&named.key) {
+            return Err(UNREACHABLE);
+        }
+    }
+    let known: &[&str] = if request.key.is_empty() {
+        &OF_BUCKET
+    } else {
+        &OF_OBJECT
+    };
+    let is_ordinary = request
+        .query
+        .iter()
+        .all(|(name, _)| known.contains(&name.as_str()))
+        && request.headers.iter().all(|(name, value)| match name.as_str() {
+            "x-amz-acl" => value == "private" || value == "bucket-owner-full-control",
+            // MinIO would unpack the body into keys that were not checked.
+            "x-amz-meta-snowball-auto-extract" => false,
+            name => !name.starts_with("x-amz-grant-"),
+        });
+    let is_read = request.method == Method::GET || request.method == Method::HEAD;
+    if is_read || is_ordinary || is_admin {
+        Ok(())
+    } else {
+        Err(NEEDS_RIGHT)
+    }
+}
+
+/// Checks the body of a POST to a bucket. Only a DeleteObjects document of plain text is accepted, so that the
+/// provider's parser cannot find other keys in it than this one.
+pub(super) fn check_deletions(body: &[u8]) -> Result<(), Failure> {
+    let document = str::from_utf8(body).map_err(|_| MALFORMED)?;
+    for field in root(document)?
+        .children()
+        .iter()
+        .flat_map(|object| object.children())
+    {
+        if !is_reachable(&field.text().ok_or(MALFORMED)?) {
+            return Err(UNREACHABLE);
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn decide(line: &str, header: (&str, &str)) -> Result<(), S3Error> {
+        let (method, uri) = line.split_once(' ').unwrap();
+        let request = http::Request::builder()
+            .method(method)
+            .uri(uri)
+            .header(header.0, header.1);
+        let (parts, ()) = request.body(()).unwrap().into_parts();
+        let (target, query) = (
+            Target::parse(parts.uri.path(), "host", None)?,
+            Query::parse(parts.uri.query())?,
+        );
+        Ok(authorize(
+            &forward(&parts, &target, &query)?,
+            |bucket| bucket != "theirs",
+            false,
+        )?)
+    }
+
+    #[test]
+    fn every_name_in_a_request_is_authorized() {
+        let (none, copy) = (("accept", "*"), |source| (COPY_SOURCE, source));
+        for (line, header, is_allowed) in [
+            ("GET /", none, true),
+            (
+                "PUT /mine/a..b/%252e%252e/c?partNumber=1&uploadId=2",
+                copy("/mine/x?versionId=1"),
+                true,
+            ),
+            ("GET /mine?policy", none, true),
+            ("PUT /mine/key", ("x-amz-acl", "private"), true),
+            ("POST /", none, false),
+            ("GET /theirs/key", none, false),
+            ("GET /Theirs/key", none, false),
+            ("GET /mine%2F..%2Ftheirs/key", none, false),
+            ("GET /mine/../theirs/key", none, false),
+            ("GET /mine/%2e%2e%2ftheirs/key", none, false),
+            ("GET /mine/..%5Ctheirs", none, false),
+            ("GET /mine/prefix/.holdfast/identity", none, false),
+            ("GET /minio/admin/v3/info", none, false),
+            ("PUT /mine/key", copy("theirs%2Fkey"), false),
+            ("PUT /mine/key", copy("mine/%2E%2E/theirs/key"), false),
+            ("PUT /mine/key?X-Amz-Copy-Source=theirs/key", none, false),
+            ("PUT /mine?policy", none, false),
+            ("PUT /mine?tagging&replication", none, false),
+            ("DELETE /mine?publicAccessBlock", none, false),
+            ("PUT /mine/key?acl", none, false),
+            ("PUT /mine/key?x-amz-acl=public-read", none, false),
+            ("POST /mine/key?uploads", ("x-amz-grant-read", "id=1"), false),
+        ] {
+            assert_eq!(decide(line, header).is_ok(), is_allowed, "{line} {header:?}");
+        }
+    }
+
+    #[test]
+    fn a_batch_delete_cannot_hide_a_key() {
+        let check = |key| {
+            check_deletions(
+                format!("<Delete><Quiet>true</Quiet><Object><Key>{key}</Key></Object></Delete>").as_bytes(),
+            )
+        };
+        check("a&amp;b").unwrap();
+        for key in [
+            ".holdfast/a",
+            "&#46;holdfast/a",
+            "<![CDATA[.holdfast/a]]>",
+            ".hold<x/>fast/a",
+            ".hold<!---->fast/a",
+        ] {
+            check(key).unwrap_err();
+        }
+    }
+}

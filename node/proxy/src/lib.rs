@@ -1,0 +1,8 @@
+//! The providers behind [`api::s3::proxy::ProxyService`]: [`Upstream`] sends requests to a provider account, and
+//! [`Encrypting`] encrypts and decrypts objects on their way. Neither keeps state that a restart would lose.
+
+mod encrypt;
+mod upstream;
+
+pub use encrypt::{Encrypting, EncryptionOptions};
+pub use upstream::Upstream;

@@ -1,0 +1,275 @@
+//! Assembles a process with pass-through buckets: beside a node, or alone and without state.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use api::port::{Credential, SecretKey};
+use api::s3::body::{BodyConfig, BodyResources};
+use api::s3::proxy::{Provider, ProxyConfig, ProxyService, Users};
+use api::s3::{RequestObserver, S3Service};
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt, pending, ready};
+use http::{HeaderName, Request, Response};
+use http_body_util::BodyExt;
+use http_body_util::combinators::UnsyncBoxBody;
+use hyper::body::Incoming;
+use node_backend::s3::{AccessKey, Account};
+use node_crypto::envelope::EnvelopeKeys;
+use node_proxy::{Encrypting, EncryptionOptions, Upstream};
+use parking_lot::RwLock;
+use raft_machine::queries;
+
+use super::NodeAssembly;
+use crate::config::{AccountConfig, ClusterSettings, Config, PassThroughConfig};
+use crate::identity_access::Grants;
+use crate::lifecycle::{Assemble, AssembleError, Assembled, Failure, Lifecycle, Readiness, ReconfigureError};
+use crate::objects::{AccessPolicy, Gateway};
+
+/// The user name of clients that sign with the provider's key.
+const MASTER: &str = "(master credentials)";
+
+pub(crate) struct PassThroughAssembly {
+    pub(crate) observer: Arc<dyn RequestObserver>,
+    pub(crate) settings: PassThroughConfig,
+}
+
+impl Assemble for PassThroughAssembly {
+    type S3 = Surface;
+
+    async fn assemble(self, config: Config) -> Result<Assembled<Surface>, AssembleError> {
+        let Self {
+            mut observer,
+            settings,
+        } = self;
+        let (
+            AccountConfig {
+                endpoint,
+                region,
+                access_key,
+                secret_key,
+                session_token,
+                ..
+            },
+            server,
+        ) = (&settings.account, &config.node.server);
+        let key = match session_token {
+            Some(token) => AccessKey::with_session_token(access_key, secret_key.expose(), token.expose()),
+            None => AccessKey::new(access_key, secret_key.expose()),
+        };
+        let timeout = config.cluster.backend_timeout;
+        let upstream = Arc::new(Upstream::new(
+            Account::open(endpoint, region, key.into(), timeout).await?,
+            timeout,
+        ));
+        let provider = encrypting(Arc::<Upstream>::clone(&upstream), &settings, server.body_memory)?;
+
+        let (managed, lifecycle, policy): (_, Arc<dyn Lifecycle>, Policy) = if config
+            .cluster
+            .backends
+            .is_empty()
+        {
+            let stateless = Arc::new(Stateless {
+                upstream,
+                grants: RwLock::new(Arc::new(Grants::of(&config.cluster))),
+            });
+            (
+                None,
+                Arc::<Stateless>::clone(&stateless),
+                Box::new(move || Arc::clone(&stateless.grants.read())),
+            )
+        } else {
+            let Assembled { s3, lifecycle } =
+                Box::pin(NodeAssembly { observer }.assemble(config.clone())).await?;
+            let (access, view) = (
+                Arc::clone(&s3.gateway().parts.access),
+                s3.gateway().parts.metadata.local(),
+            );
+            for name in settings.buckets.iter().flatten() {
+                if queries::bucket_by_name(&view, &raft_types::BucketName::new(name.as_str())?)?.is_some() {
+                    drop(view);
+                    lifecycle.stop().await;
+                    let why = format!(
+                        "pass_through.buckets lists {name}, which would hide the managed bucket of that name"
+                    );
+                    return Err(Failure::ForOperator(why).into());
+                }
+            }
+            observer = s3.observer();
+            (Some(s3), lifecycle, Box::new(move || access.policy()))
+        };
+        let master = Credential {
+            access_key: access_key.as_str().into(),
+            user: MASTER.into(),
+            secret: SecretKey::new(secret_key.expose().to_owned()),
+        };
+        let users = Clients {
+            policy,
+            master: settings.accept_master_credentials.then(|| Arc::new(master)),
+            admins: settings.access_admins.clone().unwrap_or_default(),
+        };
+        let mut proxy = ProxyConfig::default();
+        proxy.buckets = settings.buckets.clone().map(FromIterator::from_iter);
+        proxy.allows_any_client = settings.allow_any_client;
+        (proxy.domain, proxy.region) = (config.cluster.domain.clone(), config.cluster.region.clone());
+        (proxy.host_id, proxy.max_put) = (config.node.name.to_string(), config.cluster.max_object_size);
+        proxy.options.presigned_v2 = server.presigned_v2;
+        let bodies = BodyResources::new(&BodyConfig {
+            idle_timeout: server.read_timeout,
+            ..BodyConfig::default()
+        })?;
+        let proxy = Arc::new(ProxyService::new(
+            proxy,
+            Arc::new(users),
+            provider,
+            bodies,
+            observer,
+        ));
+        tracing::info!(
+            provider = endpoint.host(),
+            encrypted = settings.encryption_key.is_some(),
+            "passing buckets through"
+        );
+        Ok(Assembled {
+            s3: Surface { proxy, managed },
+            lifecycle,
+        })
+    }
+}
+
+fn encrypting(
+    provider: Arc<dyn Provider>,
+    settings: &PassThroughConfig,
+    memory: u64,
+) -> Result<Arc<dyn Provider>, AssembleError> {
+    let Some(seed) = &settings.encryption_key else {
+        return Ok(provider);
+    };
+    let previous = settings
+        .previous_keys
+        .iter()
+        .flat_map(|keys| keys.expose().lines());
+    let (key_tag, header) = (&settings.s3proxy_key_tag, |tag: &str| {
+        HeaderName::try_from(format!("x-amz-meta-{tag}"))
+    });
+    let options = EncryptionOptions {
+        keys: EnvelopeKeys::new(seed.expose(), previous, settings.s3proxy_zero_key),
+        // Some releases of s3proxy ignored the configured names.
+        legacy_tags: vec![
+            [
+                header(key_tag)?,
+                header(
+                    &settings
+                        .s3proxy_version_tag
+                        .clone()
+                        .unwrap_or(format!("{key_tag}-kek-ver")),
+                )?,
+            ],
+            [header("isec")?, header("isec-kek-ver")?],
+        ],
+        legacy_memory: memory,
+        refuses_plaintext: settings.refuse_unencrypted,
+    };
+    Ok(Arc::new(Encrypting::new(provider, options)))
+}
+
+/// Sends each request to the front end of its bucket.
+#[derive(Clone)]
+pub(crate) struct Surface {
+    proxy: Arc<ProxyService>,
+    managed: Option<S3Service<Gateway>>,
+}
+
+impl hyper::service::Service<Request<Incoming>> for Surface {
+    type Response = Response<UnsyncBoxBody<Bytes, api::port::Error>>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
+        let (parts, body) = request.into_parts();
+        let managed = self.managed.as_ref().filter(|_| !self.proxy.serves(&parts));
+        let (request, proxy) = (Request::from_parts(parts, body), Arc::clone(&self.proxy));
+        match managed {
+            Some(managed) => managed
+                .call(request)
+                .map(|response| Ok(response?.map(BodyExt::boxed_unsync)))
+                .boxed(),
+            None => async move { Ok(proxy.handle(request).await.map(BodyExt::boxed_unsync)) }.boxed(),
+        }
+    }
+}
+
+type Policy = Box<dyn Fn() -> Arc<dyn AccessPolicy> + Send + Sync>;
+
+struct Clients {
+    policy: Policy,
+    master: Option<Arc<Credential>>,
+    admins: Vec<String>,
+}
+
+impl Clients {
+    fn is_master(&self, access_key: &str) -> bool {
+        self.master
+            .as_ref()
+            .is_some_and(|master| &*master.access_key == access_key)
+    }
+}
+
+impl Users for Clients {
+    fn credential(&self, access_key: &str) -> Option<Arc<Credential>> {
+        if self.is_master(access_key) {
+            self.master.clone()
+        } else {
+            (self.policy)().credential(access_key)
+        }
+    }
+
+    fn may_use(&self, credential: &Credential, bucket: &str) -> bool {
+        self.is_master(&credential.access_key) || (self.policy)().grants(&credential.access_key, bucket)
+    }
+
+    fn is_access_admin(&self, credential: &Credential) -> bool {
+        self.is_master(&credential.access_key) || self.admins.iter().any(|name| *name == *credential.user)
+    }
+}
+
+/// A process without backends, metadata or peers.
+struct Stateless {
+    upstream: Arc<Upstream>,
+    grants: RwLock<Arc<dyn AccessPolicy>>,
+}
+
+impl Lifecycle for Stateless {
+    fn readiness(&self) -> Readiness {
+        if self.upstream.is_down() {
+            Readiness::NotReady("requests to the provider fail")
+        } else {
+            Readiness::Ready
+        }
+    }
+
+    fn reload_certificates(&self) -> Result<(), ReconfigureError> {
+        Ok(())
+    }
+
+    fn reconfigure<'a>(
+        &'a self,
+        settings: &'a ClusterSettings,
+    ) -> BoxFuture<'a, Result<(), ReconfigureError>> {
+        *self.grants.write() = Arc::new(Grants::of(settings));
+        ready(Ok(())).boxed()
+    }
+
+    fn tell_digest(&self) {}
+
+    fn prepare_stop(&self) -> BoxFuture<'_, ()> {
+        ready(()).boxed()
+    }
+
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        ready(()).boxed()
+    }
+
+    fn failed(&self) -> BoxFuture<'_, Failure> {
+        pending().boxed()
+    }
+}
