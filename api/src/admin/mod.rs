@@ -35,5 +35,6 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("keys.proto", include_str!("../../proto/keys.proto")),
     ("logging.proto", include_str!("../../proto/logging.proto")),
     ("placement.proto", include_str!("../../proto/placement.proto")),
+    ("transfers.proto", include_str!("../../proto/transfers.proto")),
     ("usage.proto", include_str!("../../proto/usage.proto")),
 ];

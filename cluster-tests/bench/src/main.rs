@@ -7,6 +7,7 @@ mod cluster;
 mod cpu;
 mod load;
 mod operations;
+mod pass_through;
 mod presign;
 mod report;
 mod servers;

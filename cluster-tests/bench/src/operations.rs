@@ -1,7 +1,6 @@
-//! The cost of tracing and of key rotation. Each measurement has nodes of its own.
+//! The cost of tracing, key rotation and pass-through. Each measurement has nodes of its own.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
@@ -32,6 +31,9 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     if plan.parts.contains(&Part::Keys) {
         keys(plan, report, READ_OBJECTS)?;
         keys(plan, report, (plan.objects / 10).max(READ_OBJECTS))?;
+    }
+    if plan.parts.contains(&Part::PassThrough) {
+        crate::pass_through::run(plan, report)?;
     }
     Ok(())
 }
@@ -122,13 +124,7 @@ impl<'a> Subject<'a> {
 
 /// A node that samples nothing runs all the code of a node with tracing off, and more.
 fn tracing(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
-    let collector = TcpListener::bind("127.0.0.1:0")?;
-    let endpoint = collector.local_addr()?;
-    std::thread::spawn(move || {
-        for stream in collector.incoming().flatten() {
-            std::thread::spawn(move || discard_requests(&stream));
-        }
-    });
+    let endpoint = crate::pass_through::start_stub()?;
     let mut subjects = Vec::new();
     for (enabled, rate) in [(false, 0.0), (true, 0.0), (true, 0.1)] {
         let yaml = format!(
@@ -168,20 +164,6 @@ fn tracing(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
                 "dropped": node.metric_sum("s3o_trace_spans_dropped_total"),
             }),
         });
-    }
-    Ok(())
-}
-
-fn discard_requests(mut stream: &TcpStream) -> io::Result<()> {
-    let (mut reader, mut line, mut length) = (BufReader::new(stream), String::new(), 0);
-    while reader.read_line(&mut line)? > 0 {
-        if let Some(value) = line.strip_prefix("content-length:") {
-            length = value.trim().parse().map_err(io::Error::other)?;
-        } else if line == "\r\n" {
-            io::copy(&mut reader.by_ref().take(length), &mut io::sink())?;
-            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")?;
-        }
-        line.clear();
     }
     Ok(())
 }

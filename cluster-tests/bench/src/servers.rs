@@ -146,13 +146,23 @@ impl Holdfast {
             secret = setup.secret_key,
             extra = setup.extra,
         );
+        Self::launch_with(setup.binary, folder, address, &configuration)
+    }
+
+    /// Starts a process on this configuration, which must listen on `address`.
+    pub(crate) fn launch_with(
+        binary: &Path,
+        folder: &Path,
+        address: SocketAddr,
+        configuration: &str,
+    ) -> Result<Holdfast, ServerError> {
         let file = folder.join("holdfast.yaml");
         write_private(&file, configuration.as_bytes())?;
-        let mut command = Command::new(setup.binary);
+        let mut command = Command::new(binary);
         command.arg("serve").arg("--config").arg(&file);
         let begun = Instant::now();
         let process = Process::spawn(&mut command, &folder.join("holdfast.log"))
-            .map_err(io(format!("start {}", setup.binary.display())))?;
+            .map_err(io(format!("start {}", binary.display())))?;
         Ok(Holdfast {
             process,
             address,

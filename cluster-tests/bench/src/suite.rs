@@ -54,6 +54,8 @@ pub(crate) enum Part {
     Tracing,
     /// Time to rotate the master key and a bucket key.
     Keys,
+    /// Latency, connections and memory of pass-through buckets.
+    PassThrough,
     /// Three nodes: commits per sync on a slow disk.
     SlowDisk,
     /// Three nodes: 4 KiB GETs, compared with nginx.

@@ -49,6 +49,11 @@ impl BackendKey {
         Ok(Self(Arc::from(text)))
     }
 
+    /// Stands for a client's key in errors and in metering, which keeps that key out of the log.
+    pub fn anonymous() -> Self {
+        Self(Arc::from("(an object)"))
+    }
+
     /// The key of an attempt under a configured prefix.
     ///
     /// # Errors

@@ -5,6 +5,7 @@
 //!   [`GetOptions`], [`ListRequest`], [`Target`]) and one [`Error`] type, classified by how the caller can handle
 //!   it.
 //! - Implementations: [`s3`] (a bucket at a provider), [`fs`] (a directory) and [`memory`] (for tests).
+//! - [`plain`]: other programs' objects, for import, migration and export.
 //! - [`identity`]: the object that records which cluster owns a backend.
 //! - [`meter`]: charges each request to a monthly budget before it is sent.
 //! - [`budget`]: the memory budget for bodies in flight.
@@ -50,6 +51,7 @@ pub mod listing;
 pub mod memory;
 pub mod meter;
 pub mod observe;
+pub mod plain;
 pub mod port;
 pub mod s3;
 pub mod timeout;

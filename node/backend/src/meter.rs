@@ -181,7 +181,7 @@ impl Tab {
             return Ok((request.await?, None));
         };
         let purpose = match key.map(BackendKey::kind) {
-            Some(KeyKind::Attempt) => HOUSEKEEPING
+            Some(KeyKind::Attempt | KeyKind::Other) => HOUSEKEEPING
                 .try_with(|()| Purpose::Housekeeping)
                 .unwrap_or(Purpose::Client),
             _ => Purpose::Essential,

@@ -17,6 +17,7 @@ mod direct;
 mod failure;
 mod list;
 mod options;
+mod plain;
 mod probe;
 mod read;
 mod remove;

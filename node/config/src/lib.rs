@@ -61,7 +61,8 @@ pub use forms::{is_host_name, parse_duration};
 pub use limits::RequestLimits;
 pub use master_key::{MasterKeySource, VaultConfig};
 pub use node::{
-    HttpProtocols, LogFormat, LogLevel, MetricsConfig, NodeConfig, RequestLabels, RootAnswer, TlsVersion,
+    HttpProtocols, LogFormat, LogLevel, MetricsConfig, NodeConfig, Remote, RequestLabels, RootAnswer,
+    TlsVersion,
 };
 pub use node_backend::breaker::BreakerSettings;
 pub use node_common::{

@@ -55,6 +55,19 @@ pub struct NodeConfig {
     pub max_staleness: Option<Duration>,
     /// Whether the file has the `database` section of s3-orchestrator.
     pub has_database: bool,
+    /// The stores of migrations and exports.
+    pub remotes: std::collections::BTreeMap<raft_types::BackendName, Remote>,
+    /// How often imports are repeated.
+    pub reconcile_every: Option<Duration>,
+}
+
+/// A store to migrate from or export to.
+#[derive(Clone, Debug)]
+pub enum Remote {
+    /// A directory.
+    Directory(PathBuf),
+    /// A bucket at an S3 endpoint.
+    S3(Box<node_backend::s3::S3Options>, node_backend::s3::AccessKey),
 }
 
 impl NodeConfig {

@@ -21,6 +21,8 @@ pub enum Obstacle {
     Session(SessionId),
     /// This earlier incarnation may have left data on the backend that an operator still needs.
     Quarantine(IncarnationCounter),
+    /// This many imported objects have not been copied from it.
+    Imported(u64),
 }
 
 /// All that has to end before the last sweep of a draining backend, or before the removal of an abandoned one.
@@ -41,6 +43,8 @@ pub fn obstacles(
     if row.is_abandoned() {
         return Ok(found);
     }
+    let imported = queries::external_on(tables, backend)?;
+    found.extend((imported > 0).then_some(Obstacle::Imported(imported)));
     if queries::keyring(tables)?.is_some_and(|keyring| keyring.backends.contains(&backend)) {
         found.insert(Obstacle::Keyring);
     }
@@ -84,6 +88,10 @@ pub fn remaining_time(drain: &Drain, left: &BackendCounters, now: MillisUtc) -> 
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Imported(count) => write!(
+                f,
+                "{count} imported objects are not copied yet; see `holdfast admin transfers`"
+            ),
             Self::Replicas(count) => write!(f, "{count} replicas are still stored on the backend"),
             Self::Garbage(count) => write!(f, "{count} attempts are awaiting deletion"),
             Self::Keyring => f.write_str("the keyring has not been moved to other backends yet"),

@@ -43,6 +43,7 @@ mod settings;
 mod status;
 #[cfg(test)]
 mod tests;
+mod transfers;
 mod upgrade;
 mod usage;
 

@@ -8,6 +8,7 @@ use api::admin::proto::buckets_server::BucketsServer;
 use api::admin::proto::keys_server::KeysServer;
 use api::admin::proto::logging_server::LoggingServer;
 use api::admin::proto::placement_server::PlacementServer;
+use api::admin::proto::transfers_server::TransfersServer;
 use api::admin::proto::usage_server::UsageServer;
 use api::admin::{AdminStream, serve_with_routes, with_admin_service};
 use futures_util::{Stream, stream};
@@ -33,6 +34,7 @@ fn topic_services(administrator: &Administrator) -> Routes {
         .add_service(KeysServer::new(administrator.clone()))
         .add_service(LoggingServer::new(administrator.clone()))
         .add_service(PlacementServer::new(administrator.clone()))
+        .add_service(TransfersServer::new(administrator.clone()))
         .add_service(UsageServer::new(administrator.clone()))
 }
 

@@ -110,7 +110,7 @@ fn backends(
         let mut usage = queries::backend_usage(tables, id, month).map_err(fault)?;
         if month == current {
             let counters = queries::backend_counters(tables, id).map_err(fault)?;
-            usage.stored_bytes = counters.stored_bytes + counters.garbage_bytes;
+            usage.stored_bytes = counters.used();
         }
         let is_removed = row.state == BackendState::Removed;
         if !is_removed || !usage.committed.is_zero() {

@@ -88,7 +88,7 @@ fn set(metadata: &Metadata, backends: &Backends, drains: &mut HashMap<BackendId,
         let gauge = |metric: &'static str| metrics::gauge!(metric, "backend" => name.clone());
         // Gauges are `f64`, so counts are exact up to 2^53.
         gauge(names::BACKEND_REPLICAS).set(counters.replicas as f64);
-        gauge(names::QUOTA_BYTES_USED).set(counters.stored_bytes as f64);
+        gauge(names::QUOTA_BYTES_USED).set((counters.stored_bytes + counters.original_bytes) as f64);
         gauge(names::BACKEND_GARBAGE).set(counters.garbage as f64);
         gauge(names::QUOTA_ORPHAN_BYTES).set(counters.garbage_bytes as f64);
         let occupancy = queries::occupancy(&view, id)?;

@@ -67,7 +67,7 @@ fn take(view: &View) -> Result<Value, Failure> {
             "name": row.name.to_string(),
             "removed": row.state == BackendState::Removed,
             "counted_attempts": counters.replicas + counters.garbage,
-            "counted_bytes": counters.stored_bytes + counters.garbage_bytes,
+            "counted_bytes": counters.used(),
             "references": references(view, &rows, id)?,
         }));
     }

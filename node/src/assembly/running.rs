@@ -19,6 +19,7 @@ use super::inventory::Inventory;
 use super::read_probe::ReadProbe;
 use crate::admin::{AdminServers, HttpApi};
 use crate::attachment::keep_attaching::KeepAttaching;
+use crate::attachment::stores::ConfiguredStores;
 use crate::backup::Backup;
 use crate::config::{ClusterSettings, NodeConfig};
 use crate::jobs::{Jobs, LocalNodeStatus};
@@ -54,6 +55,7 @@ pub struct RunningNode {
     pub(super) keys: Arc<BucketKeys>,
     pub(super) local_status: Arc<LocalNodeStatus>,
     pub(super) backends: Arc<Backends>,
+    pub(super) stores: Arc<ConfiguredStores>,
     pub(super) reads: ReadProbe,
     pub(super) digests: Digests,
     /// Taken when the node stops.
@@ -237,7 +239,9 @@ impl Lifecycle for RunningNode {
         let sources = sources.map_err(|error| ReconfigureError::because(&error))?;
         self.keys
             .reconfigure(sources)
-            .map_err(|error| ReconfigureError::because(&error))
+            .map_err(|error| ReconfigureError::because(&error))?;
+        self.stores.reload(config);
+        Ok(())
     }
 
     fn admin_request(&self, client: IpAddr, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {

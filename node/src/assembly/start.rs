@@ -30,6 +30,7 @@ use super::running::{Parts, RunningNode};
 use crate::admin::{AdminServers, AdminService, Administrator};
 use crate::attachment::existing_cluster::ExistingClusterCheck;
 use crate::attachment::keep_attaching::{AttachParts, KeepAttaching};
+use crate::attachment::stores::ConfiguredStores;
 use crate::backup::Backup;
 use crate::config::{
     ClusterSettings, Config, EncryptionMode, JoinConfig, ListenHost, MetadataConfig, NodeConfig, Secret,
@@ -155,6 +156,7 @@ fn nobody_joins() -> watch::Sender<Admission> {
 
 /// The components of a running node, except for the Raft node.
 struct NodeComponents {
+    stores: Arc<ConfiguredStores>,
     metadata: Metadata,
     settings: Arc<Adopted>,
     local_status: Arc<LocalNodeStatus>,
@@ -171,6 +173,7 @@ struct NodeComponents {
 impl NodeComponents {
     fn running(self, node: raft::Node, peers: Option<Peers>, admins: AdminServers) -> RunningNode {
         let Self {
+            stores,
             metadata,
             settings,
             local_status,
@@ -196,6 +199,7 @@ impl NodeComponents {
             peers,
         }));
         RunningNode {
+            stores,
             admin_api,
             reads: ReadProbe::start(metadata.clone()),
             metadata,
@@ -343,7 +347,13 @@ impl Started<'_> {
             idle_timeout: local.server.read_timeout,
             ..BodyConfig::default()
         })?;
+        let stores = Arc::new(ConfiguredStores::new(
+            Arc::clone(&agreement),
+            Arc::clone(&backends),
+            local,
+        ));
         let gateway = Gateway::new(GatewayParts {
+            stores: Arc::<ConfiguredStores>::clone(&stores),
             metadata: metadata.clone(),
             access,
             backends: Arc::clone(&backends),
@@ -413,6 +423,7 @@ impl Started<'_> {
             memory,
         });
         administrator.open(AdminService {
+            stores: Arc::<ConfiguredStores>::clone(&stores),
             reader,
             legacy_objects: local.has_database.then(Default::default),
             backup: Backup::new(metadata.clone(), Arc::clone(&agreement.secret)),
@@ -426,6 +437,7 @@ impl Started<'_> {
         Ok((
             s3,
             NodeComponents {
+                stores,
                 metadata,
                 local_status,
                 backends: attach.backends,
@@ -666,6 +678,7 @@ fn job_times(settings: &ClusterSettings, local: &NodeConfig) -> JobTimes {
     JobTimes {
         usage_flush: local.usage_flush,
         rotate_every: local.rotate_every,
+        reconcile_every: local.reconcile_every,
         logs_object_keys: local.request_labels.object_keys,
         tick: settings.garbage.interval,
         repair_tick: settings.garbage.interval.min(JobTimes::default().repair_tick),

@@ -3,3 +3,4 @@
 pub(crate) mod existing_cluster;
 pub(crate) mod keep_attaching;
 pub(crate) mod open;
+pub(crate) mod stores;

@@ -44,6 +44,7 @@ fn tables(buckets: &[(&str, &str)]) -> MemoryTables {
             versioning: Versioning::Off,
             key_version: None,
             deleted_key_version: None,
+            transfers: 0,
         };
         let row = |key: Bytes, value: Bytes| (key, Some(value));
         tables.write([

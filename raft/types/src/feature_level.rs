@@ -11,7 +11,7 @@
 //! | 2 | [`Feature::NodeAddresses`] |
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
-//! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`] |
+//! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`] |
 //!
 //! To add a level, add a [`Feature`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
 //! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
@@ -50,6 +50,8 @@ pub enum Feature {
     Placement,
     /// Master keys and bucket keys can be rotated, and Vault can hold the master key.
     KeyRotation,
+    /// Objects can be imported, migrated and exported.
+    Transfers,
 }
 
 /// This release does not support the cluster's feature level.
@@ -112,6 +114,7 @@ impl Feature {
         Self::Budgets,
         Self::Placement,
         Self::KeyRotation,
+        Self::Transfers,
     ];
 
     /// The first level that enables the feature.
@@ -126,7 +129,7 @@ impl Feature {
             | Self::Drains
             | Self::JobControl
             | Self::Rebuild => FeatureLevel(4),
-            Self::Budgets | Self::Placement | Self::KeyRotation => FeatureLevel(5),
+            Self::Budgets | Self::Placement | Self::KeyRotation | Self::Transfers => FeatureLevel(5),
         }
     }
 
@@ -146,6 +149,7 @@ impl Feature {
             Self::S3Backends => "backends of type `s3`",
             Self::Budgets => "usage counters, monthly budgets, prices and `backends[].provider`",
             Self::KeyRotation => "key rotation and Vault",
+            Self::Transfers => "import, migration and export",
             Self::Placement => {
                 "cordons, rebalancing, scrubbing, per-bucket policies and expiry of stale uploads"
             }

@@ -97,3 +97,12 @@ pub const REWRAPPED_KEYS: usize = 500;
 
 /// Master key versions that are remembered.
 pub const MASTER_KEYS: usize = 100;
+
+/// Transfers of one bucket.
+pub const TRANSFERS: u32 = 32;
+
+/// Keys in one command of a transfer.
+pub const TRANSFER_KEYS: usize = 100;
+
+/// Skipped objects that are listed per run; more are only counted.
+pub const SKIPPED_LISTED: u64 = 10_000;

@@ -10,6 +10,7 @@ mod maintenance;
 mod node;
 mod pass_through;
 mod peers;
+mod remotes;
 mod s3;
 mod storage;
 

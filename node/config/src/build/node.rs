@@ -77,6 +77,8 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         tracing: TracingConfig::from_keys(&root.telemetry.tracing),
         request_labels: request_labels(root, findings),
         pass_through: super::pass_through::build(root, findings),
+        remotes: super::remotes::build(root, findings),
+        reconcile_every: root.reconcile.enabled.then_some(*root.reconcile.interval),
         previous_keys,
         vault,
         rotate_every: *root.encryption.rotate_every,

@@ -1,6 +1,6 @@
 //! Schema of sections whose feature is not implemented yet or is not needed.
 
-use super::{ANY_SIZE, ANY_TIME, Form, Key, POSITIVE_TIME, key};
+use super::{ANY_SIZE, ANY_TIME, Form, Key, key};
 
 const STREAMED: &str = "bodies are always verified while streaming, without buffering";
 
@@ -32,13 +32,6 @@ pub(super) const CACHE: &[Key] = keys! {
     max_object_size = key(ANY_SIZE);
     /// How long an object stays cached.
     ttl = key(ANY_TIME);
-};
-
-pub(super) const RECONCILE: &[Key] = keys! {
-    /// Enable reconciliation.
-    enabled = key(Form::Flag).not_built(&["false"], "metadata is not reconciled with backends yet");
-    /// Interval between runs.
-    interval = key(POSITIVE_TIME).no_effect("metadata is not reconciled with backends yet");
 };
 
 pub(super) const SECURITY: &[Key] = keys! {

@@ -21,6 +21,7 @@ pub(super) mod pass_through;
 pub(super) mod server;
 pub(super) mod storage;
 pub(super) mod telemetry;
+pub(super) mod transfers;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -39,6 +40,7 @@ use self::pass_through::{AccountKeys, PassThroughKeys};
 use self::server::{AdminApiKeys, ServerKeys};
 use self::storage::{BackendKeys, BreakerKeys, EncryptionKeys, ReplicationKeys};
 use self::telemetry::{LoggingKeys, MetricsKeys, TelemetryKeys};
+use self::transfers::{ReconcileKeys, RemoteKeys};
 use super::field::{FieldType, List};
 
 /// One key of a section.
@@ -378,8 +380,10 @@ section! {
         cache = key(Form::Section(later::CACHE)).no_effect("there is no object cache yet");
         /// Object expiration rules.
         lifecycle = key(Form::Any).not_built(&[], "objects do not expire yet");
-        /// Reconciliation of metadata with backends.
-        reconcile = key(Form::Section(later::RECONCILE));
+        /// Repetition of imports.
+        reconcile: ReconcileKeys = key(Form::Section(ReconcileKeys::KEYS)).local();
+        /// Buckets and directories to migrate from or export to. List them in every node's file.
+        remotes: List<RemoteKeys> = key(Form::Sections(RemoteKeys::KEYS)).local().live();
         /// Webhooks.
         notifications = key(Form::Any).not_built(&[], "notifications are not sent yet");
         /// Verification of request bodies.
@@ -395,8 +399,8 @@ section! {
         /// The database of s3-orchestrator. While this section is present, `admin status` reports backends that hold
         /// objects of that program.
         database: DatabaseKeys = key(Form::Section(DatabaseKeys::KEYS)).no_effect(
-            "Holdfast uses no database; objects that s3-orchestrator stored must be imported by copying them through \
-             S3. If `data_dir` is not set, set it before removing this section"
+            "Holdfast uses no database; objects that s3-orchestrator stored are adopted with \
+             `holdfast admin import` or `migrate`. If `data_dir` is not set, set it before removing this section"
         );
         /// The shared counters of s3-orchestrator.
         redis = key(Form::Any).no_effect("Holdfast uses no Redis; nodes share usage counters through the Raft log");

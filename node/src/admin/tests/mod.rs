@@ -27,6 +27,7 @@ fn admin_service(world: &World) -> AdminService {
     let secret = Arc::new(ClusterSecret::new(secret.as_ref().try_into().unwrap()).unwrap());
     AdminService {
         reader: Arc::clone(&world.gateway.parts.reader),
+        stores: Arc::clone(&world.gateway.parts.stores),
         legacy_objects: None,
         metadata: world.metadata.clone(),
         identity: world.identity.clone(),

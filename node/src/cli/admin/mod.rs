@@ -21,6 +21,7 @@ mod reference;
 mod settings;
 mod show;
 mod table;
+mod transfers;
 mod upgrade;
 mod usage;
 
@@ -94,6 +95,15 @@ enum AdminCommand {
     /// Show how `rebalance.strategy` would move replicas between backends and what that costs, then move them. The run
     /// continues if this command is interrupted; `jobs pause rebalance` stops it.
     Rebalance(placement::RebalanceArgs),
+    /// Adopt the objects that a backend already holds into a bucket, in place. They are readable at once. Like
+    /// `migrate` and `export`, this continues if the command is interrupted, and exits with 1 if it skips an object.
+    Import(transfers::ImportArgs),
+    /// Copy a remote's objects into a bucket that clients already use. The remote is only read.
+    Migrate(transfers::MigrateArgs),
+    /// Write a bucket's current objects to a remote, unencrypted and under their own keys.
+    Export(transfers::ExportArgs),
+    /// Show and cancel imports, migrations and exports.
+    Transfers(transfers::TransfersArgs),
     /// List and rotate encryption keys.
     #[command(subcommand)]
     Keys(keys::KeysCommand),
@@ -264,6 +274,10 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
         }
         AdminCommand::Buckets(command) => command.at(&way.open().await?, form).await?,
         AdminCommand::Keys(command) => command.at(&mut way.open().await?, form).await?,
+        AdminCommand::Import(arguments) => arguments.at(&way.open().await?, form).await?,
+        AdminCommand::Migrate(arguments) => arguments.at(&way.open().await?, form).await?,
+        AdminCommand::Export(arguments) => arguments.at(&way.open().await?, form).await?,
+        AdminCommand::Transfers(arguments) => arguments.at(&way.open().await?, form).await?,
         AdminCommand::Usage(arguments) => arguments.at(&way.open().await?, form).await?,
         AdminCommand::Rebalance(arguments) => arguments.at(&mut way.open().await?, form).await?,
         AdminCommand::Object(ObjectCommand::Verify(ObjectArgs { bucket, key, version })) => {

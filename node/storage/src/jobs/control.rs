@@ -36,10 +36,12 @@ pub enum JobId {
     EncryptExisting,
     /// Rewrites encrypted objects unencrypted.
     DecryptExisting,
+    /// Runs imports, migrations and exports.
+    Transfer,
 }
 
 impl JobId {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Collect,
         Self::Release,
         Self::Sweep,
@@ -51,6 +53,7 @@ impl JobId {
         Self::Rewrap,
         Self::EncryptExisting,
         Self::DecryptExisting,
+        Self::Transfer,
     ];
 
     /// For operators and metrics, and the key of its row.
@@ -67,6 +70,7 @@ impl JobId {
             Self::Rewrap => "rewrap",
             Self::EncryptExisting => "encrypt-existing",
             Self::DecryptExisting => "decrypt-existing",
+            Self::Transfer => "transfer",
         }
     }
 

@@ -16,7 +16,7 @@ use raft_machine::queries::{
 };
 use raft_trace::Instrument;
 use raft_types::commands::ClearBucketKey;
-use raft_types::records::{ObjectRecord, VersionEntry};
+use raft_types::records::{Content, ObjectRecord, VersionEntry};
 use raft_types::{BucketId, BucketName, Command, ObjectKey};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
@@ -24,7 +24,7 @@ use tokio::time::sleep;
 use super::repair::{Cost, Pace, UrgentWork};
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Pass, Progress, Shared};
-use crate::objects::{RewriteError, StoredBody};
+use crate::objects::{RewriteError, StoredBody, Throttle};
 
 const CONCURRENCY: usize = 4;
 const PAGE: usize = 100;
@@ -277,6 +277,13 @@ impl Run<'_> {
         key: &ObjectKey,
         object: &ObjectRecord,
     ) -> Result<bool, RewriteError> {
+        if self.encrypts && matches!(object.content, Content::External(_)) {
+            let throttle = admit(&self.pace, CONCURRENCY).await;
+            return housekeeping(Box::pin(
+                self.shared.gateway.copy_external((bucket, key, object), throttle),
+            ))
+            .await;
+        }
         let (metadata, mut has_rewritten) = (&self.shared.metadata, false);
         let mut bodies = StoredBody::all_of(&metadata.local(), object)?;
         // An object shows as encrypted if its first part is, so that part is encrypted last and decrypted first.
@@ -285,18 +292,11 @@ impl Run<'_> {
         }
         for body in bodies {
             if body.is_encrypted(&metadata.local())? == Some(!self.encrypts) {
-                self.pace.lock().await.admit(Cost::Blob, CONCURRENCY).await;
-                let pace = Arc::clone(&self.pace);
-                let throttle = move |bytes| {
-                    let pace = Arc::clone(&pace);
-                    async move { pace.lock().await.admit(Cost::Bytes(bytes), CONCURRENCY).await }.boxed()
-                };
-                let rewriting = self.shared.gateway.rewrite(
-                    (bucket, key, object),
-                    body,
-                    self.encrypts,
-                    Box::new(throttle),
-                );
+                let throttle = admit(&self.pace, CONCURRENCY).await;
+                let rewriting =
+                    self.shared
+                        .gateway
+                        .rewrite((bucket, key, object), body, self.encrypts, throttle);
                 let span = raft_trace::start(None, || {
                     raft_trace::root!("job", otel.name = format!("job.{}", self.job.name()))
                 });
@@ -305,6 +305,16 @@ impl Run<'_> {
         }
         Ok(has_rewritten)
     }
+}
+
+/// Waits for the turn of one object, and returns the throttle for its bytes.
+pub(super) async fn admit(pace: &Arc<Mutex<Pace>>, concurrency: usize) -> Throttle {
+    pace.lock().await.admit(Cost::Blob, concurrency).await;
+    let pace = Arc::clone(pace);
+    Box::new(move |bytes| {
+        let pace = Arc::clone(&pace);
+        async move { pace.lock().await.admit(Cost::Bytes(bytes), concurrency).await }.boxed()
+    })
 }
 
 async fn clear_key(shared: &Shared, bucket: BucketId) -> Result<(), JobError> {

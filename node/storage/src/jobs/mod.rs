@@ -42,6 +42,7 @@ mod sweep;
 mod sweep_range;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod watch_backends;
 
 pub use control::JobId;
@@ -93,6 +94,8 @@ pub struct JobTimes {
     pub usage_flush: UsageFlush,
     /// The age at which a bucket key is replaced.
     pub rotate_every: Option<Duration>,
+    /// How often an import looks for new objects.
+    pub reconcile_every: Option<Duration>,
     pub logs_object_keys: bool,
 }
 
@@ -107,6 +110,7 @@ impl Default for JobTimes {
             second_sweep_after: Duration::from_secs(24 * 60 * 60),
             silent_after: Duration::from_secs(60 * 60),
             rotate_every: None,
+            reconcile_every: None,
             logs_object_keys: false,
             usage_flush: UsageFlush {
                 interval: Duration::from_secs(30),
@@ -275,6 +279,7 @@ impl Jobs {
             skip_unreachable::SkipUnreachable::default(),
             suspect::MarkSuspects { queue: suspicions, next: None },
             sweep::Sweep::new(&shared),
+            transfer::Transfers::default(),
             watch_backends::FollowHints::default(),
             watch_backends::ProbeBackends::default(),
         }

@@ -69,6 +69,20 @@ struct Reading {
 }
 
 impl ObjectBody {
+    /// `length` bytes that do not come from blobs.
+    pub(super) fn streamed(
+        pieces: BoxStream<'static, Result<Bytes, Error>>,
+        length: u64,
+        memory: Taken,
+    ) -> Self {
+        Self {
+            first: None,
+            rest: Some(pieces),
+            left: length,
+            memory: Some(memory),
+        }
+    }
+
     /// Opens `range` of the content; `view` is the one on which the object was found. Waits for the
     /// first bytes, so that a failure of every replica is an error and not a broken body.
     pub async fn open(source: ContentSource, view: &RequestView, range: Range<u64>) -> Result<Self, Error> {

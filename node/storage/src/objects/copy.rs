@@ -54,7 +54,10 @@ impl Gateway {
             if pins_source {
                 request.conditions.if_match = Some(ETagMatch::OneOf(vec![source.info.etag.clone()]));
             }
-            let copied = if request.source.bucket != request.bucket || needs_encrypting || needs_checksum {
+            self.prepare_write(&view, &bucket, &request.key, &request.conditions)
+                .await?;
+            let can_share = request.source.bucket == request.bucket && !source.handle.is_external();
+            let copied = if !can_share || needs_encrypting || needs_checksum {
                 let checksum = request.checksum.or(algorithm);
                 Box::pin(self.copy_bytes(view, caller.clone(), request, source, checksum))
                     .await

@@ -22,12 +22,23 @@ impl Gateway {
         bucket: BucketName,
         objects: Vec<DeleteVersion>,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
-        let (_, UsableBucket { id, record }) = self.usable(&view, &caller, bucket).await?;
+        let (_, bucket) = self.usable(&view, &caller, bucket).await?;
+        for DeleteVersion { object, .. } in &objects {
+            self.prepare_write(&view, &bucket, &object.key, &object.conditions)
+                .await?;
+        }
+        let UsableBucket { id, record } = bucket;
+        // With transfers each key can write more rows.
+        let batch_size = if record.transfers == 0 {
+            DELETE_KEYS
+        } else {
+            DELETE_KEYS / 2
+        };
         drop(view);
         let owner = Some(principal(&caller)?).filter(|user| *user != record.owner);
         let mut results = Vec::with_capacity(objects.len());
         let mut lost = None;
-        for batch in objects.chunks(DELETE_KEYS) {
+        for batch in objects.chunks(batch_size) {
             if lost.is_none() {
                 match self.delete_batch(id, owner.clone(), batch).await {
                     Ok(outcomes) => {

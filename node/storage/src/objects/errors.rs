@@ -126,6 +126,18 @@ pub(crate) fn read_failed(error: &ReadError) -> Error {
     }
 }
 
+/// The store of an import or migration has failed a client's request.
+pub(crate) fn store_failed(error: &node_backend::Error) -> Error {
+    if error.is_over_budget() {
+        return over_budget("GetObject", "read", Error::BudgetSpent);
+    }
+    tracing::warn!(
+        error = error as &dyn std::error::Error,
+        "cannot read from the store of an import or migration"
+    );
+    unavailable()
+}
+
 /// Why a write did not happen, in the words of the surface.
 pub(crate) fn rejected(command: &'static str, rejection: Rejection, conditions: &WriteConditions) -> Error {
     match rejection {

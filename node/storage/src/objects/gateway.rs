@@ -48,6 +48,7 @@ pub struct GatewayParts {
     pub writer: BlobWriter,
     pub reader: Arc<BlobReader>,
     pub keys: Arc<BucketKeys>,
+    pub stores: Arc<dyn super::Stores>,
     pub budget: BodyBudget,
     /// Hashes the bytes of streamed copies.
     pub bodies: BodyResources,
@@ -231,11 +232,7 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListObjects,
     ) -> Result<ListPage, Error> {
-        let context = (self.clone(), caller, request);
-        let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListObjects)| {
-            gateway.do_list_objects(view, caller, request)
-        };
-        Ok(view.decide_on_disk(context, query).await?.1)
+        self.do_list_objects(view, caller, request).await
     }
 
     async fn create_upload(

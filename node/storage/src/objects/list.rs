@@ -13,14 +13,38 @@ use super::translate;
 use crate::metadata::RequestView;
 
 impl Gateway {
-    pub(super) fn do_list_objects(
+    pub(super) async fn do_list_objects(
         &self,
+        view: RequestView,
+        caller: Caller,
+        request: ListObjects,
+    ) -> Result<ListPage, Error> {
+        let mut context = (self.clone(), caller, request);
+        loop {
+            let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListObjects)| {
+                let bucket = usable_bucket(&*gateway.policy(), view.tables(), caller, &request.bucket)?;
+                Ok((Self::list_stored(view, &bucket, request)?, bucket))
+            };
+            let (page, bucket);
+            (context, (page, bucket)) = view.decide_on_disk(context, query).await?;
+            if bucket.record.transfers == 0 || context.2.limit == 0 {
+                return Ok(page);
+            }
+            let page = Box::pin(self.merge_unlisted(&view, &bucket, &context.2, page)).await?;
+            // Clients of the first ListObjects cannot go on from an empty page.
+            if page.next.is_none() || !page.entries.is_empty() || !page.common_prefixes.is_empty() {
+                return Ok(page);
+            }
+            context.2.after = page.next;
+        }
+    }
+
+    fn list_stored(
         view: &RequestView,
-        caller: &Caller,
+        bucket: &UsableBucket,
         request: &ListObjects,
     ) -> Result<ListPage, Error> {
-        let UsableBucket { id, record } =
-            usable_bucket(&*self.policy(), view.tables(), caller, &request.bucket)?;
+        let &UsableBucket { id, ref record } = bucket;
         let owner = translate::owner(&record.owner);
         let mut page = ListPage {
             owner,

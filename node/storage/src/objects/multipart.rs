@@ -300,6 +300,9 @@ impl Gateway {
         caller: Caller,
         request: CompleteUpload,
     ) -> Result<CompletedObject, Error> {
+        let (_, bucket) = self.usable(&view, &caller, request.upload.bucket.clone()).await?;
+        self.prepare_write(&view, &bucket, &request.upload.key, &request.conditions)
+            .await?;
         // The list may name ten thousand parts.
         let ((.., request), accepted) = view
             .decide_on_disk(
@@ -367,7 +370,7 @@ impl Gateway {
             target,
             record,
         } = open;
-        decide_early(view.tables(), bucket.id, &target.key, &request.conditions)?;
+        decide_early(view.tables(), &bucket, &target.key, &request.conditions)?;
         let listed = Listed::check(view.tables(), target.upload, &record, request)?;
         let is_listed = |number| {
             request

@@ -61,11 +61,10 @@ impl Gateway {
                 |view, (gateway, caller, request, length)| gateway.accept_put(view, caller, request, *length),
             )
             .await?;
-        let AcceptedPut {
-            bucket: UsableBucket { id, record },
-            key,
-            route,
-        } = accepted;
+        let AcceptedPut { bucket, key, route } = accepted;
+        self.prepare_write(&view, &bucket, &request.key, &request.conditions)
+            .await?;
+        let UsableBucket { id, record } = bucket;
         let order = self.order(view.read_index());
         // A body may take hours; a snapshot that old would pin files of the store.
         drop(view);
@@ -140,7 +139,7 @@ impl Gateway {
     ) -> Result<AcceptedPut, Error> {
         let bucket = usable_bucket(&*self.policy(), view.tables(), caller, &request.bucket)?;
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
-        decide_early(view.tables(), bucket.id, &key, &request.conditions)?;
+        decide_early(view.tables(), &bucket, &key, &request.conditions)?;
         self.check_bucket_quota(view.tables(), &bucket, Some(&key), length)?;
         let route = self.place(view.tables(), &bucket, length)?;
         Ok(AcceptedPut { bucket, key, route })
@@ -249,17 +248,18 @@ impl Gateway {
 /// where the write is applied.
 pub(super) fn decide_early(
     tables: &impl ReadTables,
-    bucket: BucketId,
+    bucket: &UsableBucket,
     key: &ObjectKey,
     conditions: &WriteConditions,
 ) -> Result<(), Error> {
     // Failing early is linearizable: the view was taken after the barrier, so the condition was false at
     // some moment during this request. It also avoids reading the body. A condition that passes here proves
     // nothing, and the state machine checks it again at commit.
-    if conditions.is_empty() {
+    // A store may hold the key although the view does not.
+    if conditions.is_empty() || bucket.record.transfers > 0 {
         return Ok(());
     }
-    let current = queries::current(tables, bucket, key).map_err(state_fault)?;
+    let current = queries::current(tables, bucket.id, key).map_err(state_fault)?;
     let Some(current) = current else {
         return if conditions.if_match.is_some() {
             Err(Error::NoSuchKey { marker: None })

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use api::port::{ByteRange, Caller, Error, FindObject, Found, ObjectInfo, PartNumber, PartSpan, VersionId};
 use raft_machine::queries::{self, Lookup};
-use raft_types::BlobId;
 use raft_types::records::{BlobRecord, Content, ObjectRecord};
+use raft_types::{BlobId, BucketId, ObjectKey};
 
 use super::access::{UsableBucket, usable_bucket};
 use super::body::{ContentSource, ObjectBody};
 use super::errors::state_fault;
+use super::external::External;
 use super::gateway::Gateway;
 use super::memory::UserBudget;
 use super::sealed::{self, Shown};
@@ -22,9 +23,14 @@ pub struct ObjectHandle {
     view: RequestView,
     source: ContentSource,
     record: ObjectRecord,
+    external: Option<Box<External>>,
 }
 
 impl ObjectHandle {
+    pub(super) fn is_external(&self) -> bool {
+        self.external.is_some()
+    }
+
     /// For a read whose memory the caller has reserved already.
     pub(super) fn prepaid(mut self) -> Self {
         self.source.budget = UserBudget::unbounded();
@@ -36,10 +42,18 @@ impl ObjectHandle {
     }
 
     pub(super) async fn open(self, range: ByteRange) -> Result<ObjectBody, Error> {
-        let Self { view, source, .. } = self;
+        let Self {
+            view,
+            source,
+            external,
+            ..
+        } = self;
         let end = range.offset.checked_add(range.length).ok_or(Error::Internal)?;
         if end > source.size {
             return Err(Error::Internal);
+        }
+        if let Some(external) = external {
+            return Box::pin(external.open(&source.budget, range)).await;
         }
         ObjectBody::open(source, &view, range.offset..end).await
     }
@@ -51,6 +65,14 @@ struct Seen {
     record: ObjectRecord,
     /// A blob of it that was looked up already.
     known: Option<(BlobId, BlobRecord)>,
+    external: Option<Box<External>>,
+}
+
+#[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
+enum Sought {
+    Seen(Seen),
+    /// The bucket lacks the key, but a store may hold it.
+    Unlisted(UsableBucket),
 }
 
 impl Gateway {
@@ -61,28 +83,75 @@ impl Gateway {
         request: FindObject,
         version: Option<VersionId>,
     ) -> Result<Found<ObjectHandle>, Error> {
-        let ((_, caller, ..), Seen { info, record, known }) = view
-            .decide(
-                (self.clone(), caller, request, version),
-                |view, (gateway, caller, request, version)| {
+        let (mut view, mut context) = (view, (self.clone(), caller, request, version));
+        let Seen {
+            info,
+            record,
+            known,
+            external,
+        } = loop {
+            let sought;
+            (context, sought) = view
+                .decide(context, |view, (gateway, caller, request, version)| {
                     gateway.find(view, caller, request, version.as_ref())
-                },
-            )
-            .await?;
-        let source = ContentSource {
+                })
+                .await?;
+            match sought {
+                Sought::Seen(seen) => break seen,
+                Sought::Unlisted(bucket)
+                    if Box::pin(self.read_through(&view, &bucket, &context.2.key)).await? =>
+                {
+                    view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;
+                }
+                Sought::Unlisted(_) => return Err(Error::NoSuchKey { marker: None }),
+            }
+        };
+        let source = self.content_source(&view, context.1.user(), &record, known);
+        Ok(Found {
+            info,
+            handle: ObjectHandle {
+                view,
+                source,
+                record,
+                external,
+            },
+        })
+    }
+
+    /// Opens a version for a job.
+    pub(super) fn handle_of(
+        &self,
+        view: RequestView,
+        user: &Arc<str>,
+        (bucket, key, record): (BucketId, &ObjectKey, ObjectRecord),
+    ) -> Result<ObjectHandle, Error> {
+        let external = External::of(self, view.tables(), (bucket, key, &record)).map_err(state_fault)?;
+        let source = self.content_source(&view, user, &record, None);
+        Ok(ObjectHandle {
+            view,
+            source,
+            record,
+            external,
+        })
+    }
+
+    fn content_source(
+        &self,
+        view: &RequestView,
+        user: &Arc<str>,
+        record: &ObjectRecord,
+        known: Option<(BlobId, BlobRecord)>,
+    ) -> ContentSource {
+        ContentSource {
             metadata: self.parts.metadata.clone(),
             reader: Arc::clone(&self.parts.reader),
             keys: Arc::clone(&self.parts.keys),
-            budget: self.parts.budget.of(caller.user()),
+            budget: self.parts.budget.of(user),
             guard: view.guard(),
             content: record.content.clone(),
             known,
-            size: info.size,
-        };
-        Ok(Found {
-            info,
-            handle: ObjectHandle { view, source, record },
-        })
+            size: record.size,
+        }
     }
 
     fn find(
@@ -91,7 +160,7 @@ impl Gateway {
         caller: &Caller,
         request: &FindObject,
         version: Option<&VersionId>,
-    ) -> Result<Seen, Error> {
+    ) -> Result<Sought, Error> {
         let UsableBucket { id, record: bucket } =
             usable_bucket(&*self.policy(), view.tables(), caller, &request.bucket)?;
         let key = translate::object_key(&request.key).ok_or(Error::NoSuchKey { marker: None })?;
@@ -110,6 +179,9 @@ impl Gateway {
                     last_modified,
                 });
             }
+            (Lookup::Nothing, None) if bucket.transfers > 0 => {
+                return Ok(Sought::Unlisted(UsableBucket { id, record: bucket }));
+            }
             (Lookup::Nothing, None) => return Err(Error::NoSuchKey { marker: None }),
             (Lookup::Nothing, Some(_)) => return Err(Error::NoSuchVersion),
         };
@@ -121,11 +193,12 @@ impl Gateway {
             encryption,
             looked_at: known,
         } = sealed::shown(view.tables(), &bucket, &object.content, object.size)?;
-        Ok(Seen {
+        Ok(Sought::Seen(Seen {
+            external: External::of(self, view.tables(), (id, &key, &object)).map_err(state_fault)?,
             info: translate::object_info(&object, bucket.versioning, encryption, part),
             record: object,
             known,
-        })
+        }))
     }
 }
 

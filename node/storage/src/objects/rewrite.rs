@@ -8,8 +8,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use node_crypto::footer::UploadPart;
 use raft_machine::{Fault, ReadTables, listed, queries};
 use raft_types::commands::{OrderStamp, ReplaceBlobs};
-use raft_types::records::{Content, ObjectRecord, PartRecord, Piece, Versioning};
-use raft_types::{BucketId, Command, ETag, ObjectKey, Outcome, PartNumber, Rejection, UploadId};
+use raft_types::records::{BucketRecord, Content, ObjectRecord, PartRecord, Piece, Versioning};
+use raft_types::{BlobId, BucketId, Command, ETag, ObjectKey, Outcome, PartNumber, Rejection, UploadId};
 
 use super::body::source_memory;
 use super::errors::{execute_failed, read_failed, state_fault, unexpected};
@@ -19,10 +19,10 @@ use super::translate;
 use crate::replicas::{PieceRead, PlaceError, ReadError, Route, WrittenBody};
 
 /// Whose share of the body memory rewrites use. Users cannot have an empty name.
-const USER: &str = "";
+pub(super) const USER: &str = "";
 
 /// Awaited with the length of each piece that is read.
-type Throttle = Box<dyn Fn(usize) -> BoxFuture<'static, ()> + Send + Sync>;
+pub(crate) type Throttle = Box<dyn Fn(usize) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// What one PUT or UploadPart has stored.
 #[derive(Debug)]
@@ -38,6 +38,12 @@ pub(crate) enum RewriteError {
     Wait(&'static str),
     #[error(transparent)]
     Failed(#[from] Error),
+    /// The store of a transfer has failed.
+    #[error(transparent)]
+    Store(#[from] node_backend::Error),
+    /// No later try can succeed.
+    #[error("{0}")]
+    Impossible(&'static str),
 }
 
 impl From<Fault> for RewriteError {
@@ -60,6 +66,7 @@ impl StoredBody {
                 length: object.size,
             }],
             Content::Blobs(list) => list.pieces.clone(),
+            Content::External(_) => return Ok(Vec::new()),
             &Content::Manifest(upload) => {
                 let listed = queries::manifest(tables, upload)?
                     .map(|manifest| manifest.listed)
@@ -146,21 +153,54 @@ impl Gateway {
                 "a node that runs with encryption.enabled: true has written to the bucket",
             ));
         }
-        let route = match Route::plan(&parts.backends, &view, &record.name, old.size) {
-            // A rewrite must not leave an object with fewer replicas.
-            Ok(route) => route.fully_replicated().ok_or(NO_BACKENDS)?,
-            Err(PlaceError::TooFew { .. } | PlaceError::NoCapacity { .. }) => return Err(NO_BACKENDS),
-            Err(PlaceError::OverBudget) => return Err(OVER_BUDGET),
-            Err(PlaceError::Fault(fault)) => return Err(fault.into()),
-        };
         drop(view);
-
         let algorithm = old
             .checksums
             .first()
             .map(|checksum| translate::port_algorithm(checksum.algorithm));
         let (body, failure) = self.plaintext_of(reads, algorithm, throttle);
+        let (version, read_index) = ((bucket, key, object), object.version.index.saturating_sub(1));
+        let written = self.write_again(version, &record, part, read_index, body).await;
+        let written = written.map_err(|error| match failure.get() {
+            Some(ReadError::Replicas { last: Some(last), .. }) if last.is_over_budget() => OVER_BUDGET,
+            Some(unread) => read_failed(unread).into(),
+            None => error,
+        })?;
+        // An imported object keeps its ETag, which need not be an MD5.
+        if old.etag.parts.is_none() && ETag::of_whole(written.digests.md5) != old.etag {
+            return Err(Error::ChecksumMismatch.into());
+        }
+        self.replace_blobs(
+            version,
+            part.map(|(_, number)| number),
+            Some(first),
+            None,
+            written,
+        )
+        .await
+    }
 
+    /// Writes the bytes of a version or part to new blobs, with all their replicas. A rebuild orders them after
+    /// `read_index`.
+    pub(super) async fn write_again(
+        &self,
+        (bucket, key, object): (BucketId, &ObjectKey, &ObjectRecord),
+        record: &BucketRecord,
+        part: Option<(UploadId, PartNumber)>,
+        read_index: u64,
+        body: impl VerifiedBody,
+    ) -> Result<WrittenBody, RewriteError> {
+        let route = match Route::plan(
+            &self.parts.backends,
+            &self.parts.metadata.local(),
+            &record.name,
+            body.length(),
+        ) {
+            Ok(route) => route.fully_replicated().ok_or(NO_BACKENDS)?,
+            Err(PlaceError::TooFew { .. } | PlaceError::NoCapacity { .. }) => return Err(NO_BACKENDS),
+            Err(PlaceError::OverBudget) => return Err(OVER_BUDGET),
+            Err(PlaceError::Fault(fault)) => return Err(fault.into()),
+        };
         // The footer describes the original write, so that a rebuild keeps the order and the times of the versions.
         let metadata = translate::port_metadata(object.headers.clone(), &object.metadata);
         let mut headers = translate::footer_headers(&metadata);
@@ -176,7 +216,7 @@ impl Gateway {
         };
         let facts = BodyOf {
             bucket,
-            record: &record,
+            record,
             key,
             upload: part.map(|(upload, number)| UploadPart {
                 upload_id: upload.as_bytes().to_vec(),
@@ -186,49 +226,51 @@ impl Gateway {
             user_metadata,
             order: OrderStamp {
                 incarnation: object.version.incarnation,
-                read_index: object.version.index.saturating_sub(1),
+                read_index,
                 time: object.modified,
             },
             computed: None,
-            source_memory: source_memory(old.size),
+            source_memory: source_memory(body.length()),
         };
         let written = self.write_body(&USER.into(), facts, body, route).await;
-        let (
-            WrittenBody {
-                written,
-                digests,
-                attempts,
-            },
-            _,
-        ) = written.map_err(|error| match failure.get() {
-            Some(ReadError::Replicas { last: Some(last), .. }) if last.is_over_budget() => OVER_BUDGET,
-            Some(unread) => read_failed(unread).into(),
-            None => match error {
-                Error::QuotaExceeded | Error::Unavailable { .. } => NO_BACKENDS,
-                Error::SlowDown { .. } => RewriteError::Wait("clients hold all of server.body_memory"),
-                error => error.into(),
-            },
+        let (body, _) = written.map_err(|error| match error {
+            Error::QuotaExceeded | Error::Unavailable { .. } => NO_BACKENDS,
+            Error::SlowDown { .. } => RewriteError::Wait("clients hold all of server.body_memory"),
+            error => error.into(),
         })?;
-        if ETag::of_whole(digests.md5) != old.etag {
-            return Err(Error::ChecksumMismatch.into());
-        }
-        if written
+        if body
+            .written
             .blobs
             .iter()
-            .any(|blob| blob.replicas.len() < written.wanted as usize)
+            .any(|blob| blob.replicas.len() < body.written.wanted as usize)
         {
             return Err(NO_BACKENDS);
         }
+        Ok(body)
+    }
+
+    /// Commits the new blobs; `false` if the version has changed. See [`ReplaceBlobs`].
+    pub(super) async fn replace_blobs(
+        &self,
+        (bucket, key, object): (BucketId, &ObjectKey, &ObjectRecord),
+        part: Option<PartNumber>,
+        old: Option<BlobId>,
+        etag: Option<ETag>,
+        WrittenBody {
+            written, attempts, ..
+        }: WrittenBody,
+    ) -> Result<bool, RewriteError> {
         let replace = ReplaceBlobs {
             bucket,
             key: key.clone(),
             version: object.version,
-            part: part.map(|(_, number)| number),
-            old: first,
+            part,
+            old,
             written,
+            etag,
         };
         let committed = attempts
-            .commit(&parts.metadata, Command::ReplaceBlobs(Box::new(replace)))
+            .commit(&self.parts.metadata, Command::ReplaceBlobs(Box::new(replace)))
             .await;
         match committed.map_err(execute_failed)? {
             Outcome::Done => Ok(true),

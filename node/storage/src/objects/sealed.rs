@@ -41,6 +41,7 @@ pub(super) fn shown(
     let first = match content {
         Content::Blob(blob) => Some(*blob),
         Content::Blobs(list) => list.pieces.first().map(|piece| piece.blob),
+        Content::External(_) => None,
         Content::Manifest(_) => {
             let spans = queries::resolve(tables, content, size, 0..size, 1).map_err(state_fault)?;
             spans.first().map(|span| span.blob)

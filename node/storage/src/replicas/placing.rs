@@ -144,7 +144,7 @@ impl Backends {
                 availability: outlook.map_or(Availability::Down, availability),
                 rank,
                 domain,
-                used: counters.stored_bytes.saturating_add(counters.garbage_bytes),
+                used: counters.used(),
                 quota: self.quotas().limit(&row.name),
                 max_put: self
                     .get(backend)

@@ -309,7 +309,7 @@ impl World {
         match object.content {
             Content::Blob(blob) => vec![blob],
             Content::Blobs(pieces) => pieces.pieces.iter().map(|piece| piece.blob).collect(),
-            Content::Manifest(_) => panic!("{key:?} is made of parts"),
+            Content::Manifest(_) | Content::External(_) => panic!("{key:?} is made of parts"),
         }
     }
 

@@ -294,6 +294,7 @@ impl World {
                     .with_blobs_of(options.blob_bytes),
                 reader: Arc::clone(&reader),
                 keys: Arc::clone(&keys),
+                stores: Arc::new(WithoutSettings),
                 budget: options.budget.clone(),
                 bodies: bodies(),
                 cluster: identity.cluster,
@@ -499,4 +500,21 @@ fn credential(user: &str) -> Arc<Credential> {
         user: user.into(),
         secret: SecretKey::new("secret".to_owned()),
     })
+}
+
+impl crate::objects::Stores for WithoutSettings {
+    fn open<'a>(
+        &'a self,
+        name: &'a raft_types::BackendName,
+        _: bool,
+    ) -> node_backend::Reply<'a, Arc<dyn node_backend::plain::PlainStore>> {
+        let name = Arc::new(name.clone());
+        Box::pin(async move {
+            Err(node_backend::Error::new(
+                node_backend::ErrorKind::Denied,
+                node_backend::Operation::Open,
+                &name,
+            ))
+        })
+    }
 }

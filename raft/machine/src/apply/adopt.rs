@@ -173,11 +173,13 @@ fn adopt_bucket<T: ReadTables>(
         versioning,
         key_version: None,
         deleted_key_version: None,
+        transfers: 0,
     };
     if let Some(known) = context.get(&BucketKey { bucket })? {
         record.created = known.created;
         record.key_version = known.key_version;
         record.deleted_key_version = known.deleted_key_version;
+        record.transfers = known.transfers;
         if versioning == Versioning::Off {
             record.versioning = known.versioning;
         }

@@ -136,6 +136,9 @@ fn check_unused<T: ReadTables>(
     record: &BackendRecord,
 ) -> Result<(), Stop> {
     check_empty(context, backend)?;
+    if queries::external_on(&*context.tx, backend)? > 0 {
+        return Err(Rejection::BackendInUse.into());
+    }
     // Releases before that level go by the epochs alone, and all nodes must decide alike.
     if queries::has_feature(&*context.tx, Feature::Drains)?
         && !queries::quarantined_lives(&*context.tx)?.is_empty()

@@ -53,6 +53,7 @@ pub(super) fn create<T: ReadTables>(
         versioning: Versioning::Off,
         key_version: None,
         deleted_key_version: None,
+        transfers: 0,
     };
     context.put(&BucketKey { bucket }, &record);
     context.changed(Table::Buckets);
@@ -71,6 +72,7 @@ pub(super) fn delete<T: ReadTables>(
     if !is_empty(context, &objects)? || !is_empty(context, &versions)? {
         return Err(Rejection::BucketNotEmpty.into());
     }
+    super::transfer::delete_all(context, bucket, &record)?;
     let keys = rows::page::<KeyVersionKey>(
         &*context.tx,
         &KeyRange::under(Table::Keys, &bucket),
@@ -78,7 +80,10 @@ pub(super) fn delete<T: ReadTables>(
         KEYS_AT_ONCE + 1,
     )?;
     context.scanned(keys.len())?;
-    if keys.len() > KEYS_AT_ONCE || !is_empty(context, &UploadKey::with_prefix(bucket, b""))? {
+    if keys.len() > KEYS_AT_ONCE
+        || record.transfers > 0
+        || !is_empty(context, &UploadKey::with_prefix(bucket, b""))?
+    {
         release(context, ReleaseSubject::Bucket(bucket));
     }
     if !keys.is_empty() {

@@ -8,7 +8,7 @@ use raft_types::{Feature, Outcome, Record, Rejection, limits};
 use super::context::Context;
 use super::numbered::required;
 use super::stop::Stop;
-use super::{bucket, written};
+use super::{bucket, transfer, written};
 use crate::port::ReadTables;
 use crate::queries;
 
@@ -24,6 +24,7 @@ pub(super) fn replace_blobs<T: ReadTables>(
         part,
         old,
         written,
+        etag,
     } = command;
     let settings = bucket::open(context, bucket)?;
     let (current_key, version_key) = (
@@ -50,7 +51,7 @@ pub(super) fn replace_blobs<T: ReadTables>(
             let key = PartKey { upload, number };
             let row = context
                 .get(&key)?
-                .filter(|row| row.pieces.first().is_some_and(|piece| piece.blob == old));
+                .filter(|row| row.pieces.first().is_some_and(|piece| Some(piece.blob) == old));
             let mut row = required(row, Rejection::Changed)?;
             context
                 .references
@@ -59,11 +60,14 @@ pub(super) fn replace_blobs<T: ReadTables>(
             context.put(&key, &row);
             return Ok(Outcome::Done);
         }
-        _ => None,
+        (Content::External(_), None) => None,
+        _ => return Err(Rejection::Changed.into()),
     };
-    if first != Some(old) {
+    if first != old {
         return Err(Rejection::Changed.into());
     }
+    transfer::let_go(context, bucket, &object)?;
+    object.etag = etag.unwrap_or(object.etag);
     context.references.let_go(&object.content);
     object.content = written::content_of(written::commit(
         context,

@@ -34,6 +34,9 @@ pub(super) fn copy_reference<T: ReadTables>(
     let existing = versions::current(context, &place)?;
     conditions::check(command.conditions.as_ref(), existing.as_ref().map(subject))?;
     // Taken before the old version is let go: a copy onto itself nets to nothing.
+    if matches!(source.content, raft_types::records::Content::External(_)) {
+        return Err(Stop::malformed("external content belongs to one key"));
+    }
     context.references.take(&source.content);
     let version = context.next_version()?;
     let record = new_record(context, &place, version, command.object, source.content);

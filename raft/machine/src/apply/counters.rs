@@ -27,6 +27,7 @@ pub(super) struct BackendDelta {
     pub(super) stored_bytes: i64,
     pub(super) garbage: i64,
     pub(super) garbage_bytes: i64,
+    pub(super) original_bytes: i64,
 }
 
 /// All changes of one command. It concerns few buckets and backends, so lists beat maps.
@@ -148,6 +149,11 @@ fn settle_backend<T: ReadTables>(
         &mut counters.garbage_bytes,
         delta.garbage_bytes,
         "garbage bytes of a backend",
+    )?;
+    add(
+        &mut counters.original_bytes,
+        delta.original_bytes,
+        "original bytes of a backend",
     )?;
     context.put(&BackendCountersKey { backend }, &counters);
     Ok(())

@@ -1,15 +1,16 @@
 //! Deleting objects and versions.
 
 use raft_types::commands::{DeleteObjects, DeleteTarget};
-use raft_types::records::VersionEntry;
+use raft_types::records::{VersionEntry, VersionName};
 use raft_types::{DeleteResult, Deletions, Gone, Outcome, PrincipalName, Rejection, limits};
 
 use super::commit::subject;
 use super::context::Context;
 use super::stop::Stop;
 use super::versions::{self, Found, Place};
-use super::{bucket, conditions};
+use super::{bucket, conditions, transfer};
 use crate::port::ReadTables;
+use crate::queries;
 
 /// Deletes keys or versions, each for itself: one that is rejected does not hinder the others.
 pub(super) fn delete_objects<T: ReadTables>(
@@ -20,6 +21,7 @@ pub(super) fn delete_objects<T: ReadTables>(
         return Err(Stop::malformed("a command deletes 1 to 100 keys"));
     }
     let bucket = bucket::open(context, command.bucket)?;
+    let transfers = queries::transfers_of(&*context.tx, command.bucket, &bucket)?;
     let mut results = Vec::with_capacity(command.targets.len());
     for target in &command.targets {
         let place = Place {
@@ -29,7 +31,13 @@ pub(super) fn delete_objects<T: ReadTables>(
         };
         // A rejection stands before the first write of its target, so there is nothing to take back.
         results.push(match delete(context, &place, target, command.owner.as_ref()) {
-            Ok(gone) => DeleteResult::Gone(gone),
+            Ok(gone) => {
+                let is_by_id = matches!(target.version, Some(VersionName::Id(_)));
+                if !is_by_id && transfers.iter().any(|(_, row)| row.may_hide(target.key.as_str())) {
+                    transfer::remember_key(context, command.bucket, &target.key)?;
+                }
+                DeleteResult::Gone(gone)
+            }
             Err(Stop::Reject(rejection)) if rejection != Rejection::TooLarge => {
                 DeleteResult::Rejected(rejection)
             }

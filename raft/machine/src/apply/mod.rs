@@ -32,6 +32,7 @@ mod reservation;
 mod rotation;
 mod session;
 mod stop;
+mod transfer;
 mod upload;
 mod usage;
 mod versions;

@@ -11,7 +11,7 @@ use super::stop::Stop;
 use super::{
     Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, convert, copy,
     delete, drain, job, keep_time, key, life, member, rebuild, release, reservation, rotation, session,
-    upload, usage,
+    transfer, upload, usage,
 };
 use crate::effect::Applied;
 use crate::fault::Fault;
@@ -175,6 +175,7 @@ fn dispatch<T: ReadTables>(
         Command::RewrapDataKeys(command) => rotation::rewrap_data_keys(context, command),
         Command::ReplaceBlobs(command) => convert::replace_blobs(context, *command),
         Command::ClearBucketKey(command) => convert::clear_key(context, &command),
+        Command::ChangeTransfer(command) => transfer::change(context, *command),
         Command::CreateBucket(command) => bucket::create(context, command),
         Command::DeleteBucket(command) => bucket::delete(context, &command),
         Command::SetVersioning(command) => bucket::set_versioning(context, &command),

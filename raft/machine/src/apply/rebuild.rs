@@ -82,6 +82,7 @@ pub(super) fn check_allowed<T: ReadTables>(
             | Command::CommitPart(_)
             | Command::ReplaceBlobs(_)
             | Command::ClearBucketKey(_)
+            | Command::ChangeTransfer(_)
             | Command::CompleteUpload(_)
             | Command::AbortUpload(_)
             | Command::DeleteBucket(_)

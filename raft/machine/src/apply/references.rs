@@ -41,6 +41,7 @@ impl References {
                     .for_each(|piece| add(&mut self.blobs, piece.blob, 1));
             }
             Content::Manifest(manifest) => add(&mut self.manifests, *manifest, 1),
+            Content::External(_) => {}
         }
     }
 
@@ -52,6 +53,7 @@ impl References {
                 self.let_go_list(list.pieces.iter().map(|piece| piece.blob).collect());
             }
             Content::Manifest(manifest) => add(&mut self.manifests, *manifest, -1),
+            Content::External(_) => {}
         }
     }
 

@@ -227,6 +227,9 @@ impl Walk {
         bucket: BucketId,
     ) -> Result<Step, Stop> {
         let limit = self.left.min(limits::ROWS_WRITTEN / 4);
+        if super::transfer::reclaim(context, bucket, limit)? {
+            return Ok(Step::At(0));
+        }
         let keys = KeyRange::under(Table::Keys, &bucket);
         let keys = rows::page::<KeyVersionKey>(&*context.tx, &keys, None, limit + 1)?;
         let range = UploadKey::with_prefix(bucket, b"");

@@ -52,7 +52,7 @@ pub(super) fn report<T: ReadTables>(
     );
     usage.committed = usage.committed + extra;
     let counters = queries::backend_counters(&*context.tx, backend)?;
-    usage.stored_bytes = counters.stored_bytes.saturating_add(counters.garbage_bytes);
+    usage.stored_bytes = counters.used();
     context.put(&key, &usage);
     let granted = client + housekeeping + extra;
     context.put(

@@ -125,7 +125,7 @@ fn displace<T: ReadTables>(
     let replaces_null = place.writes_null();
     match existing {
         Some(existing) if existing.is_null && replaces_null => {
-            drop_object(context, place, &existing);
+            drop_object(context, place, &existing)?;
             // A key has one null version, and this was it.
             return Ok(());
         }
@@ -137,7 +137,7 @@ fn displace<T: ReadTables>(
         && let Some(pointer) = context.get(&place.null_version())?
     {
         let entry = noncurrent(context, place, pointer.version)?;
-        remove_noncurrent(context, place, &entry);
+        remove_noncurrent(context, place, &entry)?;
     }
     Ok(())
 }
@@ -176,17 +176,23 @@ fn remove_noncurrent<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     place: &Place<'_>,
     entry: &VersionEntry,
-) {
+) -> Result<(), Stop> {
     take_out(context, place, entry);
     if let VersionEntry::Object(object) = entry {
-        drop_object(context, place, object);
+        drop_object(context, place, object)?;
     }
+    Ok(())
 }
 
-fn drop_object<T: ReadTables>(context: &mut Context<'_, '_, T>, place: &Place<'_>, object: &ObjectRecord) {
+fn drop_object<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    place: &Place<'_>,
+    object: &ObjectRecord,
+) -> Result<(), Stop> {
     context.references.let_go(&object.content);
     let delta = context.deltas.bucket(place.bucket);
     delta.bytes = delta.bytes.saturating_sub(signed(object.size));
+    super::transfer::let_go(context, place.bucket, object)
 }
 
 /// A version that is to be removed for good.
@@ -231,11 +237,11 @@ pub(super) fn remove<T: ReadTables>(
         Found::Current(object) => {
             context.delete(&place.current());
             context.deltas.bucket(place.bucket).objects -= 1;
-            drop_object(context, place, &object);
+            drop_object(context, place, &object)?;
             (VersionName::of(object.version, object.is_null), false)
         }
         Found::Noncurrent(entry) => {
-            remove_noncurrent(context, place, &entry);
+            remove_noncurrent(context, place, &entry)?;
             let name = VersionName::of(entry.version(), entry.is_null());
             (name, matches!(entry, VersionEntry::DeleteMarker(_)))
         }

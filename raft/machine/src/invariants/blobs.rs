@@ -23,7 +23,7 @@ fn blob_references(world: &World) -> BTreeMap<BlobId, u64> {
         match &object.content {
             Content::Blob(blob) => refer(*blob),
             Content::Blobs(list) => pieces(&list.pieces).into_iter().for_each(&mut refer),
-            Content::Manifest(_) => {}
+            Content::Manifest(_) | Content::External(_) => {}
         }
     }
     for part in world.parts.values() {
@@ -242,6 +242,20 @@ fn count_backends(world: &World) -> BTreeMap<BackendCountersKey, BackendCounters
             .or_default();
         count.garbage += 1;
         count.garbage_bytes += record.stored;
+    }
+    for (key, record) in &world.origins {
+        for original in &record.originals {
+            let transfer = raft_types::keys::TransferKey {
+                bucket: key.bucket,
+                transfer: original.transfer,
+            };
+            if let Some(backend) = world.transfers.get(&transfer).and_then(|row| row.spec.backend) {
+                counts
+                    .entry(BackendCountersKey { backend })
+                    .or_default()
+                    .original_bytes += original.size;
+            }
+        }
     }
     counts
 }

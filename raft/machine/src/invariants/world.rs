@@ -4,16 +4,17 @@ use raft_types::Outcome;
 use raft_types::keys::{
     BackendCountersKey, BackendKey, BackendNameKey, BlobKey, BucketCountersKey, BucketKey, BucketNameKey,
     CompletionDueKey, CompletionKey, CurrentKey, EpochKey, FindingKey, GarbageKey, IncarnationKey,
-    IncidentKey, KeyRange, KeyVersionKey, ManifestKey, NodeKey, NodeNameKey, NullVersionKey, OutcomeKey,
-    PartKey, ReleaseKey, ReservationKey, RowKey, SessionKey, TokenKey, UploadKey, VersionKey, WorkKey,
-    WrapKey,
+    IncidentKey, KeyRange, KeyVersionKey, ManifestKey, NodeKey, NodeNameKey, NullVersionKey, OriginKey,
+    OutcomeKey, PartKey, ReleaseKey, ReservationKey, RowKey, SessionKey, TokenKey, TransferKey, UploadKey,
+    VersionKey, WorkKey, WrapKey,
 };
 use raft_types::records::{
     BackendCounters, BackendNameRecord, BackendRecord, BlobRecord, BucketCounters, BucketNameRecord,
     BucketRecord, CompletionDueRecord, CompletionRecord, CountersRecord, EpochRecord, FindingRecord,
     GarbageRecord, Identity, IncarnationRecord, IncidentRecord, KeyRecord, ManifestRecord, NodeNameRecord,
-    NodeRecord, NullVersionRecord, ObjectRecord, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord,
-    SessionRecord, TokenRecord, UploadRecord, VersionEntry, WorkRecord, WrapRecord,
+    NodeRecord, NullVersionRecord, ObjectRecord, OriginRecord, PartRecord, RebuildRecord, ReleaseRecord,
+    ReservationRecord, SessionRecord, TokenRecord, TransferRecord, UploadRecord, VersionEntry, WorkRecord,
+    WrapRecord,
 };
 
 use crate::fault::Fault;
@@ -59,6 +60,8 @@ pub struct World {
     pub incidents: BTreeMap<IncidentKey, IncidentRecord>,
     pub rebuild: Option<RebuildRecord>,
     pub findings: BTreeMap<FindingKey, FindingRecord>,
+    pub transfers: BTreeMap<TransferKey, TransferRecord>,
+    pub origins: BTreeMap<OriginKey, OriginRecord>,
 }
 
 fn list<K: RowKey>(tables: &impl ReadTables) -> Result<Vec<(K, K::Record)>, Fault> {
@@ -107,6 +110,8 @@ impl World {
             incidents: map(tables)?,
             rebuild: queries::rebuild(tables)?,
             findings: map(tables)?,
+            transfers: map(tables)?,
+            origins: map(tables)?,
         })
     }
 

@@ -140,7 +140,7 @@ pub(super) fn pieces_of(content: &Content, size: u64) -> Vec<Piece> {
             length: size,
         }],
         Content::Blobs(list) => list.pieces.clone(),
-        Content::Manifest(_) => Vec::new(),
+        Content::Manifest(_) | Content::External(_) => Vec::new(),
     }
 }
 

@@ -26,6 +26,7 @@ impl Model {
             versioning: Versioning::Off,
             key_version: None,
             deleted_key_version: None,
+            transfers: 0,
         };
         self.buckets.insert(id, record);
         Ok(Outcome::BucketCreated(id))

@@ -30,7 +30,7 @@ impl Model {
             match &object.content {
                 Content::Blob(blob) => count(*blob),
                 Content::Blobs(list) => list.pieces.iter().for_each(|piece| count(piece.blob)),
-                Content::Manifest(_) => {}
+                Content::Manifest(_) | Content::External(_) => {}
             }
         }
         for part in self.parts.values().flat_map(BTreeMap::values) {

@@ -230,6 +230,7 @@ impl Model {
                 created: self.now,
                 key_version: None,
                 deleted_key_version: None,
+                transfers: 0,
             },
         };
         self.buckets.insert(bucket, record);

@@ -55,6 +55,7 @@ pub fn resolve(
         }),
         Content::Blobs(list) => list.pieces.iter().for_each(|piece| spans.add(piece)),
         Content::Manifest(upload) => resolve_parts(tables, *upload, &mut spans)?,
+        Content::External(_) => {}
     }
     Ok(spans.found)
 }

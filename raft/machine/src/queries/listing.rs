@@ -78,7 +78,7 @@ pub struct ListPage {
 }
 
 /// The common prefix that a key is rolled up into, if the delimiter stands in it after `prefix`.
-pub(super) fn common_prefix<'a>(key: &'a [u8], prefix: &[u8], delimiter: &[u8]) -> Option<&'a [u8]> {
+pub fn common_prefix<'a>(key: &'a [u8], prefix: &[u8], delimiter: &[u8]) -> Option<&'a [u8]> {
     if delimiter.is_empty() {
         return None;
     }

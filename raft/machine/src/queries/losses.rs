@@ -148,6 +148,12 @@ impl<T: ReadTables> Walk<'_, T> {
         let missing = match &object.content {
             // Also that of an empty object, which no range touches.
             Content::Blob(blob) => self.missing([(*blob, object.size)])?,
+            Content::External(id) => {
+                let backend = super::transfer(self.tables, bucket, *id)?.and_then(|row| row.spec.backend);
+                backend
+                    .filter(|backend| self.gone.contains(backend))
+                    .map(|_| object.size)
+            }
             content => {
                 let spans = resolve(self.tables, content, object.size, 0..object.size, usize::MAX)?;
                 self.missing(spans.iter().map(|span| (span.blob, span.length)))?

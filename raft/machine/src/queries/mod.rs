@@ -20,6 +20,7 @@ mod queues;
 mod rebuild;
 mod reservations;
 mod sessions;
+mod transfers;
 mod uploads;
 mod usage;
 mod versions_listing;
@@ -36,7 +37,7 @@ pub use digest::{StateDigest, state_digest};
 pub use encryption::{bucket_keys, key_version, keyring, master_keys, unused_keys, wrapped_blobs};
 pub use epochs::{EpochState, epoch, epoch_state, epochs, has_epochs, quarantined_lives, sweep_targets};
 pub(crate) use epochs::{epochs_opened_until, whole_life_epochs};
-pub use listing::{ListEntry, ListPage, ListQuery, ListStart, list_objects};
+pub use listing::{ListEntry, ListPage, ListQuery, ListStart, common_prefix, list_objects};
 pub use losses::{Loss, LossPage, LostContent, losses};
 pub use manifest_part::{ManifestPart, has_due_completion, manifest_part};
 pub use objects::{Lookup, current, lookup};
@@ -44,6 +45,9 @@ pub use queues::{garbage, job, release, release_row, work, work_row};
 pub use rebuild::{findings, rebuild, rebuild_pending};
 pub use reservations::{Occupancy, Room, occupancy, reservation};
 pub use sessions::{outcome, session, sessions};
+pub use transfers::{
+    external_on, external_version, origin, origins_after, skipped, transfer, transfers, transfers_of,
+};
 pub use uploads::{
     UploadEntry, UploadPage, UploadStart, UploadsQuery, completion, list_parts, list_uploads, part, upload,
 };

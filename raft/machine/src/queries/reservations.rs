@@ -74,7 +74,7 @@ pub fn reservation(
 pub fn occupancy(tables: &impl ReadTables, backend: BackendId) -> Result<Occupancy, Fault> {
     let counters = backend_counters(tables, backend)?;
     let mut occupancy = Occupancy {
-        used: counters.stored_bytes.saturating_add(counters.garbage_bytes),
+        used: counters.used(),
         reserved: 0,
         held: Vec::new(),
     };

@@ -2,6 +2,7 @@ use bytes::Bytes;
 
 use super::Written;
 use crate::codec::record;
+use crate::etag::ETag;
 use crate::ids::{BackendId, BlobId, BucketId, KeyVersion, PartNumber, SessionId, VersionId};
 use crate::names::ObjectKey;
 
@@ -102,7 +103,7 @@ record! {
 }
 
 record! {
-    /// Replaces the blobs of a version, or of one of its parts, with blobs of the same plaintext. Nothing else changes.
+    /// Replaces the blobs of a version, or of one of its parts, with blobs of the same plaintext.
     pub struct ReplaceBlobs {
         /// The bucket.
         1 => bucket: BucketId,
@@ -112,10 +113,12 @@ record! {
         3 => version: VersionId,
         /// The part, if the version was uploaded in parts.
         4 => part: Option<PartNumber>,
-        /// The first of the blobs that were read. Rejected if it has been replaced since.
-        5 => old: BlobId,
+        /// The first of the blobs that were read. Rejected if it has been replaced since. `None` for external content.
+        5 => old: Option<BlobId>,
         /// The new blobs.
         6 => written: Written,
+        /// The true ETag of external content whose store has reported another.
+        7 => etag: Option<ETag>,
     }
 }
 

@@ -18,6 +18,7 @@ mod object;
 mod rebuild;
 mod reservation;
 mod session;
+mod transfer;
 mod upload;
 mod usage;
 
@@ -51,6 +52,7 @@ pub use reservation::{Reserve, TrimReservation};
 pub use session::{
     CloseEpoch, CloseSession, OpenEpoch, OpenSession, RecordSweep, SealEpoch, SealSession, Settle, SweepMark,
 };
+pub use transfer::{ChangeTransfer, FoundOriginal, FoundOriginals, ObjectKeys, SaveTransfer, TransferChange};
 pub use upload::{
     AbortUpload, CommitPart, CompleteUpload, CreateUpload, ExpireCompletions, PartsDigest, UploadTarget,
 };
@@ -194,10 +196,13 @@ choice! {
         151 => RewrapBucketKeys(RewrapBucketKeys),
         /// Wraps data keys under newer bucket keys.
         152 => RewrapDataKeys(RewrapDataKeys),
-        /// Replaces the blobs of a version after it was encrypted or decrypted.
+        /// Replaces the blobs of a version after it was encrypted, decrypted or copied from a store.
         153 => ReplaceBlobs(Box<ReplaceBlobs>),
         /// Lets a bucket store unencrypted blobs again.
         154 => ClearBucketKey(ClearBucketKey),
+
+        /// Starts, steers or advances an import, migration or export.
+        160 => ChangeTransfer(Box<ChangeTransfer>),
     }
 }
 

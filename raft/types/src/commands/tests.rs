@@ -356,7 +356,8 @@ fn the_encoding_of_key_rotation_is_stable() {
                 key: "k".parse().unwrap(),
                 version: crate::VersionId::from_bytes([2; 16]),
                 part: crate::PartNumber::new(3),
-                old: BlobId([4; 16]),
+                old: Some(BlobId([4; 16])),
+                etag: None,
                 written: Written {
                     blobs: Vec::new(),
                     given_up: Vec::new(),

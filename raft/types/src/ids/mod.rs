@@ -8,7 +8,9 @@ mod version;
 
 pub use drawn::{BackendNonce, BlobId, BootNonce, ClusterId, DiskId, EncryptionDomain, TokenId, UploadId};
 pub use incarnation::Incarnation;
-pub use numeric::{Attempt, BackendId, BucketId, EpochId, IncarnationCounter, KeyVersion, NodeId, SessionId};
+pub use numeric::{
+    Attempt, BackendId, BucketId, EpochId, IncarnationCounter, KeyVersion, NodeId, SessionId, TransferId,
+};
 pub use part_number::PartNumber;
 pub use version::{RowId, VersionId};
 

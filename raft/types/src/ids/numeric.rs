@@ -80,6 +80,10 @@ numeric_id! {
     BucketId(u64)
 }
 numeric_id! {
+    /// An import, migration or export, counted per bucket from 1.
+    TransferId(u32)
+}
+numeric_id! {
     /// One try to write one blob, numbered by its writer within an epoch.
     Attempt(u32)
 }

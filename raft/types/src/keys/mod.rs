@@ -29,7 +29,7 @@
 //! | `backend_names` | name | backend id |
 //! | `backend_counters` | backend u32 | [`BackendCounters`](crate::records::BackendCounters), derived |
 //! | `usage` | month u32, subject u8, subject id u64, class u8 | [`UsageRecord`](crate::records::UsageRecord) |
-//! | `native` | backend u32, native key raw | with imports |
+//! | `native` | backend u32, native key raw | unused |
 //! | `sessions` | session u64 | [`SessionRecord`](crate::records::SessionRecord) |
 //! | `outcomes` | session u64, number u64 | [`Outcome`](crate::Outcome) |
 //! | `epochs` | epoch u64 | [`EpochRecord`](crate::records::EpochRecord) |
@@ -45,6 +45,9 @@
 //! | `jobs` | name | [`JobRecord`](crate::records::JobRecord) |
 //! | `incidents` | index u64, position u32, ordinal u32 | [`IncidentRecord`](crate::records::IncidentRecord) |
 //! | `findings` | kind u8, number u64 | [`FindingRecord`](crate::records::FindingRecord) |
+//! | `transfers` | bucket u64, transfer u32 | [`TransferRecord`](crate::records::TransferRecord) |
+//! | `skipped` | bucket u64, transfer u32, number u64 | [`SkippedRecord`](crate::records::SkippedRecord) |
+//! | `origins` | bucket u64, key raw | [`OriginRecord`](crate::records::OriginRecord) |
 //!
 //! A layout never changes once released; a new meaning gets a new table.
 
@@ -61,8 +64,9 @@ pub use rows::{
     BackendCountersKey, BackendKey, BackendNameKey, BackupsKey, BlobKey, BucketCountersKey, BucketKey,
     BucketNameKey, ClockKey, CompletionDueKey, CompletionKey, CountersKey, EpochKey, FindingKey, GarbageKey,
     GrantKey, IdentityKey, IncarnationKey, IncidentKey, JobKey, KeyVersionKey, KeyringKey, ManifestKey,
-    MasterKeysKey, NativeKey, NodeKey, NodeNameKey, OutcomeKey, PartKey, PrincipalKey, RebuildKey,
-    ReleaseKey, ReservationKey, RevisionKey, SessionKey, SettingsKey, TokenKey, UsageKey, WorkKey, WrapKey,
+    MasterKeysKey, NativeKey, NodeKey, NodeNameKey, OriginKey, OutcomeKey, PartKey, PrincipalKey, RebuildKey,
+    ReleaseKey, ReservationKey, RevisionKey, SessionKey, SettingsKey, SkippedKey, TokenKey, TransferKey,
+    UsageKey, WorkKey, WrapKey,
 };
 pub use table::Table;
 

@@ -3,7 +3,7 @@
 use super::{KeyError, KeyPart, KeyReader, RowKey, Table, TableKey};
 use crate::ids::{
     Attempt, BackendId, BlobId, BucketId, EpochId, IncarnationCounter, KeyVersion, NodeId, PartNumber, RowId,
-    SessionId, TokenId, UploadId,
+    SessionId, TokenId, TransferId, UploadId,
 };
 use crate::names::{BackendName, BucketName, NodeName, PrincipalName};
 use crate::outcome::Outcome;
@@ -12,8 +12,9 @@ use crate::records::{
     BucketNameRecord, BucketRecord, ClockRecord, CompletionDueRecord, CompletionRecord, CountersRecord,
     EpochRecord, FindingRecord, GarbageRecord, GrantRecord, Identity, IncarnationRecord, IncidentRecord,
     JobRecord, KeyRecord, KeyringRecord, ManifestRecord, MasterKeysRecord, NodeNameRecord, NodeRecord,
-    PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord, RevisionRecord, SessionRecord,
-    SettingsRecord, TokenRecord, UsageRecord, WorkKind, WorkRecord, WrapRecord,
+    OriginRecord, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord, RevisionRecord, SessionRecord,
+    SettingsRecord, SkippedRecord, TokenRecord, TransferRecord, UsageRecord, WorkKind, WorkRecord,
+    WrapRecord,
 };
 use crate::time::MillisUtc;
 
@@ -269,7 +270,7 @@ row_key! {
     holds UsageRecord
 }
 row_key! {
-    /// An imported object of a provider.
+    /// The key of the unused table `native`.
     NativeKey in Native {
         /// Where it lies.
         backend: BackendId,
@@ -399,4 +400,36 @@ row_key! {
         number: u64,
     }
     holds FindingRecord
+}
+row_key! {
+    /// An import, migration or export.
+    TransferKey in Transfers {
+        /// Its bucket.
+        bucket: BucketId,
+        /// Its number in the bucket.
+        transfer: TransferId,
+    }
+    holds TransferRecord
+}
+row_key! {
+    /// An object that was not transferred. Rows beyond the transfer's count are left from earlier runs.
+    SkippedKey in Skipped {
+        /// The transfer's bucket.
+        bucket: BucketId,
+        /// The transfer.
+        transfer: TransferId,
+        /// Its place in the run, from 0.
+        number: u64,
+    }
+    holds SkippedRecord
+}
+row_key! {
+    /// A key that an import or migration has seen, or that a client has deleted ahead of one.
+    OriginKey in Origins {
+        /// The bucket.
+        bucket: BucketId,
+        /// The key in the bucket.
+        key: String,
+    }
+    holds OriginRecord
 }

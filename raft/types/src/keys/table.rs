@@ -48,7 +48,7 @@ numbered! {
         0x32 => BackendCounters,
         /// Use of the monthly budgets.
         0x33 => Usage,
-        /// Objects of a provider that were imported where they lie.
+        /// Unused.
         0x34 => Native,
         /// Boots of nodes.
         0x38 => Sessions,
@@ -80,6 +80,12 @@ numbered! {
         0x51 => Incidents,
         /// What the last rebuild has found.
         0x52 => Findings,
+        /// Imports, migrations and exports.
+        0x58 => Transfers,
+        /// The objects that their last runs could not transfer.
+        0x59 => Skipped,
+        /// The keys that they have seen.
+        0x5a => Origins,
     }
 }
 
@@ -125,6 +131,9 @@ impl Table {
             Table::Jobs => "jobs",
             Table::Incidents => "incidents",
             Table::Findings => "findings",
+            Table::Transfers => "transfers",
+            Table::Skipped => "skipped",
+            Table::Origins => "origins",
         }
     }
 }

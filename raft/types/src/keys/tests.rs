@@ -501,6 +501,31 @@ fn the_bytes_of_every_layout_are_those_that_were_released() {
             FindingKey { kind: 2, number: 3 }.to_bytes(),
             "52020000000000000003".to_owned(),
         ),
+        (
+            TransferKey {
+                bucket: BucketId(1),
+                transfer: crate::TransferId(2),
+            }
+            .to_bytes(),
+            "58000000000000000100000002".to_owned(),
+        ),
+        (
+            SkippedKey {
+                bucket: BucketId(1),
+                transfer: crate::TransferId(2),
+                number: 3,
+            }
+            .to_bytes(),
+            "590000000000000001000000020000000000000003".to_owned(),
+        ),
+        (
+            OriginKey {
+                bucket: BucketId(1),
+                key: "k".to_owned(),
+            }
+            .to_bytes(),
+            "5a00000000000000016b".to_owned(),
+        ),
     ];
     for (found, expected) in &layouts {
         assert_eq!(hex::encode(found), *expected);

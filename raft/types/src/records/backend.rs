@@ -134,5 +134,16 @@ record! {
         3 => garbage: u64,
         /// Bytes that these may occupy.
         4 => garbage_bytes: u64,
+        /// Bytes of the originals that imports have found there.
+        5 => original_bytes: u64,
+    }
+}
+
+impl BackendCounters {
+    /// The bytes that count against the backend's quota.
+    pub fn used(&self) -> u64 {
+        self.stored_bytes
+            .saturating_add(self.garbage_bytes)
+            .saturating_add(self.original_bytes)
     }
 }

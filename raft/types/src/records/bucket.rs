@@ -30,6 +30,8 @@ record! {
         5 => key_version: Option<KeyVersion>,
         /// The newest key version that was deleted. A write in flight names its key by number, so none is used twice.
         6 => deleted_key_version: Option<KeyVersion>,
+        /// How many rows it has in `transfers`.
+        7 => transfers: u32,
     }
 }
 

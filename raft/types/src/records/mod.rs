@@ -13,6 +13,7 @@ mod queue;
 mod rebuild;
 mod reservation;
 mod session;
+mod transfer;
 mod upload;
 mod usage;
 
@@ -39,5 +40,9 @@ pub use queue::{
 pub use rebuild::{FindingKind, FindingRecord, RebuildRecord};
 pub use reservation::ReservationRecord;
 pub use session::{Closing, EpochRecord, Seal, SealCause, SessionRecord, Sweep, SweepPass};
+pub use transfer::{
+    OriginRecord, Original, SkippedRecord, Tally, TransferPhase, TransferProgress, TransferRecord,
+    TransferSpec,
+};
 pub use upload::{CompletionDueRecord, CompletionRecord, PartRecord, UploadRecord};
 pub use usage::{Counts, GrantRecord, Limit, Resource, Subject, UsageRecord};

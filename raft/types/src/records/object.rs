@@ -4,7 +4,7 @@ use std::str::FromStr;
 use crate::checksum::Checksum;
 use crate::codec::{choice, record};
 use crate::etag::ETag;
-use crate::ids::{BlobId, InvalidId, UploadId, VersionId};
+use crate::ids::{BlobId, InvalidId, TransferId, UploadId, VersionId};
 use crate::names::PrincipalName;
 use crate::time::MillisUtc;
 
@@ -45,6 +45,8 @@ choice! {
         2 => Blobs(Pieces),
         /// In the listed parts of a completed upload.
         3 => Manifest(UploadId),
+        /// At the store of an import or migration, under the plain key.
+        4 => External(TransferId),
     }
 }
 

@@ -372,7 +372,8 @@ fn blobs_are_replaced_once_and_a_key_outlives_what_it_wraps() {
             key,
             version,
             part: None,
-            old,
+            old: Some(old),
+            etag: None,
             written,
         }))
     };

@@ -110,6 +110,7 @@ pub(super) fn bucket() -> BucketRecord {
         versioning: Versioning::Off,
         key_version: None,
         deleted_key_version: None,
+        transfers: 0,
     }
 }
 
@@ -198,6 +199,7 @@ pub(super) fn sound() -> State {
         &named,
     );
     let holds = BackendCounters {
+        original_bytes: 0,
         replicas: 1,
         stored_bytes: 110,
         ..BackendCounters::default()

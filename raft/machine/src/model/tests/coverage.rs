@@ -123,6 +123,9 @@ const REJECTIONS: [&str; 44] = [
 /// Tables that no generated command writes. Findings and reservations have their own histories.
 const UNREACHED: &[Table] = &[
     Table::Findings,
+    Table::Transfers,
+    Table::Skipped,
+    Table::Origins,
     Table::Reservations,
     Table::Usage,
     Table::Native,

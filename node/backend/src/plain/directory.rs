@@ -1,0 +1,471 @@
+//! A directory whose files are objects. Metadata is kept as JSON under `.holdfast/metadata/`, at the same path.
+//!
+//! All access goes through a directory capability, so neither a key nor a symbolic link leads out of the root.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use bytes::Bytes;
+use cap_std::fs::{Dir, File, Metadata, MetadataExt, OpenOptions};
+use futures_util::stream;
+use md5::{Digest, Md5};
+use raft_types::BackendName;
+use raft_types::address::FOLDER;
+use serde::{Deserialize, Serialize};
+
+use super::{Entry, Head, ListQuery, Page, PlainStore, past};
+use crate::download::{ByteRange, ReadBody};
+use crate::error::{Error, ErrorKind, Operation, Result};
+use crate::key::BackendKey;
+use crate::port::Reply;
+
+const METADATA: &str = ".holdfast/metadata";
+const TEMPORARY: &str = ".holdfast/tmp";
+const PIECE: u64 = 256 << 10;
+const LARGEST_SIDECAR: u64 = 64 << 10;
+
+/// A directory as a [`PlainStore`]. Only regular files with UTF-8 names are objects.
+#[derive(Clone, Debug)]
+pub struct Directory {
+    name: Arc<BackendName>,
+    root: Arc<Path>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Sidecar {
+    /// The file's size and time. The rest applies only while they match.
+    file: String,
+    etag: Option<String>,
+    headers: BTreeMap<String, String>,
+    metadata: BTreeMap<String, String>,
+}
+
+/// A file that is being written, and is deleted unless it was renamed.
+struct Temporary {
+    root: Dir,
+    path: String,
+    file: std::fs::File,
+    written: Md5,
+}
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        let _ = self.root.remove_file(&self.path);
+    }
+}
+
+impl Directory {
+    /// Does not touch the directory yet.
+    pub fn new(name: BackendName, root: PathBuf) -> Self {
+        Self {
+            name: Arc::new(name),
+            root: root.into(),
+        }
+    }
+
+    /// Opens the root anew, so that a disk that is mounted later is found.
+    async fn in_root<T: Send + 'static>(
+        &self,
+        operation: Operation,
+        work: impl FnOnce(Dir) -> io::Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let root = Arc::clone(&self.root);
+        self.blocking(operation, move || {
+            let opened = Dir::open_ambient_dir(&root, cap_std::ambient_authority());
+            work(
+                opened
+                    .map_err(|error| io::Error::other(format!("cannot open {}: {error}", root.display())))?,
+            )
+        })
+        .await
+    }
+
+    async fn blocking<T: Send + 'static>(
+        &self,
+        operation: Operation,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> Result<T> {
+        use io::ErrorKind as Io;
+        let done = tokio::task::spawn_blocking(work)
+            .await
+            .unwrap_or_else(|panic| Err(io::Error::other(panic)));
+        done.map_err(|error| {
+            let kind = match (operation, error.kind()) {
+                (
+                    Operation::Put,
+                    Io::AlreadyExists | Io::NotADirectory | Io::IsADirectory | Io::DirectoryNotEmpty,
+                ) => ErrorKind::invalid("a file and a directory would have the same name"),
+                (Operation::Put, Io::InvalidFilename | Io::InvalidInput) => {
+                    ErrorKind::invalid("the key is not a valid file path")
+                }
+                (_, Io::NotFound | Io::NotADirectory | Io::InvalidFilename | Io::InvalidInput) => {
+                    ErrorKind::NotFound
+                }
+                (_, Io::StorageFull | Io::QuotaExceeded) => ErrorKind::Full,
+                (_, Io::PermissionDenied | Io::ReadOnlyFilesystem) => ErrorKind::Denied,
+                _ => ErrorKind::Unavailable,
+            };
+            Error::new(kind, operation, &self.name).with_source(error)
+        })
+    }
+}
+
+impl PlainStore for Directory {
+    fn list<'a>(&'a self, query: &'a ListQuery) -> Reply<'a, Page> {
+        let mut query = query.clone();
+        Box::pin(self.in_root(Operation::List, move |root| {
+            let mut entries = Vec::new();
+            walk(&root, "", &mut query, &mut entries)?;
+            Ok(Page {
+                next: (entries.len() >= query.limit).then_some(query.after),
+                entries,
+            })
+        }))
+    }
+
+    fn head<'a>(&'a self, key: &'a str) -> Reply<'a, Head> {
+        let key = key.to_owned();
+        Box::pin(self.in_root(Operation::Head, move |root| {
+            let file = regular_file(&root, &key)?;
+            let sidecar = root.open(Path::new(METADATA).join(&key)).ok();
+            let sidecar = sidecar.and_then(|json| {
+                serde_json::from_reader(io::BufReader::new(json.take(LARGEST_SIDECAR))).ok()
+            });
+            let Sidecar {
+                etag,
+                headers,
+                metadata,
+                ..
+            } = sidecar
+                .filter(|sidecar: &Sidecar| sidecar.file == tag(&file))
+                .unwrap_or_default();
+            Ok(Head {
+                size: file.len(),
+                tag: tag(&file),
+                etag,
+                modified_ms: modified_ms(&file),
+                headers,
+                metadata,
+            })
+        }))
+    }
+
+    fn get<'a>(&'a self, key: &'a str, tag: &'a str, range: ByteRange) -> Reply<'a, ReadBody> {
+        let (key, expected) = (key.to_owned(), tag.to_owned());
+        Box::pin(async move {
+            let open = move |root: Dir| {
+                regular_file(&root, &key)?;
+                let mut file = root.open(&key)?;
+                file.seek(SeekFrom::Start(range.offset()))?;
+                check_tag(&file, &expected)?;
+                Ok((file.take(range.length()), expected))
+            };
+            let opened = self.in_root(Operation::Get, open).await?;
+            let pieces = stream::try_unfold(
+                (self.clone(), opened),
+                |(this, (mut file, expected))| async move {
+                    let read = move || {
+                        let mut piece = Vec::with_capacity(PIECE.min(file.limit()) as usize);
+                        file.by_ref().take(PIECE).read_to_end(&mut piece)?;
+                        // A file can be changed in place while it is read.
+                        check_tag(file.get_ref(), &expected)?;
+                        Ok((Bytes::from(piece), (file, expected)))
+                    };
+                    let (piece, opened) = this.blocking(Operation::Get, read).await?;
+                    Ok((!piece.is_empty()).then_some((piece, (this, opened))))
+                },
+            );
+            Ok(ReadBody::from_stream(
+                range.length(),
+                Box::pin(pieces),
+                &self.name,
+                &BackendKey::anonymous(),
+            ))
+        })
+    }
+
+    fn put<'a>(&'a self, key: &'a str, head: &'a Head, mut body: ReadBody) -> Reply<'a, ()> {
+        let (key, head) = (key.to_owned(), head.clone());
+        Box::pin(async move {
+            if let Some(folder) = key
+                .strip_suffix('/')
+                .filter(|_| head.size == 0)
+                .map(str::to_owned)
+            {
+                return self
+                    .in_root(Operation::Put, move |root| root.create_dir_all(checked(&folder)?))
+                    .await;
+            }
+            let path = key.clone();
+            let mut file = self
+                .in_root(Operation::Put, move |root| {
+                    checked(&path).and_then(|_| Temporary::new(root))
+                })
+                .await?;
+            while let Some(piece) = body.next().await.transpose()? {
+                file = self
+                    .blocking(Operation::Put, move || file.write(&piece).map(|()| file))
+                    .await?;
+            }
+            self.blocking(Operation::Put, move || {
+                file.file
+                    .set_modified(UNIX_EPOCH + Duration::from_millis(head.modified_ms))?;
+                file.verify()?;
+                file.rename(Path::new(&key))?;
+                let Head {
+                    etag,
+                    headers,
+                    metadata,
+                    ..
+                } = head;
+                let sidecar = Sidecar {
+                    file: tag(&file.root.metadata(&key)?),
+                    etag,
+                    headers,
+                    metadata,
+                };
+                let mut json = Temporary::new(file.root.try_clone()?)?;
+                json.write(&serde_json::to_vec_pretty(&sidecar)?)?;
+                json.rename(&Path::new(METADATA).join(&key))
+            })
+            .await
+        })
+    }
+
+    fn delete<'a>(&'a self, key: &'a str, _: &'a str) -> Reply<'a, ()> {
+        let key = key.to_owned();
+        Box::pin(self.in_root(Operation::Delete, move |root| root.remove_file(checked(&key)?)))
+    }
+
+    fn flush(&self) -> Reply<'_, ()> {
+        Box::pin(self.in_root(Operation::Put, |root| Ok(rustix::fs::syncfs(root.open(".")?)?)))
+    }
+
+    fn is_local(&self) -> bool {
+        true
+    }
+}
+
+impl Temporary {
+    fn new(root: Dir) -> io::Result<Self> {
+        root.create_dir_all(TEMPORARY)
+            .map_err(|error| io::Error::other(format!("cannot create {TEMPORARY}: {error}")))?;
+        let path = format!(
+            "{TEMPORARY}/{:016x}",
+            getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?
+        );
+        let file = root
+            .open_with(&path, OpenOptions::new().read(true).write(true).create_new(true))?
+            .into_std();
+        Ok(Self {
+            root,
+            path,
+            file,
+            written: Md5::new(),
+        })
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.written.update(bytes);
+        self.file.write_all(bytes)
+    }
+
+    /// Syncs the file and reads it back.
+    fn verify(&mut self) -> io::Result<()> {
+        self.file.sync_all()?;
+        self.file.rewind()?;
+        let (mut read, mut piece) = (Md5::new(), Vec::new());
+        while (&self.file).take(PIECE).read_to_end(&mut piece)? > 0 {
+            read.update(&piece);
+            piece.clear();
+        }
+        if read.finalize() != self.written.clone().finalize() {
+            return Err(io::Error::other("the file differs from what was written"));
+        }
+        Ok(())
+    }
+
+    fn rename(&self, to: &Path) -> io::Result<()> {
+        if let Some(parent) = to.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+            self.root.create_dir_all(parent)?;
+        }
+        self.root.rename(&self.path, &self.root, to)
+    }
+}
+
+/// Rejects a key that would share its file with another key, or with the metadata.
+fn checked(key: &str) -> io::Result<&str> {
+    if key
+        .split('/')
+        .any(|segment| matches!(segment, "" | "." | ".." | FOLDER) || segment.contains('\0'))
+    {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidFilename,
+            "it has an empty, `.`, `..` or `.holdfast` segment",
+        ));
+    }
+    Ok(key)
+}
+
+fn regular_file(root: &Dir, key: &str) -> io::Result<Metadata> {
+    Some(root.symlink_metadata(checked(key)?)?)
+        .filter(Metadata::is_file)
+        .ok_or(io::ErrorKind::NotFound.into())
+}
+
+fn modified_ms(file: &Metadata) -> u64 {
+    u64::try_from(
+        file.mtime()
+            .saturating_mul(1000)
+            .saturating_add(file.mtime_nsec() / 1_000_000),
+    )
+    .unwrap_or(0)
+}
+
+fn tag(file: &Metadata) -> String {
+    format!("{}@{}.{:09}", file.len(), file.mtime(), file.mtime_nsec())
+}
+
+fn check_tag(file: &File, expected: &str) -> io::Result<()> {
+    if tag(&file.metadata()?) != expected {
+        return Err(io::Error::new(io::ErrorKind::NotFound, "the file has changed"));
+    }
+    Ok(())
+}
+
+/// Adds the files under `folder` in key order, and advances `query.after`.
+fn walk(dir: &Dir, folder: &str, query: &mut ListQuery, found: &mut Vec<Entry>) -> io::Result<()> {
+    let mut children = Vec::new();
+    for child in dir.entries()? {
+        let child = child?;
+        let (Ok(name), kind) = (child.file_name().into_string(), child.file_type()?) else {
+            continue;
+        };
+        let key = format!("{folder}{name}{}", if kind.is_dir() { "/" } else { "" });
+        let is_on_the_way = |name: &str| kind.is_dir() && name.starts_with(&key);
+        if (kind.is_dir() || kind.is_file())
+            && name != FOLDER
+            && (key.starts_with(&query.prefix) || is_on_the_way(&query.prefix))
+            && (key > query.after || is_on_the_way(&query.after))
+        {
+            children.push(key);
+        }
+    }
+    children.sort_unstable();
+    for key in children {
+        let name = key[folder.len()..].trim_end_matches('/');
+        if found.len() >= query.limit {
+            break;
+        } else if key.ends_with('/') && past(&key) > query.after {
+            walk(&dir.open_dir(name)?, &key, query, found)?;
+        } else if key > query.after {
+            let file = match dir.symlink_metadata(name) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                file => file?,
+            };
+            // One key stands for its common prefix.
+            let rolled_up = key[query.prefix.len()..]
+                .find(&query.delimiter)
+                .filter(|_| !query.delimiter.is_empty());
+            query.after = rolled_up.map_or(key.clone(), |at| {
+                past(&key[..query.prefix.len() + at + query.delimiter.len()])
+            });
+            found.push(Entry {
+                key,
+                size: file.len(),
+                tag: Some(tag(&file)),
+                modified_ms: modified_ms(&file),
+            });
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn put(store: &Directory, key: &str) -> Result<()> {
+        let head = Head {
+            size: 4,
+            modified_ms: 1500,
+            metadata: [("a".into(), "b".into())].into(),
+            ..Head::default()
+        };
+        store.put(key, &head, ReadBody::from_bytes("text".into())).await
+    }
+
+    #[tokio::test]
+    async fn files_are_listed_in_key_order_and_read_with_their_metadata() {
+        let root = tempfile::tempdir().unwrap();
+        let store = Directory::new("d".parse().unwrap(), root.path().into());
+        let keys = ["a-b", "a/b/c", "a/c", "a0", "b"];
+        for key in keys {
+            put(&store, key).await.unwrap();
+        }
+        for (delimiter, expected) in [("", &keys[..]), ("/", &["a-b", "a/b/c", "a0", "b"])] {
+            let (mut next, mut listed) = (Some(String::new()), Vec::new());
+            while let Some(after) = next {
+                let page = store
+                    .list(&ListQuery {
+                        after,
+                        delimiter: delimiter.into(),
+                        limit: 2,
+                        ..Default::default()
+                    })
+                    .await
+                    .unwrap();
+                listed.extend(page.entries.into_iter().map(|entry| entry.key));
+                next = page.next;
+            }
+            assert_eq!(listed, expected);
+        }
+        let (head, range) = (store.head("a/c").await.unwrap(), ByteRange::new(1, 2).unwrap());
+        assert_eq!((head.modified_ms, head.metadata["a"].as_str()), (1500, "b"));
+        assert_eq!(
+            store
+                .get("a/c", &head.tag, range)
+                .await
+                .unwrap()
+                .collect()
+                .await
+                .unwrap(),
+            "ex"
+        );
+        std::fs::write(root.path().join("a/c"), "else").unwrap();
+        assert!(
+            store
+                .get("a/c", &head.tag, range)
+                .await
+                .unwrap_err()
+                .is_not_found()
+        );
+        assert!(store.head("a/c").await.unwrap().metadata.is_empty());
+    }
+
+    #[tokio::test]
+    async fn no_key_leads_out_of_the_root() {
+        let outside = tempfile::tempdir().unwrap();
+        let root = outside.path().join("root");
+        std::fs::create_dir(&root).unwrap();
+        std::os::unix::fs::symlink(outside.path(), root.join("link")).unwrap();
+        let store = Directory::new("d".parse().unwrap(), root);
+        put(&store, "file").await.unwrap();
+        let absolute = format!("{}/x", outside.path().display());
+        for key in [
+            "../x",
+            &absolute,
+            "link/x",
+            "a//b",
+            ".holdfast/x",
+            "file/x",
+            &"n".repeat(300),
+        ] {
+            put(&store, key).await.unwrap_err();
+        }
+        assert_eq!(std::fs::read_dir(outside.path()).unwrap().count(), 1);
+    }
+}

@@ -1,0 +1,124 @@
+//! The `transfer` job: runs each import, migration and export in a task of its own, and starts scheduled runs.
+
+mod run;
+mod steps;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use node_backend::meter::housekeeping;
+use raft_machine::{Fault, queries};
+use raft_types::keys::TransferKey;
+use raft_types::records::{BackendState, TransferPhase, TransferRecord};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, JobId, Shared, millis, now};
+use run::Run;
+
+/// The least delay before a run is repeated for objects that it has skipped.
+const AFTER_SKIPS: Duration = Duration::from_secs(6 * 3600);
+
+#[derive(Default)]
+pub(super) struct Transfers {
+    /// Dropping a set ends its task.
+    running: BTreeMap<TransferKey, JoinSet<()>>,
+}
+
+impl Job for Transfers {
+    const SCOPE: Scope = Scope::Controlled(JobId::Transfer);
+    const TRACES_STEPS: bool = false;
+
+    async fn wait(&mut self, shared: &Shared) {
+        sleep(shared.times.repair_tick).await;
+    }
+
+    async fn step(
+        &mut self,
+        Turn {
+            shared, requested, ..
+        }: &mut Turn,
+    ) -> Result<(), JobError> {
+        self.running.retain(|_, task| task.try_join_next().is_none());
+        for (key, row) in queries::transfers(&shared.metadata.local())? {
+            if !self.running.contains_key(&key)
+                && let Some(phase) = due(shared, &key, &row, *requested)?
+            {
+                let run = Run::new(shared, &key, row, phase)?;
+                self.running
+                    .entry(key)
+                    .or_default()
+                    .spawn(housekeeping(Box::pin(run.finish())));
+            }
+        }
+        Ok(())
+    }
+
+    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+        self.running.clear();
+        Ok(())
+    }
+}
+
+/// The phase that is in progress, or that an import should begin again. `is_requested` overrides the schedule.
+fn due(
+    shared: &Shared,
+    key: &TransferKey,
+    row: &TransferRecord,
+    is_requested: bool,
+) -> Result<Option<TransferPhase>, Fault> {
+    let progress = &row.progress;
+    if progress.phase != TransferPhase::Done {
+        return Ok(Some(progress.phase));
+    }
+    if row.is_cancelled || backend_state(shared, row)?.is_none_or(|state| state == BackendState::Removed) {
+        return Ok(None);
+    }
+    let since = |time: raft_types::MillisUtc| now().0.saturating_sub(time.0);
+    if is_requested
+        || shared
+            .times
+            .reconcile_every
+            .is_some_and(|interval| since(progress.last_listed) >= millis(interval))
+    {
+        return Ok(Some(TransferPhase::Listing));
+    }
+    let has_work = (row.is_committed && row.originals.objects > row.external.objects)
+        || (row.external.objects > 0 && wants_copies(shared, key, row)?);
+    let delay = millis(if progress.skipped > 0 {
+        AFTER_SKIPS
+    } else {
+        shared.times.min_age.max(shared.times.repair_tick)
+    });
+    // The walk reads every row of the import, so it gets a twentieth of the time at most.
+    let delay = delay.max(
+        20 * progress
+            .saved
+            .0
+            .saturating_sub(progress.began.0)
+            .min(millis(AFTER_SKIPS)),
+    );
+    Ok((has_work && since(progress.saved) >= delay).then_some(TransferPhase::Copying))
+}
+
+fn backend_state(shared: &Shared, row: &TransferRecord) -> Result<Option<BackendState>, Fault> {
+    let backend = row
+        .spec
+        .backend
+        .map(|backend| queries::backend(&shared.metadata.local(), backend))
+        .transpose()?;
+    Ok(backend.flatten().map(|backend| backend.state))
+}
+
+/// Whether external content must become blobs.
+fn wants_copies(shared: &Shared, key: &TransferKey, row: &TransferRecord) -> Result<bool, Fault> {
+    let (policy, bucket) = (
+        shared.backends.policy(),
+        queries::bucket(&shared.metadata.local(), key.bucket)?,
+    );
+    let own = bucket.and_then(|bucket| policy.buckets.get(&bucket.name)?.factor);
+    Ok(row.spec.copies_all
+        || own.unwrap_or(policy.replication.factor) > 1
+        || backend_state(shared, row)? == Some(BackendState::Draining))
+}

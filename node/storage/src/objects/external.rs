@@ -1,0 +1,217 @@
+//! Versions with external content, whose bytes are at the store of an import or migration.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use api::port::{ByteRange, Error};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use md5::{Digest, Md5};
+use node_backend::plain::{Head, PlainStore};
+use node_backend::{ErrorKind, Reply};
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::commands::{ChangeTransfer, FoundOriginal, FoundOriginals, NewObject, TransferChange};
+use raft_types::keys::Table;
+use raft_types::records::{Content, MetadataPair, ObjectRecord, TransferSpec};
+use raft_types::{
+    BackendName, BucketId, Command, ETag, MillisUtc, ObjectKey, Outcome, Record, Rejection, TransferId,
+    limits,
+};
+
+use super::body::{ObjectBody, source_memory};
+use super::errors::{execute_failed, store_failed, unexpected};
+use super::gateway::Gateway;
+use super::memory::UserBudget;
+use super::rewrite::RewriteError;
+use super::translate;
+
+/// Opens backends and remotes as stores of plain objects.
+pub trait Stores: Debug + Send + Sync {
+    fn open<'a>(&'a self, name: &'a BackendName, is_backend: bool) -> Reply<'a, Arc<dyn PlainStore>>;
+}
+
+/// A transfer, with the means to reach its store.
+#[derive(Debug, Clone)]
+pub(crate) struct Source {
+    pub(crate) gateway: Gateway,
+    pub(crate) bucket: BucketId,
+    pub(crate) transfer: TransferId,
+    pub(crate) spec: TransferSpec,
+}
+
+impl Source {
+    pub(crate) async fn store(&self) -> node_backend::Result<Arc<dyn PlainStore>> {
+        self.gateway
+            .parts
+            .stores
+            .open(&self.spec.store, self.spec.backend.is_some())
+            .await
+    }
+
+    /// What the store holds under a key of the bucket.
+    pub(crate) async fn look_up(&self, key: &ObjectKey) -> Result<Option<FoundOriginal>, RewriteError> {
+        let head = match self.store().await?.head(&self.spec.store_key(key.as_str())).await {
+            Err(error) if error.is_not_found() => return Ok(None),
+            head => head?,
+        };
+        let Head {
+            size,
+            tag,
+            etag,
+            modified_ms,
+            headers,
+            metadata,
+        } = head;
+        let object = NewObject {
+            size,
+            etag: shown_etag(etag.as_deref(), &tag),
+            headers: Some(translate::headers_of_footer(&Vec::from_iter(headers))),
+            metadata: metadata
+                .into_iter()
+                .map(|(name, value)| MetadataPair { name, value })
+                .collect(),
+            checksums: Vec::new(),
+            storage_class: None,
+            owner: None,
+        };
+        if object.encoded_len() + tag.len() > limits::OBJECT_RECORD / 2 {
+            return Err(RewriteError::Impossible("its metadata exceeds 8 KiB"));
+        }
+        Ok(Some(FoundOriginal {
+            key: key.clone(),
+            tag,
+            object,
+            modified: MillisUtc(modified_ms),
+        }))
+    }
+
+    /// Returns `false` if the transfer has changed or is gone.
+    pub(crate) async fn change(&self, revision: Option<u64>, change: TransferChange) -> Result<bool, Error> {
+        let command = ChangeTransfer {
+            bucket: self.bucket,
+            transfer: self.transfer,
+            revision,
+            change,
+        };
+        match self
+            .gateway
+            .parts
+            .metadata
+            .execute(Command::ChangeTransfer(Box::new(command)))
+            .await
+            .map_err(execute_failed)?
+        {
+            Outcome::Done => Ok(true),
+            Outcome::Rejected(Rejection::Changed | Rejection::NoSuchBucket) => Ok(false),
+            other => Err(unexpected("ChangeTransfer", &other)),
+        }
+    }
+
+    /// Records the original under a key as it is now. Returns whether there is one.
+    pub(crate) async fn import(&self, key: &ObjectKey) -> Result<bool, RewriteError> {
+        let Some(found) = self.look_up(key).await? else {
+            return Ok(false);
+        };
+        Ok(self
+            .change(
+                None,
+                TransferChange::Import(FoundOriginals { found: vec![found] }),
+            )
+            .await?)
+    }
+}
+
+/// The store's ETag or, if it has no usable one, one in the multipart form, which clients do not take for an MD5.
+pub(super) fn shown_etag(etag: Option<&str>, tag: &str) -> ETag {
+    etag.and_then(|etag| etag.parse().ok())
+        .unwrap_or_else(|| ETag::of_parts(Md5::digest(tag).into(), 1))
+}
+
+/// Where the bytes of one version are.
+#[derive(Debug)]
+pub(super) struct External {
+    pub(super) source: Source,
+    pub(super) key: ObjectKey,
+    pub(super) tag: String,
+}
+
+impl External {
+    pub(super) fn of(
+        gateway: &Gateway,
+        tables: &impl ReadTables,
+        (bucket, key, object): (BucketId, &ObjectKey, &ObjectRecord),
+    ) -> Result<Option<Box<Self>>, Fault> {
+        let Content::External(transfer) = object.content else {
+            return Ok(None);
+        };
+        let (row, origin) = (
+            queries::transfer(tables, bucket, transfer)?,
+            queries::origin(tables, bucket, key.as_str())?,
+        );
+        let dangling = || Fault::Dangling {
+            table: Table::Origins,
+            id: format!("bucket {bucket}, transfer {transfer}"),
+        };
+        let (row, original) = row
+            .zip(origin.as_ref().and_then(|origin| origin.of(transfer)))
+            .ok_or_else(dangling)?;
+        // The original was overwritten after this version became noncurrent. No tag matches an empty one.
+        let tag = if original.is_adopted {
+            original.tag.clone()
+        } else {
+            String::new()
+        };
+        Ok(Some(Box::new(Self {
+            source: Source {
+                gateway: gateway.clone(),
+                bucket,
+                transfer,
+                spec: row.spec,
+            },
+            key: key.clone(),
+            tag,
+        })))
+    }
+
+    /// Fails unless the original is unchanged. If it was overwritten, the version is updated for the next try.
+    pub(super) async fn read(
+        &self,
+        offset: u64,
+        length: u64,
+    ) -> node_backend::Result<BoxStream<'static, node_backend::Result<bytes::Bytes>>> {
+        let Some(range) = node_backend::ByteRange::new(offset, length) else {
+            return Ok(stream::empty().boxed());
+        };
+        let (store, key) = (
+            self.source.store().await?,
+            self.source.spec.store_key(self.key.as_str()),
+        );
+        let body = store.get(&key, &self.tag, range).await;
+        if body
+            .as_ref()
+            .is_err_and(|error| matches!(error.kind(), ErrorKind::NotFound))
+        {
+            // The read's own error is the one to report.
+            let _ = self.source.import(&self.key).await;
+        }
+        Ok(stream::try_unfold(body?, |mut body| async move {
+            Ok(body.next().await.transpose()?.map(|bytes| (bytes, body)))
+        })
+        .boxed())
+    }
+
+    pub(super) async fn open(&self, budget: &UserBudget, range: ByteRange) -> Result<ObjectBody, Error> {
+        let memory = budget
+            .take(source_memory(range.length).min(2 * range.length))
+            .await?;
+        let pieces = self
+            .read(range.offset, range.length)
+            .await
+            .map_err(|error| store_failed(&error))?;
+        Ok(ObjectBody::streamed(
+            pieces.map_err(|error| store_failed(&error)).boxed(),
+            range.length,
+            memory,
+        ))
+    }
+}

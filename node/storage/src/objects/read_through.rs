@@ -1,0 +1,225 @@
+//! Serves the keys that an import or migration has not listed yet.
+//!
+//! A request for such a key imports it first and then proceeds as usual. A listing merges the store's page into the
+//! bucket's.
+
+use std::collections::BTreeMap;
+
+use api::port::{
+    Error, ListCursor, ListEntry, ListObjects, ListPage, ObjectKey, UnixMillis, WriteConditions,
+};
+use node_backend::ErrorKind;
+use node_backend::plain::{Entry, ListQuery, past};
+use raft_machine::queries::{self, Lookup};
+use raft_machine::{Fault, ReadTables};
+use raft_types::BucketId;
+use raft_types::records::{TransferRecord, Versioning};
+
+use super::access::UsableBucket;
+use super::errors::{state_fault, store_failed, unavailable};
+use super::external::{Source, shown_etag};
+use super::gateway::Gateway;
+use super::rewrite::RewriteError;
+use super::translate;
+use crate::metadata::RequestView;
+
+impl Gateway {
+    /// Imports a key that a write's conditions, or the bucket's version history, depend on.
+    pub(super) async fn prepare_write(
+        &self,
+        view: &RequestView,
+        bucket: &UsableBucket,
+        key: &ObjectKey,
+        conditions: &WriteConditions,
+    ) -> Result<(), Error> {
+        if bucket.record.transfers > 0
+            && (!conditions.is_empty() || bucket.record.versioning != Versioning::Off)
+        {
+            Box::pin(self.read_through(view, bucket, key)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a store holds a key that the view knows nothing of. A newer view then has a row for it.
+    pub(super) async fn read_through(
+        &self,
+        view: &RequestView,
+        bucket: &UsableBucket,
+        key: &ObjectKey,
+    ) -> Result<bool, Error> {
+        let Some(key) = translate::object_key(key) else {
+            return Ok(false);
+        };
+        let mut sources = self.unlisted_sources(view, bucket).await?;
+        sources.retain(|(_, row)| row.may_hide(key.as_str()));
+        let context = (bucket.id, key.clone());
+        if sources.is_empty()
+            || !view
+                .decide(context, |view, (bucket, key)| {
+                    is_unknown(view.tables(), *bucket, key).map_err(state_fault)
+                })
+                .await?
+                .1
+        {
+            return Ok(false);
+        }
+        for (source, _) in sources {
+            match source.import(&key).await {
+                Ok(true) => return Ok(true),
+                Ok(false) | Err(RewriteError::Impossible(_)) => {}
+                Err(RewriteError::Store(error)) if matches!(error.kind(), ErrorKind::Invalid { .. }) => {}
+                Err(RewriteError::Store(error)) => return Err(store_failed(&error)),
+                Err(_) => return Err(unavailable()),
+            }
+        }
+        Ok(false)
+    }
+
+    async fn unlisted_sources(
+        &self,
+        view: &RequestView,
+        bucket: &UsableBucket,
+    ) -> Result<Vec<(Source, TransferRecord)>, Error> {
+        let rows = view.decide(bucket.clone(), |view, bucket| {
+            queries::transfers_of(view.tables(), bucket.id, &bucket.record).map_err(state_fault)
+        });
+        let rows = rows
+            .await?
+            .1
+            .into_iter()
+            .filter(|(_, row)| row.progress.reads_through);
+        Ok(rows
+            .map(|(transfer, row)| {
+                (
+                    Source {
+                        gateway: self.clone(),
+                        bucket: bucket.id,
+                        transfer,
+                        spec: row.spec.clone(),
+                    },
+                    row,
+                )
+            })
+            .collect())
+    }
+
+    /// The result can be empty although more follows.
+    pub(super) async fn merge_unlisted(
+        &self,
+        view: &RequestView,
+        bucket: &UsableBucket,
+        request: &ListObjects,
+        mut page: ListPage,
+    ) -> Result<ListPage, Error> {
+        let marker = request.after.as_ref().map_or("", |after| &after.0);
+        let delimiter = request.delimiter.clone().unwrap_or_default();
+        let rolled_up = |key: &str| {
+            let common =
+                queries::common_prefix(key.as_bytes(), request.prefix.as_bytes(), delimiter.as_bytes())?;
+            key.get(..common.len()).map(str::to_owned)
+        };
+        // By name; a common prefix has no entry. The page is complete up to `end`.
+        let mut items: BTreeMap<_, _> = page
+            .common_prefixes
+            .drain(..)
+            .map(|prefix| (prefix, None))
+            .collect();
+        items.extend(
+            page.entries
+                .drain(..)
+                .map(|entry| (entry.key.as_str().to_owned(), Some(entry))),
+        );
+        let mut end = page.next.take().map(|next| next.0);
+        for (source, row) in self.unlisted_sources(view, bucket).await? {
+            let (covered, stripped) = row.spec.prefixes();
+            let Some(prefix) = [(covered, &*request.prefix), (&*request.prefix, covered)]
+                .into_iter()
+                .find(|(long, short)| long.starts_with(short))
+                .map(|(long, _)| long)
+            else {
+                continue;
+            };
+            let after = rolled_up(marker)
+                .map_or(marker.to_owned(), |common| past(&common))
+                .max(row.progress.after.clone());
+            let query = ListQuery {
+                prefix: row.spec.store_key(prefix),
+                delimiter: delimiter.clone(),
+                after: row.spec.store_key(&after),
+                limit: request.limit as usize,
+            };
+            let listed = async { source.store().await?.list(&query).await }
+                .await
+                .map_err(|error| store_failed(&error))?;
+            let in_bucket = |key: &str| key.strip_prefix(stripped).unwrap_or_default().to_owned();
+            let last = listed
+                .next
+                .map(|next| in_bucket(&next))
+                .map(|next| rolled_up(&next).unwrap_or(next));
+            end = end.into_iter().chain(last).min();
+            let (prefixes, objects): (Vec<_>, Vec<_>) = listed
+                .entries
+                .into_iter()
+                .map(|entry| Entry {
+                    key: in_bucket(&entry.key),
+                    ..entry
+                })
+                .partition(|entry| rolled_up(&entry.key).is_some());
+            items.extend(
+                prefixes
+                    .iter()
+                    .filter_map(|entry| Some((rolled_up(&entry.key)?, None))),
+            );
+            let unknown = view.decide_on_disk((bucket.id, objects), |view, (bucket, objects)| {
+                let entries = objects
+                    .iter()
+                    .map(|entry| list_entry(view.tables(), *bucket, entry).transpose());
+                entries
+                    .flatten()
+                    .collect::<Result<Vec<_>, _>>()
+                    .map_err(state_fault)
+            });
+            for entry in unknown.await?.1 {
+                items.entry(entry.key.as_str().to_owned()).or_insert(Some(entry));
+            }
+        }
+        items.retain(|name, _| name.as_str() > marker && end.as_ref().is_none_or(|end| name <= end));
+        if items.len() > request.limit as usize {
+            end = items.keys().nth(request.limit as usize - 1).cloned();
+        }
+        for (name, entry) in items.into_iter().take(request.limit as usize) {
+            match entry {
+                Some(entry) => page.entries.push(entry),
+                None => page.common_prefixes.push(name),
+            }
+        }
+        page.next = end.map(ListCursor);
+        Ok(page)
+    }
+}
+
+/// Whether the bucket neither has the key nor remembers it.
+fn is_unknown(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    key: &raft_types::ObjectKey,
+) -> Result<bool, Fault> {
+    Ok(queries::origin(tables, bucket, key.as_str())?.is_none()
+        && queries::lookup(tables, bucket, key, None)? == Lookup::Nothing)
+}
+
+fn list_entry(tables: &impl ReadTables, bucket: BucketId, entry: &Entry) -> Result<Option<ListEntry>, Fault> {
+    let Some((key, stored)) = ObjectKey::new(&entry.key).ok().zip(entry.key.parse().ok()) else {
+        return Ok(None);
+    };
+    Ok(is_unknown(tables, bucket, &stored)?.then(|| ListEntry {
+        key,
+        size: entry.size,
+        etag: translate::etag(&shown_etag(
+            entry.tag.as_deref(),
+            entry.tag.as_deref().unwrap_or_default(),
+        )),
+        last_modified: UnixMillis(entry.modified_ms),
+        checksum: None,
+    }))
+}
