@@ -1,0 +1,15 @@
+# Values for a three-node cluster on one S3 bucket. deploy/kubernetes/cluster.yaml is rendered from them.
+mode: cluster
+existingSecret: holdfast-credentials
+settings:
+  backends:
+    - name: provider
+      endpoint: https://s3.example.com
+      bucket: holdfast
+      access_key_id: ${PROVIDER_ACCESS_KEY}
+      secret_access_key: ${PROVIDER_SECRET_KEY}
+  users:
+    - name: admin
+      access_key_id: ${HOLDFAST_ACCESS_KEY}
+      secret_access_key: ${HOLDFAST_SECRET_KEY}
+      allowed_buckets: ["*"]

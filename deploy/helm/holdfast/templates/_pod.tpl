@@ -1,0 +1,101 @@
+{{/* The pod template of both modes. */}}
+{{- define "holdfast.pod" -}}
+{{- $name := include "holdfast.name" . -}}
+{{- $cluster := include "holdfast.isCluster" . -}}
+{{- $tls := include "holdfast.tlsSecret" . -}}
+metadata:
+  labels: {{- include "holdfast.labels" . | nindent 4 }}
+  annotations:
+    checksum/config: {{ print (include "holdfast.config" .) (toJson .Values.config) (toJson .Values.valsSecret) | sha256sum | quote }}
+    {{- with .Values.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  automountServiceAccountToken: false
+  enableServiceLinks: false
+  {{- range $key := list "serviceAccountName" "imagePullSecrets" "nodeSelector" "tolerations" "affinity" }}
+  {{- with get $.Values $key }}{{ dict $key . | toYaml | nindent 2 }}{{ end }}
+  {{- end }}
+  {{- if and $cluster (not .Values.affinity) }}
+  affinity:
+    podAntiAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        - topologyKey: kubernetes.io/hostname
+          labelSelector:
+            matchLabels: {{- include "holdfast.labels" . | nindent 14 }}
+  {{- end }}
+  terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+  securityContext: {{- toYaml .Values.podSecurityContext | nindent 4 }}
+  containers:
+    - name: holdfast
+      image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+      imagePullPolicy: {{ .Values.image.pullPolicy }}
+      args:
+        - serve
+        {{- if $cluster }}
+        - --config=/etc/holdfast/config/holdfast.yaml
+        {{- else }}
+        - --users=/etc/holdfast/config/holdfast.yaml
+        {{- if not (or $tls (regexMatch "(^| )--?(no-tls|cert)" (join " " .Values.args))) }}
+        - --no-tls
+        {{- end }}
+        {{- range .Values.args }}
+        - {{ quote . }}
+        {{- end }}
+        {{- end }}
+      envFrom:
+        - secretRef: {name: {{ $name }}-env}
+        {{- if .Values.valsSecret }}
+        - secretRef: {name: {{ $name }}-vals}
+        {{- end }}
+        {{- with .Values.existingSecret }}
+        - secretRef: {name: {{ quote . }}}
+        {{- end }}
+      env:
+        - name: POD_NAME
+          valueFrom: {fieldRef: {fieldPath: metadata.name}}
+        - name: POD_NAMESPACE
+          valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+        {{- with .Values.extraEnv }}{{ toYaml . | nindent 8 }}{{ end }}
+      ports:
+        - {name: s3, containerPort: 4433}
+        - {name: metrics, containerPort: 9090}
+        {{- if $cluster }}
+        - {name: peers, containerPort: 9100}
+        - {name: admin, containerPort: 9200}
+        {{- end }}
+      {{- pick .Values "livenessProbe" "readinessProbe" "resources" "securityContext" | toYaml | nindent 6 }}
+      volumeMounts:
+        - {name: config, mountPath: /etc/holdfast/config, readOnly: true}
+        {{- if $tls }}
+        - {name: tls, mountPath: /etc/holdfast/tls, readOnly: true}
+        {{- end }}
+        {{- if $cluster }}
+        - {name: keys, mountPath: /etc/holdfast/keys, readOnly: true}
+        - {name: data, mountPath: /var/lib/holdfast}
+        {{- end }}
+        {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
+  # Mode 288 is 0440.
+  volumes:
+    - name: config
+      secret: {secretName: {{ $name }}-config, defaultMode: 288}
+    {{- if $tls }}
+    - name: tls
+      secret: {secretName: {{ quote $tls }}, defaultMode: 288}
+    {{- end }}
+    {{- if $cluster }}
+    - name: keys
+      projected:
+        defaultMode: 288
+        sources:
+          - secret: {name: {{ .Values.cluster.keysSecret | default (print $name "-keys") | quote }}}
+          {{- if .Values.cluster.issuerRef }}
+          {{- range until (int .Values.cluster.replicas) }}
+          - secret:
+              name: {{ $name }}-{{ . }}-peer
+              items:
+                - {key: tls.crt, path: {{ $name }}-{{ . }}.crt}
+                - {key: tls.key, path: {{ $name }}-{{ . }}.key}
+          {{- end }}
+          {{- end }}
+    {{- end }}
+    {{- with .Values.extraVolumes }}{{ toYaml . | nindent 4 }}{{ end }}
+{{- end }}
