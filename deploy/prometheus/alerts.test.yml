@@ -214,6 +214,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="HoldfastGarbageStuck",backend="x"}', value: 1}
 
+  - name: backups lag by 300 s, then fail, then catch up
+    interval: 1m
+    input_series:
+      - *up
+      - *quorum
+      - {series: 's3o_backup_lag_seconds{job="holdfast",instance="a"}', values: 300x9 360+60x9 0x5}
+      - {series: 's3o_backup_lag_seconds{job="holdfast",instance="b"}', values: 0x25}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - {expr: *firing, eval_time: 14m, exp_samples: []}
+      - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="HoldfastBackupLate"}', value: 1}]}
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+
   - name: legacy names, with metrics.labels on node b only
     interval: 1m
     input_series:

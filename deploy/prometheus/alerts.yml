@@ -166,3 +166,12 @@ groups:
         annotations:
           summary: Garbage cannot be deleted from backend {{ $labels.backend }}
           runbook: docs/guides/alerts.md#holdfastgarbagestuck
+
+      # Not based on the age of the last backup, which grows while nothing changes. Followers report 0.
+      - alert: HoldfastBackupLate
+        expr: max by (job) (s3o_backup_lag_seconds{job="holdfast"}) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Metadata changes have not been backed up for more than 5 minutes
+          runbook: docs/guides/alerts.md#holdfastbackuplate
