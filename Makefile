@@ -46,6 +46,26 @@ bench-deps: build-deps
 release: build-deps
 	@ROCKSDB_STATIC=1 $(BUILD_RELEASE)
 
+.PHONY: deb tarball test-deploy
+deb test-deploy: export HOLDFAST_TOOLS = $(CACHE)/tools
+WITH_TOOLS = CARGO="$(CARGO)" PATH="$(HOLDFAST_TOOLS)/cargo-deb/bin:$(HOLDFAST_TOOLS)/helm/bin:$$PATH"
+
+# The Debian package, and a tarball with an install script. See docs/guides/install.md.
+deb: release
+	@$(WITH_TOOLS) deploy/install-build-deps deb
+	@$(WITH_TOOLS) deploy/package/build "$(CARGO_TARGET_DIR)/release/holdfast" "$(CARGO_TARGET_DIR)/dist" deb
+
+tarball: release
+	@deploy/package/build "$(CARGO_TARGET_DIR)/release/holdfast" "$(CARGO_TARGET_DIR)/dist" tarball
+
+# Installs, upgrades and purges packages of the debug binary in private namespaces, and checks the Helm chart.
+test-deploy: build-deps
+	@$(WITH_TOOLS) deploy/install-build-deps deb
+	@$(WITH_TOOLS) deploy/install-build-deps deploy
+	$(PREBUILT) $(CARGO) build --locked --workspace --bins --test house
+	$(WITH_TOOLS) deploy/package/check "$(CARGO_TARGET_DIR)/debug/holdfast"
+	$(WITH_TOOLS) deploy/check-chart "$(CARGO_TARGET_DIR)/debug/holdfast"
+
 # A release build for this machine, which may load a prebuilt RocksDB. Silent, because `make demo` owns standard output.
 optimized: build-deps
 	@$(PREBUILT) $(BUILD_RELEASE)
