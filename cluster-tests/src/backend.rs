@@ -25,7 +25,7 @@ pub struct StoredFile {
 pub fn attempts(root: &Path) -> Vec<StoredFile> {
     let mut found = Vec::new();
     for entry in read(&root.join(".holdfast")) {
-        if entry.is_dir() && ![KEYRINGS, PROBES].contains(&name(&entry).as_str()) {
+        if entry.is_dir() && ![KEYRINGS, PROBES, "backups"].contains(&name(&entry).as_str()) {
             walk(&entry, &mut found);
         }
     }

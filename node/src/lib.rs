@@ -23,10 +23,12 @@ mod attachment;
 pub mod backup;
 pub mod cli;
 pub mod identity_access;
+mod joining;
 mod master_keys;
 mod peering;
 mod rebuild;
 mod recovery;
+mod renewal;
 mod secret;
 mod settings;
 

@@ -2,33 +2,56 @@
 
 use std::sync::Arc;
 
-use raft::{Admission, Peering};
+use raft::{Admission, PeerStream, Peering};
 use raft_types::NodeName;
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 
+use crate::attachment::access::BackendAccess;
 use crate::config::ClusterConfig;
 use crate::http::bind;
 use crate::lifecycle::AssembleError;
-use crate::peers::{Dialer, ExpiryWatch, ListenerLimits, PeerListener, PeerTls};
+use crate::peers::{Dialer, ExpiryWatch, ListenerLimits, PeerCall, PeerPortPolicy, PeerTls, ProvenListener};
+use crate::renewal::Renewal;
+use crate::tls::DISK_PROTOCOL;
+
+/// Streams that may wait for Raft to take them: several for each node of the largest cluster.
+const WAITING_STREAMS: usize = 1024;
 
 /// The certificates and the port of a node that has peers. Dropped, no stream is accepted any more.
 #[derive(Debug)]
 pub(crate) struct Peers {
     tls: Arc<PeerTls>,
     admission: watch::Sender<Admission>,
-    _listener: PeerListener,
+    _listener: ProvenListener<PeerPortPolicy>,
+    _tasks: JoinSet<()>,
     _expiry: ExpiryWatch,
 }
 
 impl Peers {
-    /// Reads the certificates and listens.
+    /// Listens.
     ///
     /// # Errors
-    /// A file is not what it should be, or the port is taken.
-    pub(crate) fn start(own: &NodeName, cluster: &ClusterConfig) -> Result<(Self, Peering), AssembleError> {
-        let tls = Arc::new(PeerTls::load(cluster.tls.clone())?);
+    /// The port is taken.
+    pub(crate) fn start(
+        access: &BackendAccess,
+        cluster: &ClusterConfig,
+    ) -> Result<(Self, Peering), AssembleError> {
+        let (own, tls) = (
+            &access.own,
+            access.tls.clone().ok_or("the node has no certificates")?,
+        );
         let socket = bind(&cluster.peer_addr)?;
-        let (listener, incoming) = PeerListener::start(socket, Arc::clone(&tls), ListenerLimits::default());
+        let (listener, calls) = ProvenListener::start(socket, Arc::clone(&tls), ListenerLimits::default());
+        let ((of_raft, incoming), mut tasks) = (mpsc::channel(WAITING_STREAMS), JoinSet::new());
+        let renewal = Renewal {
+            access: access.clone(),
+            cluster: cluster.clone(),
+        };
+        tasks.spawn(route(calls, of_raft, renewal.clone()));
+        if cluster.renews {
+            tasks.spawn(renewal.keep_own_valid(Arc::clone(&tls)));
+        }
         tracing::info!(address = %listener.address(), "listening for peers");
         let admission = watch::Sender::new(Admission::Undecided);
         let peering = Peering {
@@ -46,6 +69,7 @@ impl Peers {
         let peers = Self {
             _expiry: ExpiryWatch::start(Arc::clone(&tls)),
             _listener: listener,
+            _tasks: tasks,
             tls,
             admission,
         };
@@ -61,6 +85,25 @@ impl Peers {
     /// Where it is said whether instances may join the cluster through this node.
     pub(crate) fn admission(&self) -> watch::Sender<Admission> {
         self.admission.clone()
+    }
+}
+
+/// Hands each stream to the server of its protocol.
+async fn route(mut calls: mpsc::Receiver<PeerCall>, of_raft: mpsc::Sender<PeerStream>, renewal: Renewal) {
+    let mut serving = JoinSet::new();
+    while let Some(call) = calls.recv().await {
+        while serving.try_join_next().is_some() {}
+        // A node without metadata knows no members, and serves its disks to any node for a restore.
+        let members = renewal.access.members();
+        match call.protocol.as_deref() {
+            Some(DISK_PROTOCOL) if !members.is_empty() && !members.contains(&call.stream.name) => {}
+            Some(DISK_PROTOCOL) => {
+                drop(serving.spawn(Arc::clone(&renewal.access.disks).serve(call.stream.io)));
+            }
+            Some(_) => drop(serving.spawn(renewal.clone().serve(call))),
+            // Raft takes no streams while the data directory is opened, and their peers dial again.
+            None => drop(of_raft.try_send(call.stream)),
+        }
     }
 }
 

@@ -71,8 +71,13 @@ async fn main() -> Result<(), Failure> {
 
 #[expect(clippy::print_stdout, reason = "the report of a benchmark")]
 fn report(objects: u64, bytes: u64, seconds: f64, search: &Search) {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let peak_kib = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
+    let peak_kib = peak_kib.unwrap_or("null");
     println!(
-        "{{\"objects\":{objects},\"bytes\":{bytes},\"bytes_per_object\":{:.1},\"commits_per_second\":{:.0},\
+        "{{\"objects\":{objects},\"peak_memory_kib\":{peak_kib},\"bytes\":{bytes},\"bytes_per_object\":{:.1},\"commits_per_second\":{:.0},\
          \"next_1000_short_ms\":{:.2},\"next_1000_short_with_rows_ms\":{:.2}}}",
         bytes as f64 / objects as f64,
         objects as f64 / seconds,

@@ -61,7 +61,7 @@ mod testing;
 
 pub use clock::{Clock, ClockVerdict, FakeClock, SystemClock, TOLERANCE};
 pub use compaction::CompactionLimits;
-pub use copy::{CopyAbout, CopyError, StateCopy, check_copy};
+pub use copy::{CopyAbout, CopyError, LogSegment, RollForward, StateCopy, check_copy};
 pub use directory::{Condition, OpenOptions, Store};
 pub use error::{Damage, Error};
 pub use fatal::{Fatal, FatalCause};

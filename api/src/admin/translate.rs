@@ -110,6 +110,7 @@ message!(
         term,
         nodes,
         problems,
+        backup_age_ms,
     }
 );
 message!(Problem = Problem { node, what });

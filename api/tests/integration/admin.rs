@@ -74,6 +74,7 @@ fn status() -> ClusterStatus {
         report,
     };
     ClusterStatus {
+        backup_age_ms: Some(1),
         cluster: "c".to_owned(),
         incarnation: 2,
         feature_level: 3,

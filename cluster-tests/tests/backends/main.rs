@@ -14,6 +14,7 @@ mod copies;
 mod credentials;
 mod draining;
 mod first_start;
+mod installation;
 mod job_board;
 mod key_rotation;
 mod maintenance;

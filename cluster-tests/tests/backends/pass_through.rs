@@ -189,6 +189,9 @@ async fn the_iam_proxy_configuration_confines_users_to_their_buckets() {
         .get("/bucket-alpha/old")
         .await
         .expect(403);
+    user.send(Method::POST, "/bucket-alpha/form", &[], &[], "")
+        .await
+        .expect(501);
     let admin = Client::new(proxy.port.address(), "admin-key", "admin-secret");
     admin.get("/store/secret").await.expect(200);
 

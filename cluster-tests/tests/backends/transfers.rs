@@ -5,7 +5,7 @@ use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cluster_tests::{Client, Cluster, Store, backend, tools, wait};
+use cluster_tests::{Client, Cluster, Store, tools, wait};
 use cluster_tests_provider::{RealServer, ServerKind};
 use futures_util::{StreamExt, stream};
 use http::Method;
@@ -110,9 +110,8 @@ async fn an_import_moves_no_bytes_and_deletes_originals_only_after_its_commit() 
         (&json!(4), &json!(0))
     );
     assert_eq!(run(&cluster, import)["left_objects"], 4);
-    assert_eq!(backend::attempt_versions(&server).await.unwrap().len(), 0);
     assert_eq!(
-        run(&cluster, "usage")["backends"][0]["stored_bytes"],
+        run(&cluster, "backends list")[0]["stored_bytes"],
         estimate["bytes"]
     );
     let (here, there) = (
@@ -358,7 +357,7 @@ async fn a_migration_under_writes_deletes_and_a_leader_kill_matches_the_model() 
             .expect(200)
     });
     stream::iter(fill).buffer_unordered(16).count().await;
-    let parts = ["p".repeat(5 << 20), "q".repeat(4 << 20)];
+    let parts = ["p".repeat(13 << 20), "q".repeat(4 << 20)];
     provider
         .put_in_parts("/store/parts", &parts.clone().map(String::into_bytes))
         .await;

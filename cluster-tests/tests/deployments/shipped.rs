@@ -256,6 +256,70 @@ async fn what_the_nomad_job_renders_for_its_three_allocations_is_one_cluster() {
     machines.assert_one_cluster().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn discovery_forms_one_cluster_and_a_wiped_founder_creates_no_second_one() {
+    let mut machines = Machines::new(["node-0", "node-1", "node-2"]);
+    let (pki, listed) = (machines.pki(""), machines.pki("peers"));
+    let start = |machines: &mut Machines, index: usize, objects: &Path| {
+        let (own, pki) = (machines.own(index, ""), pki.display());
+        let yaml = format!(
+            "node_name: node-{index}
+data_dir: {}/data
+server: {{listen_addr: '{}'}}
+cluster:
+  peer_addr: '{}'
+  admin_addr: '{}'
+  discovery: {{founder: node-0, addresses_file: {pki}/peers}}
+  secret_file: {pki}/cluster.secret
+  tls: {{ca_file: {pki}/ca.crt, cert_file: {pki}/node-{index}.crt, key_file: {pki}/node-{index}.key}}
+backends: [{{name: shared, path: {}, shared: true}}]
+users: [{{access_key: {ACCESS_KEY}, secret_key: {SECRET_KEY}, allowed_buckets: ['*']}}]",
+            own.display(),
+            machines.s3[index].address(),
+            machines.peers[index].address(),
+            machines.admins[index].address(),
+            objects.display()
+        );
+        private(&own.join("config.yaml"), &yaml);
+        machines.run(
+            index,
+            &[
+                "serve".into(),
+                "--config".into(),
+                own.join("config.yaml").display().to_string(),
+            ],
+        );
+    };
+    let shared = machines.shared();
+    (0..3)
+        .rev()
+        .for_each(|index| start(&mut machines, index, &shared));
+    fs::write(
+        listed,
+        machines
+            .peers
+            .each_ref()
+            .map(|port| port.address().to_string())
+            .join("\n"),
+    )
+    .unwrap();
+    machines.assert_one_cluster().await;
+
+    machines.running[2].kill().unwrap();
+    machines.running[2].wait().unwrap();
+    fs::remove_dir_all(machines.own(0, "data")).unwrap();
+    let unmounted = machines.own(0, "unmounted");
+    start(&mut machines, 0, &unmounted);
+    let log = machines.own(0, "").join("log");
+    wait::until_true("the founder's refusal", PATIENCE, || {
+        fs::read_to_string(&log)
+            .unwrap()
+            .contains("already belongs to a cluster")
+    })
+    .await;
+    assert_eq!(fs::read_dir(unmounted).unwrap().count(), 0);
+}
+
 #[test]
 fn haproxy_accepts_the_tls_health_check() {
     let Some(haproxy) = tools::find_or_skip("haproxy_accepts_the_tls_health_check", "haproxy") else {

@@ -52,6 +52,15 @@ use tree::Tree;
 /// Maximum file size: the lowest limit among common Linux file systems (ext4 with 4 KiB blocks).
 const MAX_FILE: u64 = 16 << 40;
 
+pub(crate) const CAPABILITIES: Capabilities = Capabilities {
+    create: CreateSupport::Refused,
+    evidence: EvidenceSupport::Crc64,
+    versions: VersionSupport::Unversioned,
+    order: ListOrder::ByKey,
+    max_put: MAX_FILE,
+    clock: None,
+};
+
 /// Options for a directory backend.
 #[derive(Debug, Clone)]
 pub struct FsOptions {
@@ -162,14 +171,7 @@ impl Backend for FsBackend {
     }
 
     fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            create: CreateSupport::Refused,
-            evidence: EvidenceSupport::Crc64,
-            versions: VersionSupport::Unversioned,
-            order: ListOrder::ByKey,
-            max_put: MAX_FILE,
-            clock: None,
-        }
+        CAPABILITIES
     }
 
     fn put<'a>(&'a self, key: &'a BackendKey, body: Body, options: PutOptions) -> Reply<'a, Stored> {

@@ -4,7 +4,8 @@
 //! - The [`Backend`] trait, whose documentation is the contract, its argument types ([`BackendKey`], [`Body`],
 //!   [`GetOptions`], [`ListRequest`], [`Target`]) and one [`Error`] type, classified by how the caller can handle
 //!   it.
-//! - Implementations: [`s3`] (a bucket at a provider), [`fs`] (a directory) and [`memory`] (for tests).
+//! - Implementations: [`s3`] (a bucket at a provider), [`fs`] (a directory), [`disk`] (another node's) and
+//!   [`memory`] (for tests).
 //! - [`plain`]: other programs' objects, for import, migration and export.
 //! - [`identity`]: the object that records which cluster owns a backend.
 //! - [`meter`]: charges each request to a monthly budget before it is sent.
@@ -38,6 +39,7 @@ pub mod capabilities;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
 pub mod count;
+pub mod disk;
 pub mod download;
 pub mod error;
 pub mod fault;

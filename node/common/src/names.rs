@@ -68,6 +68,8 @@ pub const DECRYPTED_EXISTING: &str = "s3o_decrypt_existing_objects_total";
 pub const SPANS_EXPORTED: &str = "s3o_trace_spans_exported_total";
 pub const SPANS_DROPPED: &str = "s3o_trace_spans_dropped_total";
 pub const PASS_THROUGH_READS: &str = "s3o_pass_through_reads_total";
+pub const BACKUP_LAG: &str = "s3o_backup_lag_seconds";
+pub const BACKUP_WRITTEN: &str = "s3o_backup_last_write_timestamp_seconds";
 pub const READY: &str = "s3o_ready";
 pub const QUORUM: &str = "holdfast_raft_quorum";
 pub const DATA_DIR_FREE: &str = "s3o_data_dir_free_bytes";
@@ -279,6 +281,16 @@ pub const CATALOGUE: &[Metric] = &[
         PASS_THROUGH_READS,
         &["format"],
         "GETs of objects in encrypting pass-through buckets; format is encrypted, s3proxy or plaintext.",
+    ),
+    gauge(
+        BACKUP_LAG,
+        &[],
+        "Age of the oldest metadata change that is not backed up yet; 0 on followers. Only with backup.enabled.",
+    ),
+    gauge(
+        BACKUP_WRITTEN,
+        &[],
+        "When an automatic backup was last written. It stands still while nothing changes.",
     ),
     gauge(READY, &[], "1 while the node passes its readiness check."),
     gauge(DATA_DIR_FREE, &[], "Free bytes on the file system of `data_dir`."),

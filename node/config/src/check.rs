@@ -194,7 +194,7 @@ impl<'a> Check<'a> {
                 let (mut lines, mut is_valid) = (String::new(), true);
                 for (index, item) in items.iter().enumerate() {
                     match self.scalar(Form::Secret, item, &format!("{path}[{index}]")) {
-                        Value::Secret(secret) => lines.extend([secret.expose(), "\n"]),
+                        Value::Secret(secret) => lines.extend([secret.expose(), "\0"]),
                         _ => is_valid = false,
                     }
                 }

@@ -100,8 +100,17 @@ impl BackendSettings {
     pub fn is_shared(&self) -> bool {
         match &self.kind {
             BackendKind::Fs { sharing, .. } => *sharing == Sharing::Shared,
-            BackendKind::S3(_) => true,
+            BackendKind::S3(_) | BackendKind::Node { .. } => true,
             BackendKind::Memory => false,
+        }
+    }
+
+    /// The node that serves it, if it is a node's disk.
+    pub fn node(&self) -> Option<&raft_types::NodeName> {
+        if let BackendKind::Node { node, .. } = &self.kind {
+            Some(node)
+        } else {
+            None
         }
     }
 
@@ -110,7 +119,7 @@ impl BackendSettings {
     pub fn prefix(&self) -> KeyPrefix {
         match &self.kind {
             BackendKind::S3(options) => options.prefix.clone(),
-            BackendKind::Fs { .. } | BackendKind::Memory => KeyPrefix::root(),
+            BackendKind::Fs { .. } | BackendKind::Memory | BackendKind::Node { .. } => KeyPrefix::root(),
         }
     }
 }
@@ -121,6 +130,7 @@ pub(crate) enum BackendType {
     Fs,
     S3,
     Memory,
+    Node,
 }
 
 /// The kinds of backends.
@@ -137,6 +147,13 @@ pub enum BackendKind {
     S3(Box<S3Options>),
     /// Memory of the process; for tests.
     Memory,
+    /// A directory of one node, which serves it to the others.
+    Node {
+        /// The node.
+        node: raft_types::NodeName,
+        /// The directory there; absolute.
+        path: PathBuf,
+    },
 }
 
 /// Who sees the directory of an `fs` backend.
@@ -175,6 +192,12 @@ impl ClusterSettings {
         features.extend((!self.quotas().is_empty()).then_some(Feature::Quotas));
         let is_s3 = |backend: &BackendSettings| matches!(backend.kind, BackendKind::S3(_));
         features.extend(self.backends.iter().any(is_s3).then_some(Feature::S3Backends));
+        features.extend(
+            self.backends
+                .iter()
+                .find_map(BackendSettings::node)
+                .map(|_| Feature::NodeDisks),
+        );
         features.extend(&self.features);
         features
     }

@@ -184,7 +184,7 @@ field_types! {
 }
 
 field_types! {
-    BackendType { "fs" => Fs, "s3" => S3, "memory" => Memory } else Fs;
+    BackendType { "fs" => Fs, "s3" => S3, "memory" => Memory, "node" => Node } else Fs;
     CredentialSource { "static" => Static, "default_chain" => DefaultChain } else Static;
     LogFormat { "json" => Json, "text" => Text } else Json;
     LogLevel { "trace" => Trace, "debug" => Debug, "info" => Info, "warn" => Warn, "error" => Error } else Info;

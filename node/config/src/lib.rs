@@ -70,11 +70,12 @@ pub use node_common::{
     UsageFlush,
 };
 pub use node_planner::RoutingStrategy;
-pub use peers::{JoinConfig, PeerConfig, TokenSource};
+pub use peers::{DiscoveryConfig, JoinConfig, PeerConfig, TokenSource};
 pub use places::Places;
 pub use problem::{Problem, Problems, Warning};
 pub use reference::reference_page;
 pub use schema::access::{BucketSettings, UserSettings};
+pub use schema::backup::BackupConfig;
 pub use schema::cluster::ClusterConfig;
 pub use schema::jobs::{GarbageSettings, SessionSettings, UploadSettings};
 pub use schema::metadata::MetadataConfig;

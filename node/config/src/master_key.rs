@@ -102,7 +102,7 @@ pub(super) fn previous(keys: &EncryptionKeys, problems: &mut Vec<Problem>) -> Ve
     let (mut sources, lines) = (Vec::new(), keys.previous_keys.value());
     for (index, line) in lines
         .iter()
-        .flat_map(|lines| lines.expose().lines())
+        .flat_map(|lines| lines.expose().split_terminator(['\0', '\n']))
         .filter(|line| !line.is_empty())
         .enumerate()
     {

@@ -57,6 +57,8 @@ pub struct NodeConfig {
     pub has_database: bool,
     /// The stores of migrations and exports.
     pub remotes: std::collections::BTreeMap<raft_types::BackendName, Remote>,
+    /// Automatic metadata backups.
+    pub backup: crate::BackupConfig,
     /// How often imports are repeated.
     pub reconcile_every: Option<Duration>,
 }

@@ -16,6 +16,15 @@ pub struct JoinConfig {
     pub addresses: Vec<String>,
 }
 
+/// How a node finds its cluster under a scheduler.
+#[derive(Clone, Debug)]
+pub struct DiscoveryConfig {
+    /// The node that creates the cluster.
+    pub founder: NodeName,
+    /// Lists the addresses of other nodes.
+    pub addresses_file: PathBuf,
+}
+
 /// Where the token stands.
 #[derive(Clone, Debug)]
 pub enum TokenSource {

@@ -40,7 +40,7 @@ impl Places {
         for (index, backend) in settings.backends.iter().enumerate() {
             match &backend.kind {
                 BackendKind::Fs { path, .. } => asked.push((index, path, ask(path))),
-                BackendKind::S3(_) | BackendKind::Memory => found.usable += 1,
+                BackendKind::S3(_) | BackendKind::Memory | BackendKind::Node { .. } => found.usable += 1,
             }
         }
         let until = Instant::now() + PATIENCE;

@@ -39,7 +39,7 @@ fn describe(
         kind: row.kind,
         state: state(row.state),
         replicas: counters.replicas,
-        stored_bytes: counters.stored_bytes,
+        stored_bytes: counters.stored_bytes + counters.original_bytes,
         garbage: counters.garbage,
         garbage_bytes: counters.garbage_bytes,
         reserved_bytes: queries::occupancy(tables, id).map_err(fault)?.reserved,

@@ -28,6 +28,7 @@ impl AdminService {
         {
             return found.clone();
         }
+        let transfers = raft_machine::queries::transfers(&self.metadata.local()).unwrap_or_default();
         let attached = self.backends.all();
         let (mut found, mut is_complete) = (Vec::new(), attached.len() >= settings.backends.len());
         for attached in attached {
@@ -35,6 +36,15 @@ impl AdminService {
                 let Ok(prefix) = KeyPrefix::parse(bucket.name.as_str()) else {
                     continue;
                 };
+                let covers = |spec: &raft_types::records::TransferSpec| {
+                    spec.backend == Some(attached.id) && prefix.as_str().starts_with(&spec.prefix)
+                };
+                if transfers
+                    .iter()
+                    .any(|(_, row)| covers(&row.spec) && !row.is_cancelled)
+                {
+                    continue;
+                }
                 // The backend's own prefix can have the name of a bucket.
                 if attached.prefix.as_str().starts_with(prefix.as_str()) {
                     continue;
@@ -51,7 +61,7 @@ impl AdminService {
                     node: None,
                     what: format!(
                         "backend {} holds objects under {}/ that Holdfast does not know. It uses no database: objects \
-                         that s3-orchestrator stored must be imported by copying them through S3",
+                         that s3-orchestrator stored must be adopted with `holdfast admin import` or `migrate`",
                         attached.backend.name(),
                         bucket.name
                     ),

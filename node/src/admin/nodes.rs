@@ -50,6 +50,7 @@ impl AdminService {
     pub(super) async fn remove_node(&self, admin: &Admin, request: RemoveNode) -> Result<(), Error> {
         let node = self.named(&request.node).await?;
         self.keeps_majority(node, None).await?;
+        self.keeps_disks(node, &request.node).await?;
         self.wish(admin, Command::RetireNode(RetireNode { node })).await?;
         self.until_gone(node, &request.node, request.wait_ms).await
     }
@@ -61,9 +62,39 @@ impl AdminService {
         let old = self.named(&request.old).await?;
         let new = self.named(&request.new).await?;
         self.keeps_majority(old, Some(new)).await?;
+        self.keeps_disks(old, &request.old).await?;
         let replace = Command::ReplaceNode(commands::ReplaceNode { old, new });
         self.wish(admin, replace).await?;
         self.until_gone(old, &request.old, request.wait_ms).await
+    }
+
+    /// A removed node stops, and its disks with it. A dead one has no replicas left to save.
+    async fn keeps_disks(&self, node: NodeId, name: &str) -> Result<(), Error> {
+        let is_alive = self
+            .latest_reports()
+            .await?
+            .get(&node)
+            .is_some_and(|report| is_recent(report.age));
+        let backends = self
+            .agreement
+            .present()
+            .map(|(_, settings)| settings.backends)
+            .unwrap_or_default();
+        for backend in backends
+            .iter()
+            .filter(|backend| is_alive && backend.node().is_some_and(|node| node.as_str() == name))
+        {
+            if queries::backend_by_name(&self.metadata.local(), &backend.name)
+                .map_err(fault)?
+                .is_some()
+            {
+                return Err(Error::Refused(format!(
+                    "{name} serves backend {0}; run `holdfast admin backends drain --remove {0}` first",
+                    backend.name
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the name of the new leader.

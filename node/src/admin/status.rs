@@ -72,6 +72,19 @@ impl AdminService {
             now_ms: SystemClock.now().0,
         };
         let mut status = facts.status();
+        let manual = queries::backups(&view)
+            .map_err(fault)?
+            .completed
+            .map(|mark| mark.at.0);
+        let automatic = Some(
+            crate::backup::shipper::Position::read(&view)
+                .map_err(fault)?
+                .written_ms,
+        )
+        .filter(|written| *written > 0);
+        status.backup_age_ms = manual
+            .max(automatic)
+            .map(|written| facts.now_ms.saturating_sub(written));
         status.problems.extend(super::losses::problems(&view)?);
         let factor = self.backends.policy().replication.factor;
         status
@@ -119,6 +132,7 @@ impl Facts<'_> {
             .map(|(id, record)| self.node(*id, record))
             .collect();
         ClusterStatus {
+            backup_age_ms: None,
             cluster: self.identity.cluster.to_string(),
             incarnation: self.identity.incarnation.counter.0,
             feature_level: self.identity.feature_level.0,

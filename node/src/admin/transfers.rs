@@ -115,10 +115,18 @@ impl Transfers for Administrator {
         let (key, row) = service
             .query(move |tables| named(tables, &request.get_ref().bucket, request.get_ref().id))
             .await?;
-        if row.spec.backend.is_none() || row.is_cancelled {
-            return Err(
-                Error::Refused("only an import that is not cancelled can be committed".to_owned()).into(),
-            );
+        if row
+            .spec
+            .backend
+            .and_then(|backend| service.backends.get(backend))
+            .is_none()
+            || row.is_cancelled
+        {
+            return Err(Error::Refused(
+                "only an import that is not cancelled, from a backend that is attached, can be committed"
+                    .to_owned(),
+            )
+            .into());
         }
         let committed = service.change_transfer(key, TransferChange::Commit).await?;
         audit!(WARN, "admin.transfer.commit", %admin, bucket = committed.bucket, store = committed.store, "admin committed an import");
@@ -267,6 +275,7 @@ fn plan(tables: &impl ReadTables, request: &TransferRequest) -> Result<(Transfer
             progress,
             originals,
             external,
+            is_cancelled,
             ..
         },
     ) in queries::transfers(tables).map_err(fault)?
@@ -295,7 +304,7 @@ fn plan(tables: &impl ReadTables, request: &TransferRequest) -> Result<(Transfer
                 return refuse("has the same prefix and differs in --strip-prefix; cancel it first");
             }
             transfer = key.transfer;
-        } else if overlaps && backend.is_some() && (is_running || originals.objects > 0) {
+        } else if overlaps && backend.is_some() && (is_running || !is_cancelled) {
             return refuse(
                 "has imported from an overlapping prefix, and an original can have only one owner; cancel it first",
             );
@@ -332,6 +341,8 @@ fn describe(tables: &impl ReadTables, key: &TransferKey, row: &TransferRecord) -
     }
     // Small objects cost requests and large ones bandwidth, so the longer estimate counts.
     let elapsed = u128::from(progress.saved.0.saturating_sub(progress.began.0));
+    // The requests for one object take about as long as moving 1 MiB.
+    let work = |objects: u64, bytes: u64| objects.saturating_mul(1 << 20).saturating_add(bytes);
     let estimate =
         |done: u64, left: u64| u64::try_from((elapsed * u128::from(left)).checked_div(done.into())?).ok();
     let is_paused = progress.phase != TransferPhase::Done
@@ -371,8 +382,7 @@ fn describe(tables: &impl ReadTables, key: &TransferKey, row: &TransferRecord) -
         skipped: progress.skipped,
         original_objects: originals.objects,
         original_bytes: originals.bytes,
-        remaining_ms: estimate(done.objects, left.objects)
-            .max(estimate(done.bytes, left.bytes))
+        remaining_ms: estimate(work(done.objects, done.bytes), work(left.objects, left.bytes))
             .filter(|_| progress.phase == TransferPhase::Copying),
         waits_for: match &progress.waits_for {
             _ if is_paused => Some("paused; `holdfast admin jobs resume transfer` continues it".to_owned()),

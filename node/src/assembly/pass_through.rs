@@ -144,10 +144,11 @@ fn encrypting(
     let Some(seed) = &settings.encryption_key else {
         return Ok(provider);
     };
-    let previous = settings
-        .previous_keys
-        .iter()
-        .flat_map(|keys| keys.expose().lines());
+    let previous = settings.previous_keys.iter().flat_map(|keys| {
+        keys.expose()
+            .split_terminator('\0')
+            .filter(|seed| !seed.is_empty())
+    });
     let (key_tag, header) = (&settings.s3proxy_key_tag, |tag: &str| {
         HeaderName::try_from(format!("x-amz-meta-{tag}"))
     });

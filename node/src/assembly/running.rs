@@ -69,6 +69,7 @@ pub struct RunningNode {
 /// The components that are stopped in order at shutdown.
 #[derive(Debug)]
 pub(super) struct Parts {
+    pub(super) backups: tokio::task::JoinSet<()>,
     pub(super) admins: AdminServers,
     pub(super) following: KeepAdopted,
     pub(super) jobs: Jobs,
@@ -92,6 +93,7 @@ impl RunningNode {
             return;
         };
         let Parts {
+            mut backups,
             admins,
             following,
             jobs,
@@ -103,6 +105,7 @@ impl RunningNode {
         } = parts;
         admins.stop().await;
         self.reads.end().await;
+        backups.shutdown().await;
         drop(following);
         drop(attaching);
         jobs.stop().await;

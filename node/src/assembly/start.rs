@@ -12,7 +12,7 @@ use node_crypto::EncryptionDisabled;
 use node_crypto::frame::ChunkSize;
 use parking_lot::Mutex;
 use raft::{
-    Admission, CompactionLimits, Condition, Fatal, Join, MetadataHandle, NodeOptions, OpenOptions,
+    Admission, CompactionLimits, Condition, Fatal, MetadataHandle, NodeOptions, OpenOptions,
     OpenSessionError, Peering, Session, SessionOptions, Store, TOLERANCE, Witness,
 };
 use raft_machine::{Fault, queries};
@@ -28,18 +28,18 @@ use super::inventory::Inventory;
 use super::read_probe::ReadProbe;
 use super::running::{Parts, RunningNode};
 use crate::admin::{AdminServers, AdminService, Administrator};
+use crate::attachment::access::BackendAccess;
 use crate::attachment::existing_cluster::ExistingClusterCheck;
 use crate::attachment::keep_attaching::{AttachParts, KeepAttaching};
 use crate::attachment::stores::ConfiguredStores;
 use crate::backup::Backup;
-use crate::config::{
-    ClusterSettings, Config, EncryptionMode, JoinConfig, ListenHost, MetadataConfig, NodeConfig, Secret,
-    TokenSource,
-};
+use crate::backup::shipper::Shipper;
+use crate::config::{ClusterSettings, Config, EncryptionMode, ListenHost, MetadataConfig, NodeConfig};
 use crate::http::bind;
 use crate::identity_access::Grants;
 use crate::jobs::{JobParts, JobTimes, Jobs};
 use crate::jobs::{LocalNodeStatus, SharedSettingsStatus};
+use crate::joining;
 use crate::keys::{BucketKeys, MasterKeys};
 use crate::lifecycle::{Assemble, AssembleError, Assembled, Failure};
 use crate::master_keys;
@@ -96,9 +96,10 @@ impl NodeAssembly {
         let (fatal, failed) = fatal();
         let administrator = Administrator::default();
         let mut admins = AdminServers::new(administrator.clone());
+        let access = BackendAccess::new(&config)?;
         let (peers, peering) = match &local.cluster {
             Some(cluster) => {
-                let (peers, peering) = Peers::start(&local.name, cluster)?;
+                let (peers, peering) = Peers::start(&access, cluster)?;
                 admins.listen(bind(&cluster.admin_addr)?, peers.tls());
                 (Some(peers), Some(peering))
             }
@@ -110,10 +111,11 @@ impl NodeAssembly {
         let backends = Arc::new(Backends::default());
         let node = unless_failed(
             failed.clone(),
-            Box::pin(enter_cluster(&config, store, peering, &backends)),
+            Box::pin(enter_cluster(&config, store, peering, &access, &backends)),
         )
         .await?;
         let started = Started {
+            backend_access: access,
             backends,
             local,
             own,
@@ -138,6 +140,7 @@ impl NodeAssembly {
 }
 
 struct Started<'a> {
+    backend_access: BackendAccess,
     backends: Arc<Backends>,
     local: &'a NodeConfig,
     /// The cluster settings in this node's configuration file.
@@ -156,6 +159,7 @@ fn nobody_joins() -> watch::Sender<Admission> {
 
 /// The components of a running node, except for the Raft node.
 struct NodeComponents {
+    backups: tokio::task::JoinSet<()>,
     stores: Arc<ConfiguredStores>,
     metadata: Metadata,
     settings: Arc<Adopted>,
@@ -173,6 +177,7 @@ struct NodeComponents {
 impl NodeComponents {
     fn running(self, node: raft::Node, peers: Option<Peers>, admins: AdminServers) -> RunningNode {
         let Self {
+            backups,
             stores,
             metadata,
             settings,
@@ -189,6 +194,7 @@ impl NodeComponents {
         let session_lost = jobs.session_lost();
         let admin_api = admins.http_api();
         let parts = Mutex::new(Some(Parts {
+            backups,
             admins,
             following,
             jobs,
@@ -223,6 +229,7 @@ impl Started<'_> {
         observer: Arc<dyn RequestObserver>,
     ) -> Result<(S3Service<Gateway>, NodeComponents), AssembleError> {
         let Self {
+            backend_access,
             backends,
             local,
             own,
@@ -239,6 +246,7 @@ impl Started<'_> {
         let metadata = Metadata::new(handle, session, Reads::default());
         let identity = queries::identity(&metadata.local())?.ok_or("the metadata has no cluster identity")?;
         introduce(&metadata, local, &identity).await?;
+        joining::admit_discovered(&metadata, local, &secret).await?;
         let ahead = clock_ahead(&metadata.local())?;
         if ahead > TOLERANCE {
             tracing::warn!(
@@ -268,7 +276,7 @@ impl Started<'_> {
 
         let memory = BodyMemory::new(local.server.body_memory);
         backends.usage().connect(&metadata);
-        backends.set_policy(storage_policy(settings));
+        backends.set_policy(storage_policy(settings, &local.name));
         // No quota is granted under revision 0. `Adopted` sets the real revision later.
         backends.quotas().adopt(0, settings.quotas());
         let settings_status = SharedSettingsStatus::default();
@@ -283,10 +291,11 @@ impl Started<'_> {
             metadata: metadata.clone(),
             identity: identity.clone(),
             backends: Arc::clone(&backends),
-            secrets: local.backend_secrets.clone(),
+            access: backend_access,
             timeout: settings.backend_timeout,
             memory: memory.clone(),
         };
+        attach.access.follow(&metadata.local())?;
         attach.attacher().attach_all(&settings.backends).await?;
         raft::failpoint::reach(&["cp_k4"]).await;
         // Configured keys are loaded even if encryption is off, because buckets may have keys from when it was on.
@@ -416,6 +425,14 @@ impl Started<'_> {
         let s3 = S3Service::with_options(gateway, config, options, bodies, observer);
         wait_until_active(&metadata, &backends).await?;
         let attaching = KeepAttaching::start(&attach, Arc::clone(&agreement), &settings.backends);
+        let backup = Backup::new(metadata.clone(), Arc::clone(&agreement.secret));
+        let shipper = Shipper {
+            backup: backup.clone(),
+            backends: Arc::clone(&backends),
+            identity: identity.clone(),
+            status: Arc::clone(&local_status),
+            config: local.backup.clone(),
+        };
         let gauges = Gauges::start(GaugeParts {
             metadata: metadata.clone(),
             keys: Arc::clone(&keys),
@@ -426,7 +443,7 @@ impl Started<'_> {
             stores: Arc::<ConfiguredStores>::clone(&stores),
             reader,
             legacy_objects: local.has_database.then(Default::default),
-            backup: Backup::new(metadata.clone(), Arc::clone(&agreement.secret)),
+            backup,
             metadata: metadata.clone(),
             identity,
             agreement,
@@ -437,6 +454,7 @@ impl Started<'_> {
         Ok((
             s3,
             NodeComponents {
+                backups: shipper.start(),
                 stores,
                 metadata,
                 local_status,
@@ -553,10 +571,11 @@ async fn enter_cluster(
     config: &Config,
     store: Store,
     peers: Option<Peering>,
+    access: &BackendAccess,
     backends: &Arc<Backends>,
 ) -> Result<raft::Node, AssembleError> {
     let local = &config.node;
-    let cluster_check = ExistingClusterCheck::on_backends_of(config, backends);
+    let cluster_check = ExistingClusterCheck::on_backends_of(config, access, backends);
     let running = NodeOptions {
         compaction: compaction(&local.metadata),
         leader_wait: local
@@ -567,16 +586,8 @@ async fn enter_cluster(
     };
     let recovery = if peers.is_some() { NO_LIMIT } else { RECOVERY_LIMIT };
     let node = match (peers, store.condition()) {
-        (Some(mut peering), condition) => {
-            let join = local.cluster.as_ref().and_then(|cluster| cluster.join.as_ref());
-            peering.join = match (join, condition) {
-                (Some(join), Condition::Pristine) => Some(invitation(join)?),
-                // The cluster already knows this node, which needs the token only to report a new address.
-                (Some(join), Condition::HalfBootstrapped(_)) => invitation(join)
-                    .inspect_err(|error| tracing::warn!(%error, "cannot repeat the join request"))
-                    .ok(),
-                _ => None,
-            };
+        (Some(mut peering), _) => {
+            peering.join = joining::request(local, &store, &cluster_check).await?;
             peering.witness = Some(Arc::new(cluster_check));
             store.join_peers(peering, running).await?
         }
@@ -591,24 +602,6 @@ async fn enter_cluster(
     node.handle().set_serving(BTreeSet::new());
     node.wait_until_recovered(recovery).await?;
     Ok(node)
-}
-
-/// Reads the token with which this node joins.
-fn invitation(join: &JoinConfig) -> Result<Join, AssembleError> {
-    let text = match &join.token {
-        TokenSource::Text(text) => text.clone(),
-        TokenSource::File(path) => {
-            let text = std::fs::read_to_string(path);
-            let text =
-                text.map_err(|error| format!("cluster.join.token_file {}: {error}", path.display()))?;
-            Secret::new(text)
-        }
-    };
-    let token = text.expose().parse();
-    Ok(Join {
-        token: token.map_err(|error| format!("invalid cluster.join token: {error}"))?,
-        addresses: join.addresses.clone(),
-    })
 }
 
 pub(super) fn compaction(metadata: &MetadataConfig) -> CompactionLimits {

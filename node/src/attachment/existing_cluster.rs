@@ -17,8 +17,9 @@ use node_backend::{ErrorKind, backoff};
 use raft::Witness;
 use tokio::time::{sleep, timeout};
 
+use crate::attachment::access::BackendAccess;
 use crate::attachment::open::found_on;
-use crate::config::{BackendKind, BackendSecrets, BackendSettings, Config};
+use crate::config::{BackendKind, BackendSettings, Config};
 use crate::lifecycle::chain;
 use crate::replicas::{AttachError, Backends};
 
@@ -30,7 +31,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct ExistingClusterCheck {
     backends: Vec<BackendSettings>,
-    secrets: BackendSecrets,
+    access: BackendAccess,
     /// Counts the requests. Weak, because the metadata keeps this check and the accounts keep the metadata.
     attached: Weak<Backends>,
     /// Timeout for each backend.
@@ -48,11 +49,11 @@ enum BackendOwner {
 }
 
 impl ExistingClusterCheck {
-    pub(crate) fn on_backends_of(config: &Config, attached: &Arc<Backends>) -> Self {
+    pub(crate) fn on_backends_of(config: &Config, access: &BackendAccess, attached: &Arc<Backends>) -> Self {
         Self {
             attached: Arc::downgrade(attached),
             backends: config.cluster.backends.clone(),
-            secrets: config.node.backend_secrets.clone(),
+            access: access.clone(),
             limit: config.cluster.backend_timeout,
         }
     }
@@ -96,8 +97,7 @@ async fn check_owner(backend: &BackendSettings, check: &ExistingClusterCheck) ->
     let mut failures = 0;
     // A provider outage ends without an operator, so wait for it. A missing disk is reported at once.
     let found = loop {
-        let (why, retry_after) = match timeout(check.limit, found_on(backend, &check.secrets, meter())).await
-        {
+        let (why, retry_after) = match timeout(check.limit, found_on(backend, &check.access, meter())).await {
             Ok(Err(error)) if is_provider && error.is_outage() => (chain(&error), error.retry_after()),
             Ok(found) => break found,
             Err(_) if is_provider => ("no response".to_owned(), None),

@@ -12,8 +12,9 @@ use raft_types::BackendName;
 use raft_types::records::Identity;
 use tokio::task::JoinSet;
 
+use crate::attachment::access::BackendAccess;
 use crate::attachment::open::{Attacher, found_on};
-use crate::config::{BackendKind, BackendSecrets, BackendSettings};
+use crate::config::{BackendKind, BackendSettings};
 use crate::jobs::LocalNodeStatus;
 use crate::lifecycle::chain;
 use crate::metadata::Metadata;
@@ -34,7 +35,7 @@ pub(crate) struct AttachParts {
     pub(crate) metadata: Metadata,
     pub(crate) identity: Identity,
     pub(crate) backends: Arc<Backends>,
-    pub(crate) secrets: BackendSecrets,
+    pub(crate) access: BackendAccess,
     /// Idle timeout for backend requests.
     pub(crate) timeout: Duration,
     /// The memory budget shared by all bodies in flight.
@@ -48,7 +49,7 @@ impl AttachParts {
             metadata: &self.metadata,
             identity: &self.identity,
             backends: &self.backends,
-            secrets: &self.secrets,
+            access: &self.access,
             timeout: self.timeout,
             memory: &self.memory,
         }
@@ -111,6 +112,8 @@ async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTre
     let mut followed = None;
     loop {
         tokio::time::sleep(INTERVAL).await;
+        // Other readers of the metadata report a failure.
+        let _ = parts.access.follow(&parts.metadata.local());
         if agreement.revision().ok() == followed {
             continue;
         }
@@ -168,7 +171,7 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
 /// Whether a backend must be opened or reopened. A directory's adapter holds its root open, and that descriptor stays
 /// invalid after the disk is remounted.
 pub(crate) fn needs_opening(backends: &Backends, settings: &BackendSettings) -> bool {
-    let is_directory = matches!(settings.kind, BackendKind::Fs { .. });
+    let is_directory = matches!(settings.kind, BackendKind::Fs { .. } | BackendKind::Node { .. });
     !backends.takes_writes(&settings.name) || (is_directory && backends.is_cut_off(&settings.name))
 }
 
@@ -180,7 +183,7 @@ async fn attach(parts: &AttachParts, settings: &BackendSettings) -> Result<(), A
     // No timeout, so that a hung disk blocks one thread instead of one more on every retry.
     found_on(
         settings,
-        &parts.secrets,
+        &parts.access,
         Some(parts.backends.usage().account(&settings.name)),
     )
     .await?;

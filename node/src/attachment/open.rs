@@ -19,7 +19,8 @@ use raft_types::records::{BackendState, Identity};
 use raft_types::{BackendName, ClusterId, Incarnation};
 use tokio::time::timeout;
 
-use crate::config::{BackendKind, BackendSecrets, BackendSettings};
+use crate::attachment::access::BackendAccess;
+use crate::config::{BackendKind, BackendSettings};
 use crate::lifecycle::chain;
 use crate::metadata::Metadata;
 use crate::replicas::{AttachError, Attachment, Backends, enter, was_removed};
@@ -40,7 +41,7 @@ pub(crate) struct Attacher<'a> {
     pub(crate) metadata: &'a Metadata,
     pub(crate) identity: &'a Identity,
     pub(crate) backends: &'a Backends,
-    pub(crate) secrets: &'a BackendSecrets,
+    pub(crate) access: &'a BackendAccess,
     /// Idle timeout for backend requests.
     pub(crate) timeout: Duration,
     /// The memory budget shared by all bodies in flight.
@@ -62,7 +63,8 @@ impl Attacher<'_> {
             if was_removed(self.metadata, &settings.name)? {
                 continue;
             }
-            let is_provider = matches!(settings.kind, BackendKind::S3(_));
+            let is_provider = matches!(settings.kind, BackendKind::S3(_))
+                || settings.node().is_some_and(|node| *node != self.access.own);
             let Ok(attached) = timeout(LONGEST_ATTACH, self.attach(settings)).await else {
                 tracing::error!(
                     backend = %settings.name,
@@ -115,7 +117,7 @@ impl Attacher<'_> {
     /// The backend is unusable. If only its identity object is missing, it is still attached for reads.
     pub(crate) async fn attach(&self, settings: &BackendSettings) -> Result<(), AttachError> {
         let meter = self.backends.usage().account(&settings.name);
-        let adapter = open(settings, self.timeout, self.memory, self.secrets, Some(meter)).await?;
+        let adapter = open(settings, self.timeout, self.memory, self.access, Some(meter)).await?;
         let attachment = Attachment {
             metadata: self.metadata,
             identity: self.identity,
@@ -145,6 +147,7 @@ pub(crate) fn kind(kind: &BackendKind) -> &'static str {
         BackendKind::Fs { .. } => "fs",
         BackendKind::S3(_) => "s3",
         BackendKind::Memory => "memory",
+        BackendKind::Node { .. } => "node",
     }
 }
 
@@ -152,7 +155,7 @@ pub(crate) async fn open(
     settings: &BackendSettings,
     limit: Duration,
     memory: &BodyMemory,
-    secrets: &BackendSecrets,
+    access: &BackendAccess,
     meter: Option<Arc<dyn Meter>>,
 ) -> Result<Arc<dyn Backend>, AttachError> {
     match &settings.kind {
@@ -160,8 +163,15 @@ pub(crate) async fn open(
             Metered::new(MemoryBackend::new(settings.name.clone()), meter),
             limit,
         )),
-        BackendKind::S3(options) => open_bucket(&settings.name, options, secrets, limit, meter).await,
-        BackendKind::Fs { path, .. } => {
+        BackendKind::S3(options) => open_bucket(&settings.name, options, access, limit, meter).await,
+        BackendKind::Node { node, .. } if *node != access.own => Ok(decorated(
+            Metered::new(access.remote_disk(&settings.name, node), meter),
+            limit,
+        )),
+        BackendKind::Fs { path, .. } | BackendKind::Node { path, .. } => {
+            if settings.node().is_some() {
+                access.disks.offer(&settings.name, path);
+            }
             let opening = timeout(limit, open_folder(&settings.name, path)).await;
             let opened = opening.unwrap_or_else(|elapsed| {
                 let name = Arc::new(settings.name.clone());
@@ -182,11 +192,11 @@ pub(crate) async fn open(
 async fn open_bucket(
     name: &BackendName,
     options: &S3Options,
-    secrets: &BackendSecrets,
+    access: &BackendAccess,
     limit: Duration,
     meter: Option<Arc<dyn Meter>>,
 ) -> Result<Arc<dyn Backend>, AttachError> {
-    let opened = match secrets.source(name) {
+    let opened = match access.secrets.source(name) {
         Some(keys) => S3Backend::open(name.clone(), options.clone(), keys, limit).await,
         None => {
             let error = node_backend::Error::new(ErrorKind::Denied, Operation::Open, &Arc::new(name.clone()));
@@ -202,7 +212,7 @@ async fn open_bucket(
     })?;
     let bucket = bucket.with_meter(meter);
     // Inside the timeout, so that two bodies that each wait for the other's connection fail instead of hanging.
-    let adapter = match secrets.max_connections(name) {
+    let adapter = match access.secrets.max_connections(name) {
         Some(concurrent) => decorated(
             Limit::new(
                 bucket,
@@ -236,16 +246,25 @@ async fn open_folder(name: &BackendName, path: &Path) -> Result<FsBackend, Attac
 /// The backend cannot be opened or read.
 pub(crate) async fn found_on(
     settings: &BackendSettings,
-    secrets: &BackendSecrets,
+    access: &BackendAccess,
     meter: Option<Arc<dyn Meter>>,
 ) -> Result<Found, AttachError> {
     let (name, prefix) = (&settings.name, settings.prefix());
     let found = match &settings.kind {
         // A memory backend always starts empty.
         BackendKind::Memory => Ok(Found::Missing),
-        BackendKind::Fs { path, .. } => read_identity(&open_folder(name, path).await?, &prefix).await,
+        BackendKind::Node { node, .. } if *node != access.own => {
+            read_identity(
+                &Timeout::new(access.remote_disk(name, node), LONGEST_LOOK),
+                &prefix,
+            )
+            .await
+        }
+        BackendKind::Fs { path, .. } | BackendKind::Node { path, .. } => {
+            read_identity(&open_folder(name, path).await?, &prefix).await
+        }
         BackendKind::S3(options) => {
-            let bucket = open_bucket(name, options, secrets, LONGEST_LOOK, meter).await?;
+            let bucket = open_bucket(name, options, access, LONGEST_LOOK, meter).await?;
             read_identity(&*bucket, &prefix).await
         }
     };
@@ -258,10 +277,10 @@ pub(crate) async fn found_on(
 /// The incarnation of `cluster` that currently owns a backend, or `None` if this node cannot determine it.
 pub(crate) async fn incarnation_on(
     settings: &BackendSettings,
-    secrets: &BackendSecrets,
+    access: &BackendAccess,
     cluster: ClusterId,
 ) -> Option<Incarnation> {
-    match found_on(settings, secrets, None).await {
+    match found_on(settings, access, None).await {
         Ok(Found::Identity(found)) if found.cluster == cluster => Some(found.incarnation),
         _ => None,
     }
@@ -285,18 +304,12 @@ mod tests {
             folder.path().display()
         );
         let loaded = Loader::new().text("test.yaml", &yaml).load().unwrap();
-        let settings = loaded.config.cluster;
+        let (access, settings) = (BackendAccess::new(&loaded.config).unwrap(), loaded.config.cluster);
         let memory = BodyMemory::unbounded();
         for backend in &settings.backends {
-            let opened = open(
-                backend,
-                settings.backend_timeout,
-                &memory,
-                &loaded.config.node.backend_secrets,
-                None,
-            )
-            .await
-            .unwrap();
+            let opened = open(backend, settings.backend_timeout, &memory, &access, None)
+                .await
+                .unwrap();
             let stack = format!("{opened:?}");
             assert!(
                 stack.contains("Timeout") && stack.contains("limit: 7s"),

@@ -65,6 +65,12 @@ impl ConfiguredStores {
                     .map(|backend| backend.kind);
                 match (kind, self.secrets.source(name)) {
                     (Some(BackendKind::Fs { path, .. }), _) => return directory(path),
+                    (Some(BackendKind::Node { .. }), _) => {
+                        return Err(failed(
+                            "a backend of type node cannot be imported from; migrate from a remote instead"
+                                .into(),
+                        ));
+                    }
                     (Some(BackendKind::S3(options)), Some(keys)) => (options, keys),
                     _ => return Err(failed(
                         "this node's configuration has no directory or bucket of that name under `backends`"

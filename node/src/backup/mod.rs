@@ -8,12 +8,15 @@
 //! modified, reordered or foreign piece therefore fails to decrypt, and truncation is detected. The MAC distinguishes a
 //! wrong secret from a damaged backup. The concatenated plaintext is the state copy produced by `raft`.
 //!
-//! This module covers the format and taking a backup on a running node. Storing and scheduling backups, and the keys of
-//! object data, are out of scope.
+//! `stream` takes a backup on a running node. `shipper` keeps automatic ones on the backends, in the layout of `archive`,
+//! and `fetch` turns those into one backup file again.
 
+pub(crate) mod archive;
+pub(crate) mod fetch;
 mod open;
 mod prologue;
 mod seal;
+pub(crate) mod shipper;
 mod stream;
 
 #[cfg(test)]

@@ -46,8 +46,8 @@ pub enum BackupError {
 /// Makes backups of the metadata of a running node. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Backup {
-    metadata: Metadata,
-    secret: Arc<ClusterSecret>,
+    pub(super) metadata: Metadata,
+    pub(super) secret: Arc<ClusterSecret>,
 }
 
 impl Backup {
@@ -71,6 +71,11 @@ impl Backup {
             Outcome::Done => {}
             outcome => return Err(BackupError::Refused(outcome)),
         }
+        self.unregistered().await
+    }
+
+    /// A backup for which no garbage is retained.
+    pub(super) async fn unregistered(&self) -> Result<BackupStream, BackupError> {
         let copy = self.metadata.copy_state().await?;
         let about = copy.about().clone();
         let mut id = [0; 16];

@@ -18,6 +18,8 @@ mod rebuild;
 mod recover;
 mod s3proxy;
 mod serve;
+mod setup;
+mod tools;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -63,6 +65,13 @@ struct Arguments {
 enum Command {
     /// Run a node. SIGTERM shuts it down gracefully; SIGHUP reloads its configuration.
     Serve(ServeArgs),
+    /// Set up the first machine of a new cluster, and wait for the others to join.
+    ///
+    /// Writes the configuration, keys and certificates. Each node stores objects on its own disk, encrypted and with two
+    /// replicas.
+    Init(setup::InitArgs),
+    /// Set up another machine of a new cluster, with the line that `init` printed.
+    Join(setup::JoinArgs),
     /// Run a local three-node demo cluster with an embedded configuration.
     Demo(DemoArgs),
     /// Run one node of a multi-node demo. Used internally by `demo`.
@@ -93,6 +102,22 @@ enum Command {
     Rebuild(RebuildArgs),
     /// Inspect and manage a running cluster.
     Admin(AdminArgs),
+    /// Exit with 0 if a URL answers 200, for container health checks. The certificate is not verified.
+    Health {
+        /// The URL of the health endpoint.
+        #[arg(default_value = "http://127.0.0.1:9000/health/ready")]
+        url: http::Uri,
+    },
+    /// Print a shell completion script.
+    Completions {
+        /// The shell to print completions for.
+        shell: clap_complete::Shell,
+    },
+    /// Write the manual pages.
+    Man {
+        /// The directory to write them to.
+        dir: PathBuf,
+    },
     /// Print the version.
     Version,
 }
@@ -151,6 +176,8 @@ enum CommandError {
     Start(#[from] StartError),
     #[error("cannot write to standard output: {0}")]
     Output(io::Error),
+    #[error("{0}")]
+    Other(#[from] crate::lifecycle::AssembleError),
 }
 
 impl CommandError {
@@ -206,6 +233,11 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
         Command::Config(ConfigCommand::Print(looked_at)) => {
             print_line(load(looked_at)?.effective.to_string().trim_end())?;
         }
+        Command::Init(arguments) => setup::init(arguments)?,
+        Command::Join(arguments) => setup::join(arguments)?,
+        Command::Health { url } => tools::health(&url)?,
+        Command::Completions { shell } => tools::completions(shell).map_err(CommandError::Output)?,
+        Command::Man { dir } => tools::man(&dir)?,
         Command::Pki(command) => pki::pki(command)?,
         Command::Recover(arguments) => recover::recover(&arguments)?,
         Command::Restore(arguments) => recover::restore(&arguments)?,

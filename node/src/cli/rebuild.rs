@@ -16,9 +16,17 @@ pub(super) struct RebuildArgs {
     /// Configuration file of the node, listing all backends. Its data directory must be empty.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Newest backup written by `holdfast admin backup`. Only replicas that are not in it are read.
+    /// Newest backup written by `holdfast admin backup`. Only replicas that are not in it are read. With
+    /// `backup.enabled`, defaults to the automatic backups on the backends.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
+    /// Start from the automatic backups as of this time, such as 2027-01-31T14:00:00Z. That undoes later deletions;
+    /// later writes are still adopted from the backends.
+    #[arg(long, value_name = "TIME", conflicts_with = "backup")]
+    until: Option<jiff::Timestamp>,
+    /// Do not use the automatic backups, for example because the cluster secret is lost.
+    #[arg(long, conflicts_with_all = ["backup", "until"])]
+    no_backup: bool,
     /// Recover encrypted buckets that a restore left out, by using the bucket keys of this earlier incarnation instead
     /// of the newest ones. `holdfast admin quarantine` shows the number. Data encrypted with later keys is left out.
     #[arg(long, value_name = "INCARNATION")]
@@ -67,10 +75,26 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         unencrypted: arguments.unencrypted,
         drop_surplus: arguments.drop_surplus,
     };
+    let is_automatic = arguments.backup.is_none()
+        && !arguments.no_backup
+        && (config.node.backup.enabled || arguments.until.is_some());
+    let fetched = if is_automatic {
+        super::recover::automatic_backup(&config, arguments.until)?
+    } else {
+        None
+    };
+    if arguments.until.is_some() && fetched.is_none() {
+        return Err(CommandError::Other(
+            "--until needs automatic backups, and the backends hold none".into(),
+        ));
+    }
     let spinner = ProgressBar::new_spinner();
     let show =
         |done: Progress| spinner.set_message(format!("{} replicas, {}", done.copies, HumanBytes(done.bytes)));
-    let backup = arguments.backup.as_deref();
+    let backup = arguments
+        .backup
+        .as_deref()
+        .or(fetched.as_ref().map(|fetched| &*fetched.file));
     let rebuilt = runtime()?.block_on(crate::rebuild::offline::rebuild(
         &config,
         backup,

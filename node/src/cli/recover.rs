@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use raft::{CopyAbout, NewLife, Survey};
-use raft_types::NodeName;
+use raft_types::{MillisUtc, NodeName};
 
 use super::{CommandError, print_line};
 use crate::assembly::{LifeSign, Others, Recovery, Restore};
+use crate::backup::fetch::{Fetched, fetch};
 use crate::config::{Config, Loader, NodeConfig, Problems};
 use crate::rebuild::RebuildError;
 use crate::recovery::incarnation::NewLifeError;
@@ -44,9 +45,16 @@ pub(super) struct RestoreArgs {
     /// Configuration file of the node. Its data directory must be empty.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Backup file written by `holdfast admin backup`.
+    /// Backup file written by `holdfast admin backup`. Without it, the automatic backups on the backends are used; they
+    /// are unpacked in $TMPDIR, which needs three times the size of the metadata.
     #[arg(value_name = "BACKUP")]
-    backup: PathBuf,
+    backup: Option<PathBuf>,
+    /// Leave out the changes after this time, such as 2027-01-31T14:00:00Z.
+    #[arg(long, value_name = "TIME", conflicts_with = "backup")]
+    until: Option<jiff::Timestamp>,
+    /// Restore although a backend or a file of the automatic backups cannot be read, and may hold later changes.
+    #[arg(long, conflicts_with = "backup")]
+    accept_stale: bool,
     /// Declare a node permanently lost even though its state cannot be checked. Can be repeated.
     #[arg(long, value_name = "NAME")]
     dead: Vec<NodeName>,
@@ -88,7 +96,26 @@ pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
 /// Starts a new incarnation from a backup.
 pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
     let config = load(&arguments.config)?;
-    let backup = Restore::check(&config.node, &arguments.backup).map_err(IncarnationError::from)?;
+    let fetched = if arguments.backup.is_none() {
+        automatic_backup(&config, arguments.until)?
+    } else {
+        None
+    };
+    if fetched.as_ref().is_some_and(|fetched| fetched.may_be_stale) && !arguments.accept_stale {
+        let why = "this may not be the newest state, so nothing was changed; make all backends reachable (a node serves its disks while `holdfast serve` runs), or pass --accept-stale";
+        return Err(CommandError::Other(why.into()));
+    }
+    let none = || {
+        CommandError::Other(
+            "the backends hold no automatic backup; name a backup file, or run `holdfast rebuild`".into(),
+        )
+    };
+    let file = arguments
+        .backup
+        .as_ref()
+        .or(fetched.as_ref().map(|fetched| &fetched.file))
+        .ok_or_else(none)?;
+    let backup = Restore::check(&config.node, file).map_err(IncarnationError::from)?;
     print_line(&held(&backup.about))?;
     let begun = runtime()?
         .block_on(backup.begin(&config, &arguments.dead))
@@ -97,10 +124,28 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
+/// Turns the automatic backups on the backends into one file, if there are any.
+pub(super) fn automatic_backup(
+    config: &Config,
+    until: Option<jiff::Timestamp>,
+) -> Result<Option<Fetched>, CommandError> {
+    let until = MillisUtc(until.map_or(u64::MAX, |until| until.as_millisecond().max(0).unsigned_abs()));
+    let fetched = runtime()?.block_on(fetch(config, until, &|warning| {
+        eprintln!("holdfast: warning: {}", super::printable(&warning));
+    }))?;
+    if let Some(Ok(time)) = fetched
+        .as_ref()
+        .map(|fetched| jiff::Timestamp::from_millisecond(fetched.time.0.cast_signed()))
+    {
+        print_line(&format!("backup of     {time}"))?;
+    }
+    Ok(fetched)
+}
+
 pub(super) fn report(local: &NodeConfig, begun: &NewLife) {
     eprintln!(
         "holdfast: started incarnation {} with {} as its only member; run `holdfast serve` next. Other nodes must \
-         rejoin with empty data directories, using `cluster.join` and a new token instead of `cluster.peers`",
+         rejoin with empty data directories, using `cluster.discovery`, or `cluster.join` and a new token",
         begun.incarnation.counter, local.name
     );
 }

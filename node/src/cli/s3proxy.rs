@@ -110,6 +110,13 @@ impl S3ProxyArgs {
                 config[section][key] = format!("${{{name}}}").into();
             }
         }
+        // An object of s3proxy is verified in memory.
+        if let Some(largest @ 0x1000_0000..) = variables
+            .get("S3PROXY_PUTBODY_MAX")
+            .and_then(|bytes| bytes.parse::<u64>().ok())
+        {
+            config["server"]["body_memory"] = largest.into();
+        }
         if let Some(keys) = variables.get("S3PROXY_PREVIOUS_KEYS").cloned() {
             let reference = |(index, key): (usize, &str)| {
                 variables.insert(format!("S3PROXY_PREVIOUS_KEYS_{index}"), key.to_owned());

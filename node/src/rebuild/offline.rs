@@ -77,20 +77,15 @@ pub(crate) async fn rebuild(
 async fn sources(config: &Config, choices: &Choices) -> Result<Vec<Source>, RebuildError> {
     let Config { node: local, cluster } = config;
     let memory = BodyMemory::new(local.server.body_memory);
+    let access = crate::attachment::access::BackendAccess::new(config)
+        .map_err(|error| incarnation::NewLifeError::Peers(error.into()))?;
     let mut sources = Vec::new();
     for settings in cluster
         .backends
         .iter()
         .filter(|settings| !choices.without.contains(&settings.name))
     {
-        let opened = backends::open(
-            settings,
-            cluster.backend_timeout,
-            &memory,
-            &local.backend_secrets,
-            None,
-        )
-        .await;
+        let opened = backends::open(settings, cluster.backend_timeout, &memory, &access, None).await;
         let backend = opened.map_err(|error| RebuildError::Backend {
             backend: settings.name.clone(),
             why: chain(&error),

@@ -14,9 +14,10 @@ use node_crypto::keys::KeyFileError;
 use raft::{Beginning, CopyAbout, CopyError, Fatal, NewLife, OpenOptions, Store, Survey, check_copy};
 use raft_types::{BackendName, ClusterId, Incarnation, NodeName};
 
+use crate::attachment::access::BackendAccess;
 use crate::attachment::open::incarnation_on;
 use crate::backup::SealedReader;
-use crate::config::{BackendSecrets, BackendSettings, ClusterConfig, Config, NodeConfig};
+use crate::config::{ClusterConfig, Config, NodeConfig};
 use crate::lifecycle::AssembleError;
 use crate::recovery::other_members::Others;
 use crate::secret;
@@ -136,11 +137,11 @@ impl Recovery {
     /// # Errors
     /// The directory is in use or belongs to no cluster.
     pub async fn prepare(config: &Config, dead: &[NodeName]) -> Result<Self, NewLifeError> {
-        let Config { node: local, cluster } = config;
+        let local = &config.node;
         let store = open(local).await?;
         let survey = store.survey()?;
         let others = Others::find(&store, local, Vec::new(), dead).await?;
-        let newest = newest_incarnation(&cluster.backends, &local.backend_secrets, survey.cluster).await;
+        let newest = newest_incarnation(config, survey.cluster).await?;
         Ok(Self {
             store,
             beginning: beginning(local, newest.as_ref()),
@@ -206,12 +207,12 @@ impl Restore {
     /// # Errors
     /// The directory is not empty, a member of the cluster lives or may, or the disk is full or fails.
     pub async fn begin(self, config: &Config, dead: &[NodeName]) -> Result<NewLife, NewLifeError> {
-        let Config { node: local, cluster } = config;
+        let local = &config.node;
         let store = open(local).await?;
         // Those of its time, whatever the file of this node says of them.
         let others = Others::find(&store, local, self.about.members, dead).await?;
         others.are_gone(self.about.cluster)?;
-        let newest = newest_incarnation(&cluster.backends, &local.backend_secrets, self.about.cluster).await;
+        let newest = newest_incarnation(config, self.about.cluster).await?;
         let beginning = beginning(local, newest.as_ref());
         let restored = tokio::task::spawn_blocking(move || {
             read(&self.file, &self.secret, |copy| {
@@ -279,13 +280,13 @@ fn require_roots_own(data_dir: &Path) -> Result<(), NewLifeError> {
 
 /// The newest incarnation in any backend's identity, and that backend's name.
 async fn newest_incarnation(
-    backends: &[BackendSettings],
-    secrets: &BackendSecrets,
+    config: &Config,
     cluster: ClusterId,
-) -> Option<(BackendName, Incarnation)> {
+) -> Result<Option<(BackendName, Incarnation)>, NewLifeError> {
+    let access = BackendAccess::new(config).map_err(|error| NewLifeError::Peers(error.into()))?;
     let mut newest: Option<(BackendName, Incarnation)> = None;
-    for settings in backends {
-        if let Some(incarnation) = incarnation_on(settings, secrets, cluster).await
+    for settings in &config.cluster.backends {
+        if let Some(incarnation) = incarnation_on(settings, &access, cluster).await
             && newest
                 .as_ref()
                 .is_none_or(|(_, known)| known.counter < incarnation.counter)
@@ -293,7 +294,7 @@ async fn newest_incarnation(
             newest = Some((settings.name.clone(), incarnation));
         }
     }
-    newest
+    Ok(newest)
 }
 
 pub(crate) fn beginning(local: &NodeConfig, newest: Option<&(BackendName, Incarnation)>) -> Beginning {

@@ -79,10 +79,9 @@ impl Others {
             });
         };
         let peering = peering::asking(&local.name, cluster).map_err(NewLifeError::Peers)?;
-        let joining = cluster.join.as_ref();
         let also = Whereabouts {
             nodes: members,
-            addresses: joining.map(|join| join.addresses.clone()).unwrap_or_default(),
+            addresses: crate::joining::known_addresses(cluster),
         };
         let asked = store.others(peering, also).await;
         Ok(Self {

@@ -146,7 +146,10 @@ impl Adopted {
         });
         // Before the policy lets a new backend take writes.
         self.backends.quotas().adopt(revision, present.quotas());
-        self.backends.set_policy(storage_policy(&present));
+        self.backends.set_policy(storage_policy(
+            &present,
+            &self.agreement.metadata.handle().identity().name,
+        ));
         self.admission.send_replace(admission_under(&present));
         // They were made before the settings were offered. One may have been deleted in between, by who owned it.
         buckets::ensure(&self.agreement.metadata, &present).await?;

@@ -3,14 +3,18 @@
 use crate::config::{BackendKind, ClusterSettings};
 use crate::replicas::{ListedBackend, StoragePolicy};
 
-pub(crate) fn storage_policy(settings: &ClusterSettings) -> StoragePolicy {
+pub(crate) fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeName) -> StoragePolicy {
     let backends = settings.backends.iter().map(|backend| ListedBackend {
         name: backend.name.clone(),
-        domain: backend.domain.clone(),
+        domain: backend
+            .domain
+            .clone()
+            .or(backend.node().map(|node| format!("node {node}"))),
+        is_local: backend.node() == Some(own),
         is_provider: matches!(backend.kind, BackendKind::S3(_)),
         host: match &backend.kind {
             BackendKind::S3(options) => Some(options.endpoint.host().to_owned()),
-            BackendKind::Fs { .. } | BackendKind::Memory => None,
+            BackendKind::Fs { .. } | BackendKind::Memory | BackendKind::Node { .. } => None,
         },
     });
     StoragePolicy {

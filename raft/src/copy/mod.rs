@@ -10,6 +10,7 @@
 //! This module defines only the format. Encryption, destination and scheduling belong to the caller.
 
 mod header;
+mod log;
 mod receive;
 mod send;
 
@@ -17,6 +18,7 @@ mod send;
 mod tests;
 
 pub use header::CopyAbout;
+pub use log::{LogSegment, RollForward};
 pub use receive::{CopyError, check_copy};
 pub use send::StateCopy;
 

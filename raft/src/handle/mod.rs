@@ -91,6 +91,7 @@ pub(crate) struct Shared {
     pub(crate) raft: RaftCore,
     pub(crate) state: Arc<StateStore>,
     pub(crate) snapshots: Arc<SnapshotStore>,
+    pub(crate) log: crate::log::LogStore,
     pub(crate) proposer: Proposer,
     /// `None` in a cluster of one.
     pub(crate) forwarder: Option<Forwarder>,

@@ -37,14 +37,14 @@ pub use scratch::{Scratch, ScratchRow};
 pub use survey::{OtherNode, Survey, Whereabouts};
 
 pub(crate) use scratch::FOLDER as SCRATCH;
-pub(crate) use stage::FOLDER;
+pub(crate) use stage::{FOLDER, Stage};
 pub(crate) use switch::put_in_place;
 
 use crate::copy;
 use crate::directory::{Condition, Phase, Store};
 use crate::error::Error;
 use crate::state::StateStore;
-use stage::{Begun, Stage};
+use stage::Begun;
 
 /// The steps after which a test may let the process die.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

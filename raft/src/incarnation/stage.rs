@@ -23,7 +23,7 @@ use crate::state::{self, FIRST, Generation, StateStore, write_pointer};
 pub(crate) const FOLDER: &str = "new-life";
 
 /// A data directory in the making: log, state and snapshots, without an identity of its own.
-pub(super) struct Stage {
+pub(crate) struct Stage {
     path: PathBuf,
     lock: Arc<DirectoryLock>,
 }
@@ -38,7 +38,7 @@ pub(super) struct Begun {
 
 impl Stage {
     /// An empty stage; what an earlier attempt has left is thrown away.
-    pub(super) fn begin(data: &Path, lock: &Arc<DirectoryLock>) -> Result<Self, Error> {
+    pub(crate) fn begin(data: &Path, lock: &Arc<DirectoryLock>) -> Result<Self, Error> {
         let path = data.join(FOLDER);
         files::remove_directory(&path).map_err(Error::io("remove", &path))?;
         let state = path.join(state::FOLDER);
@@ -48,7 +48,7 @@ impl Stage {
     }
 
     /// Where the database of the state belongs, which is not there yet.
-    pub(super) fn state_folder(&self) -> PathBuf {
+    pub(crate) fn state_folder(&self) -> PathBuf {
         Generation::path(&self.path.join(state::FOLDER), FIRST)
     }
 
@@ -78,7 +78,7 @@ impl Stage {
     }
 
     /// Opens the state that was put there.
-    pub(super) fn open_state(&self) -> Result<StateStore, Error> {
+    pub(crate) fn open_state(&self) -> Result<StateStore, Error> {
         write_pointer(&self.path.join(state::FOLDER), FIRST)?;
         StateStore::open(&self.path, Arc::clone(&self.lock))
     }

@@ -36,7 +36,7 @@ mod open;
 mod options;
 mod progress;
 mod read;
-mod record;
+pub(crate) mod record;
 mod sizes;
 mod store;
 mod write;

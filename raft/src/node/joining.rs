@@ -17,14 +17,35 @@ use crate::network::{Invitation, PeerNetwork};
 
 /// Pause before all are asked again.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Addresses used from one file.
+const MAX_LISTED: usize = 64;
 
 /// What lets an instance in, and where it asks.
 #[derive(Debug, Clone)]
 pub struct Join {
     /// The token that an operator has made.
     pub token: JoinToken,
-    /// Where nodes of the cluster are reached, `host:port` each.
+    /// Where nodes of the cluster are reached. Each is `host:port`, or the absolute path of a file that lists such
+    /// addresses and is read before each attempt.
     pub addresses: Vec<String>,
+}
+
+impl Join {
+    /// Replaces each file with its addresses. A file that is missing or empty stays, so that the log names it.
+    fn current_addresses(&self) -> Vec<String> {
+        let mut addresses = Vec::new();
+        for entry in &self.addresses {
+            let text = entry
+                .starts_with('/')
+                .then(|| std::fs::read_to_string(entry).ok())
+                .flatten();
+            let text = text
+                .filter(|text| !text.trim().is_empty())
+                .unwrap_or_else(|| entry.clone());
+            addresses.extend(text.split_whitespace().take(MAX_LISTED).map(str::to_owned));
+        }
+        addresses
+    }
 }
 
 /// Waits until a node lets this one in, and writes down which cluster that is. Durable when this returns.
@@ -56,8 +77,13 @@ async fn invited(network: &PeerNetwork, join: &Join) -> Result<(NodeId, Membersh
     let mut said = String::new();
     loop {
         let mut silent = String::new();
-        for address in &join.addresses {
-            match network.ask_to_join(address, &join.token).await {
+        for address in &join.current_addresses() {
+            let asked = if address.starts_with('/') {
+                Err("the file is unreadable or lists no address".to_owned())
+            } else {
+                network.ask_to_join(address, &join.token).await
+            };
+            match asked {
                 Ok(Invitation::Joined { node, membership }) => return Ok((node, membership)),
                 Ok(Invitation::Refused(why)) => return Err(Error::Formation(why)),
                 Err(why) => {

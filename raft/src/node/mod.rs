@@ -351,6 +351,7 @@ impl Launch {
         let others = others(&store);
         let stamper = Stamper::new(clock.clone());
         let shared = Shared {
+            log: store.log.clone(),
             identity: node_identity(&store),
             proposer: Proposer::start(raft.clone(), stamper),
             forwarder: reach.clone().map(Forwarder::start),

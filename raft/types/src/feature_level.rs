@@ -11,7 +11,7 @@
 //! | 2 | [`Feature::NodeAddresses`] |
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
-//! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`] |
+//! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`], [`Feature::NodeDisks`] |
 //!
 //! To add a level, add a [`Feature`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
 //! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
@@ -52,6 +52,8 @@ pub enum Feature {
     KeyRotation,
     /// Objects can be imported, migrated and exported.
     Transfers,
+    /// The settings may include backends of type `node`.
+    NodeDisks,
 }
 
 /// This release does not support the cluster's feature level.
@@ -115,6 +117,7 @@ impl Feature {
         Self::Placement,
         Self::KeyRotation,
         Self::Transfers,
+        Self::NodeDisks,
     ];
 
     /// The first level that enables the feature.
@@ -129,7 +132,9 @@ impl Feature {
             | Self::Drains
             | Self::JobControl
             | Self::Rebuild => FeatureLevel(4),
-            Self::Budgets | Self::Placement | Self::KeyRotation | Self::Transfers => FeatureLevel(5),
+            Self::Budgets | Self::Placement | Self::KeyRotation | Self::Transfers | Self::NodeDisks => {
+                FeatureLevel(5)
+            }
         }
     }
 
@@ -150,6 +155,7 @@ impl Feature {
             Self::Budgets => "usage counters, monthly budgets, prices and `backends[].provider`",
             Self::KeyRotation => "key rotation and Vault",
             Self::Transfers => "import, migration and export",
+            Self::NodeDisks => "backends of type node",
             Self::Placement => {
                 "cordons, rebalancing, scrubbing, per-bucket policies and expiry of stale uploads"
             }

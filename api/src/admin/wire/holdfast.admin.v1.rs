@@ -25,6 +25,9 @@ pub struct ClusterStatus {
     /// Open problems; empty if the cluster is healthy.
     #[prost(message, repeated, tag = "8")]
     pub problems: ::prost::alloc::vec::Vec<Problem>,
+    /// The age of the newest metadata backup, automatic or manual, in milliseconds.
+    #[prost(uint64, optional, tag = "9")]
+    pub backup_age_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Problem {

@@ -22,6 +22,8 @@ pub struct ClusterStatus {
     pub nodes: Vec<NodeStatus>,
     /// Open problems; empty if the cluster is healthy.
     pub problems: Vec<Problem>,
+    /// The age of the newest metadata backup, automatic or manual, in milliseconds.
+    pub backup_age_ms: Option<u64>,
 }
 
 /// An open problem.

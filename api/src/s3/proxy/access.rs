@@ -1,10 +1,10 @@
 //! Turns a client's request into a [`Forward`], and decides whether it is allowed.
 
-use http::header::CONTENT_ENCODING;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderValue, Method};
 
-use super::document::{MALFORMED, root};
+use super::document::{MALFORMED, elements, root};
 use super::{Failure, Forward};
 use crate::port::ChecksumAlgorithm;
 use crate::s3::ErrorCode;
@@ -69,6 +69,14 @@ const OF_OBJECT: [&str; 10] = [
     "versionId",
 ];
 
+const OF_SERVICE: [&str; 5] = [
+    "x-id",
+    "bucket-region",
+    "continuation-token",
+    "max-buckets",
+    "prefix",
+];
+
 const NEEDS_RIGHT: Failure = Failure::new(
     ErrorCode::AccessDenied,
     "This request could give others access. It requires a user listed in pass_through.access_admins.",
@@ -102,6 +110,8 @@ pub(super) fn forward(parts: &Parts, target: &Target, query: &Query<'_>) -> Resu
     );
     forward.query = query
         .asked()
+        // Presigned URLs of Signature Version 2 repeat these headers.
+        .filter(|(name, _)| !["content-md5", "content-type"].contains(name))
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect();
     for (name, value) in parts
@@ -149,7 +159,10 @@ pub(super) fn authorize(
     if request.bucket.is_empty() {
         let is_listing = request.method == Method::GET
             && request.source.is_none()
-            && request.parameter("Action").is_none();
+            && request
+                .query
+                .iter()
+                .all(|(name, _)| OF_SERVICE.contains(&name.as_str()));
         return if is_listing {
             Ok(())
         } else {
@@ -164,6 +177,27 @@ pub(super) fn authorize(
         if !is_reachable(&named.key) {
             return Err(UNREACHABLE);
         }
+    }
+    // A form names its key and its ACL in the body, where they are not checked.
+    let posts: &[&str] = if request.key.is_empty() {
+        &["delete"]
+    } else {
+        &["restore", "select", "uploadId", "uploads"]
+    };
+    let is_form = request.headers.get_all(CONTENT_TYPE).iter().any(|kind| {
+        kind.as_bytes()
+            .trim_ascii()
+            .to_ascii_lowercase()
+            .starts_with(b"multipart/form-data")
+    });
+    let has = |name: &&str| request.parameter(name).is_some();
+    if request.method == Method::POST
+        && (!posts.iter().any(has) || (is_form && (request.key.is_empty() || !has(&"uploads"))))
+    {
+        return Err(Failure::new(
+            ErrorCode::NotImplemented,
+            "Form uploads are not passed through.",
+        ));
     }
     let known: &[&str] = if request.key.is_empty() {
         &OF_BUCKET
@@ -192,13 +226,11 @@ pub(super) fn authorize(
 /// provider's parser cannot find other keys in it than this one.
 pub(super) fn check_deletions(body: &[u8]) -> Result<(), Failure> {
     let document = str::from_utf8(body).map_err(|_| MALFORMED)?;
-    for field in root(document)?
-        .children()
-        .iter()
-        .flat_map(|object| object.children())
-    {
-        if !is_reachable(&field.text().ok_or(MALFORMED)?) {
-            return Err(UNREACHABLE);
+    for object in elements(root(document)?.content)? {
+        for field in elements(object.content)? {
+            if !is_reachable(&field.text().ok_or(MALFORMED)?) {
+                return Err(UNREACHABLE);
+            }
         }
     }
     Ok(())
@@ -239,6 +271,14 @@ mod tests {
             ("GET /mine?policy", none, true),
             ("PUT /mine/key", ("x-amz-acl", "private"), true),
             ("POST /", none, false),
+            ("GET /?usage", none, false),
+            ("POST /mine/key", none, false),
+            (
+                "POST /mine?delete",
+                ("content-type", "multipart/form-data; boundary=a"),
+                false,
+            ),
+            ("PUT /mine/key?content-type=a", none, true),
             ("GET /theirs/key", none, false),
             ("GET /Theirs/key", none, false),
             ("GET /mine%2F..%2Ftheirs/key", none, false),
@@ -269,6 +309,8 @@ mod tests {
             )
         };
         check("a&amp;b").unwrap();
+        check_deletions("<Delete>\u{feff}<Object><Key>.holdfast/a</Key></Object></Delete>".as_bytes())
+            .unwrap_err();
         for key in [
             ".holdfast/a",
             "&#46;holdfast/a",

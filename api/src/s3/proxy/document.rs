@@ -13,6 +13,9 @@ use crate::s3::xml::DECLARATION;
 pub(super) const MALFORMED: Failure =
     Failure::new(ErrorCode::MalformedXml, "An XML document cannot be parsed.");
 
+/// Twice the parts of the largest upload.
+const MAX_CHILDREN: usize = 20_000;
+
 /// An element, as slices of its document.
 #[derive(Clone, Copy, Debug)]
 pub struct Element<'a> {
@@ -28,13 +31,15 @@ pub struct Element<'a> {
 /// # Errors
 /// The document is malformed.
 pub fn root(document: &str) -> Result<Element<'_>, Failure> {
-    match elements(document.trim_start_matches('\u{feff}'))?[..] {
+    match elements(document)?[..] {
         [root] => Ok(root),
         _ => Err(MALFORMED),
     }
 }
 
-fn elements(xml: &str) -> Result<Vec<Element<'_>>, Failure> {
+pub(super) fn elements(xml: &str) -> Result<Vec<Element<'_>>, Failure> {
+    // The reader would skip a byte order mark without counting its bytes.
+    let xml = xml.trim_start_matches('\u{feff}');
     let (mut reader, mut found) = (Reader::from_str(xml), Vec::new());
     let (mut depth, mut start, mut inner) = (0_usize, 0, 0);
     let slice = |from, to| xml.get(from..to).ok_or(MALFORMED);
@@ -43,6 +48,7 @@ fn elements(xml: &str) -> Result<Vec<Element<'_>>, Failure> {
         let event = reader.read_event().map_err(|_| MALFORMED)?;
         let after = reader.buffer_position() as usize;
         match (event, depth) {
+            _ if found.len() > MAX_CHILDREN => return Err(MALFORMED),
             (Event::Start(_), 0) => (start, inner, depth) = (before, after, 1),
             (Event::Start(_), _) => depth += 1,
             (Event::End(_), 1) => {

@@ -147,24 +147,25 @@ impl ProxyService {
         let (credential, mode) =
             span!("authenticate").in_scope(|| self.authenticate(parts, &target, &query, record))?;
         let may_use = |bucket: &str| {
-            credential
-                .as_ref()
-                .is_none_or(|credential| self.users.may_use(credential, bucket))
+            self.passes(bucket)
+                && credential
+                    .as_ref()
+                    .is_none_or(|credential| self.users.may_use(credential, bucket))
         };
         let is_admin = credential
             .as_ref()
             .is_some_and(|credential| self.users.is_access_admin(credential));
 
         let mut request = access::forward(parts, &target, &query)?;
-        access::authorize(&request, may_use, is_admin)?;
         if request
             .source
             .as_ref()
             .is_some_and(|source| !self.passes(&source.bucket))
         {
-            let why = "Copying from a managed bucket to a pass-through bucket is not implemented.";
+            let why = "A pass-through bucket can only copy from another pass-through bucket.";
             return Err(S3Error::with_message(ErrorCode::NotImplemented, why));
         }
+        access::authorize(&request, may_use, is_admin)?;
         let failure = Arc::<OnceLock<_>>::default();
         self.attach_body(parts, Payload { body, mode }, &mut request, Arc::clone(&failure))
             .await?;

@@ -348,6 +348,7 @@ fn walk(dir: &Dir, folder: &str, query: &mut ListQuery, found: &mut Vec<Entry>) 
         let is_on_the_way = |name: &str| kind.is_dir() && name.starts_with(&key);
         if (kind.is_dir() || kind.is_file())
             && name != FOLDER
+            && key != "lost+found/"
             && (key.starts_with(&query.prefix) || is_on_the_way(&query.prefix))
             && (key > query.after || is_on_the_way(&query.after))
         {
@@ -360,7 +361,10 @@ fn walk(dir: &Dir, folder: &str, query: &mut ListQuery, found: &mut Vec<Entry>) 
         if found.len() >= query.limit {
             break;
         } else if key.ends_with('/') && past(&key) > query.after {
-            walk(&dir.open_dir(name)?, &key, query, found)?;
+            let opened = dir
+                .open_dir(name)
+                .map_err(|error| io::Error::other(format!("cannot open {key:?}: {error}")));
+            walk(&opened?, &key, query, found)?;
         } else if key > query.after {
             let file = match dir.symlink_metadata(name) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,

@@ -143,10 +143,14 @@ impl HttpConnector for Connector {
                 }
             });
         }
+        let is_ranged = request.headers().contains_key(http::header::RANGE);
         let response = self.send(request);
         HttpConnectorFuture::new(async move {
             let response = response.await.map_err(|cause| ConnectorError::io(cause.into()))?;
-            let response = response.map(|body| SdkBody::from_body_1_x(Limited::new(body, MAX_DOCUMENT)));
+            // The SDK streams object data, which is always requested by range.
+            let is_object = is_ranged && response.status().is_success();
+            let limit = if is_object { usize::MAX } else { MAX_DOCUMENT };
+            let response = response.map(|body| SdkBody::from_body_1_x(Limited::new(body, limit)));
             HttpResponse::try_from(response).map_err(|cause| ConnectorError::io(cause.into()))
         })
     }

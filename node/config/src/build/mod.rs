@@ -101,6 +101,9 @@ fn cluster(
     here: &LocalContext,
     findings: &mut Diagnostics,
 ) -> ClusterSettings {
+    if !root.backends.is_given() && !root.master_credentials.is_given() {
+        findings.problem(root.backends.path(), "is required");
+    }
     let (buckets, users) = access::build(root, &here.reserved, findings);
     let garbage = GarbageSettings::from_keys(&root.garbage);
     if garbage.min_age > garbage.max_age {

@@ -73,12 +73,25 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         );
     }
     let admin_token = admin_token(root, findings);
+    for name in root.backup.backends.iter().flatten() {
+        if !root
+            .backends
+            .iter()
+            .any(|backend| backend.name.as_ref() == Some(name))
+        {
+            findings.problem(
+                root.backup.backends.path(),
+                format!("lists {name:?}, which is not under `backends`"),
+            );
+        }
+    }
     Some(NodeConfig {
         tracing: TracingConfig::from_keys(&root.telemetry.tracing),
         request_labels: request_labels(root, findings),
         pass_through: super::pass_through::build(root, findings),
         remotes: super::remotes::build(root, findings),
         reconcile_every: root.reconcile.enabled.then_some(*root.reconcile.interval),
+        backup: crate::BackupConfig::from_keys(&root.backup),
         previous_keys,
         vault,
         rotate_every: *root.encryption.rotate_every,

@@ -11,7 +11,10 @@ use crate::schema::{Form, RootKeys};
 use crate::tls::credentials::{Credentials, PeerFiles};
 use crate::tls::{FromFiles, TlsFile};
 use crate::tree::{Value, read};
-use crate::{BackendKind, BackendSettings, ClusterConfig, JoinConfig, PeerConfig, Sharing, TokenSource};
+use crate::{
+    BackendKind, BackendSettings, ClusterConfig, DiscoveryConfig, JoinConfig, PeerConfig, Sharing,
+    TokenSource,
+};
 
 /// What this node says of itself outside the section.
 pub(super) struct LocalNode<'a> {
@@ -57,6 +60,7 @@ pub(super) fn build(
         );
     }
     let join = join(section, findings);
+    let discovery = discovery(section, findings);
     check_secret_file(section, findings);
     let tls = tls(&section.tls, itself.name, findings);
     let advertise_addr = advertise_addr(section, itself.name, &peers, findings);
@@ -70,12 +74,31 @@ pub(super) fn build(
         peers,
         tls?,
         join,
+        *section.tls.renew,
+        section.tls.ca_key_file.value(),
+        discovery,
     ))
 }
 
 /// Whether the file speaks of more nodes than this one.
 pub(super) fn has_others(section: &ClusterKeys) -> bool {
-    section.peers.len() > 1 || section.join.is_given()
+    section.peers.len() > 1 || section.join.is_given() || section.discovery.is_given()
+}
+
+fn discovery(section: &ClusterKeys, findings: &mut Diagnostics) -> Option<DiscoveryConfig> {
+    let keys = section.discovery.checked()?;
+    if section.peers.is_given() || section.join.is_given() {
+        findings.problem(
+            section.discovery.path(),
+            "conflicts with peers and join; set only one of the three",
+        );
+    }
+    let founder = NodeName::new(keys.founder.as_deref()?)
+        .map_err(|invalid| findings.problem(keys.founder.path(), invalid_name(&invalid)));
+    Some(DiscoveryConfig {
+        founder: founder.ok()?,
+        addresses_file: keys.addresses_file.value()?,
+    })
 }
 
 /// How the node joins a cluster, where the section says so.
@@ -133,7 +156,8 @@ pub(super) fn sharing(root: &RootKeys, backends: &[BackendSettings], findings: &
                 sharing: Sharing::Shared,
                 ..
             }
-            | BackendKind::S3(_) => continue,
+            | BackendKind::S3(_)
+            | BackendKind::Node { .. } => continue,
             BackendKind::Fs { .. } => format!(
                 "backend {name} is a node-local directory; in a multi-node cluster, mount it at this path \
                  on every node and set shared: true"

@@ -11,6 +11,7 @@ use super::{Diagnostics, climbs, invalid_name, s3};
 use crate::Remote;
 use crate::field::Entry;
 use crate::schema::RootKeys;
+use crate::schema::storage::BackendKeys;
 use crate::schema::transfers::RemoteKeys;
 
 pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> BTreeMap<BackendName, Remote> {
@@ -64,6 +65,19 @@ fn remote(root: &RootKeys, section: &Entry<RemoteKeys>, findings: &mut Diagnosti
     ];
     for key in required.into_iter().flatten() {
         findings.problem(key, "is required with `endpoint`");
+    }
+    let is_same = |backend: &Entry<BackendKeys>| {
+        let url = |text: &Option<String>| {
+            text.as_deref()
+                .map(|url| url.trim_end_matches('/').to_lowercase())
+        };
+        url(&backend.endpoint) == url(&section.endpoint) && *backend.bucket == *section.bucket
+    };
+    if root.backends.iter().any(is_same) {
+        findings.problem(
+            section.bucket.path(),
+            "is the bucket of a backend; use `admin import` for that, and another bucket for exports",
+        );
     }
     let options = S3Options {
         endpoint: s3::endpoint(&section.endpoint, findings)?,

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use raft_types::BackendName;
+use raft_types::{BackendName, NodeName};
 
 use super::node::overlap;
 use super::{Diagnostics, climbs, invalid_name};
@@ -18,9 +18,6 @@ pub(super) fn backends(
     data_dir: Option<&Path>,
     findings: &mut Diagnostics,
 ) -> Vec<BackendSettings> {
-    if !root.backends.is_given() && !root.master_credentials.is_given() {
-        findings.problem(root.backends.path(), "is required");
-    }
     if root.backends.checked().is_some_and(Vec::is_empty) {
         findings.problem(root.backends.path(), "must list at least one backend");
     }
@@ -29,6 +26,11 @@ pub(super) fn backends(
     let mut built: Vec<BackendSettings> = Vec::new();
     for section in root.backends.iter() {
         let kind = kind(section, &mut folders, findings);
+        if let Some(BackendKind::Node { node, path }) = &kind
+            && built.iter().any(|other| matches!(&other.kind, BackendKind::Node { node: same, path: taken } if same == node && overlap(path, taken)))
+        {
+            findings.problem(section.path.path(), format!("overlaps with another disk of {node}; use separate directories"));
+        }
         let Some(name) = section.name.as_deref() else {
             continue;
         };
@@ -59,6 +61,9 @@ fn kind(
             return None;
         }
     };
+    if let Some(key) = section.node.given_at().filter(|_| kind != BackendType::Node) {
+        findings.problem(key, "applies only to backends of type node");
+    }
     if kind == BackendType::S3 {
         return super::s3::options(section, findings)
             .map(Box::new)
@@ -83,6 +88,9 @@ fn kind(
     for key in s3_keys.into_iter().flatten() {
         findings.problem(key, "applies only to backends of type s3");
     }
+    if kind == BackendType::Node {
+        return node_disk(section, folders, findings);
+    }
     if kind == BackendType::Fs {
         return fs(section, folders, findings);
     }
@@ -102,6 +110,29 @@ pub(super) fn reject_fs_keys(section: &BackendKeys, findings: &mut Diagnostics) 
     {
         findings.problem(key, "applies only to backends of type fs");
     }
+}
+
+fn node_disk(
+    section: &BackendKeys,
+    folders: &[(String, PathBuf)],
+    findings: &mut Diagnostics,
+) -> Option<BackendKind> {
+    for key in [section.node.missing_at(), section.path.missing_at()]
+        .into_iter()
+        .flatten()
+    {
+        findings.problem(key, "is required for a backend of type node");
+    }
+    if let Some(key) = section.shared.given_at() {
+        findings.problem(key, "applies only to backends of type fs");
+    }
+    let path = section.path.value()?;
+    // Other nodes' disks may have the same path, so this one is not added to the list.
+    fs(section, &mut folders.to_vec(), findings);
+    let node = NodeName::new(section.node.as_deref()?)
+        .map_err(|invalid| findings.problem(section.node.path(), invalid_name(&invalid)))
+        .ok()?;
+    Some(BackendKind::Node { node, path })
 }
 
 fn fs(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{Form, hours, key, millis};
 use crate::field::List;
 use crate::tls::credentials::PeerFiles;
-use crate::{JoinConfig, ListenAddr, PeerConfig, Secret};
+use crate::{DiscoveryConfig, JoinConfig, ListenAddr, PeerConfig, Secret};
 
 section! {
     struct ClusterKeys {
@@ -37,6 +37,9 @@ section! {
         /// Joins an existing cluster; use instead of `peers`. Applies while `data_dir` is empty. Requires
         /// `secret_file` and backends that all nodes can access.
         join: JoinKeys = key(Form::Section(JoinKeys::KEYS)).local().switch();
+        /// Forms the cluster under a scheduler; use instead of `peers` and `join`. Any node with a certificate and the
+        /// cluster secret joins without a token. Requires `secret_file` and backends that all nodes can access.
+        discovery: DiscoveryKeys = key(Form::Section(DiscoveryKeys::KEYS)).local().switch();
     }
 
     /// The `cluster` section of a node.
@@ -50,6 +53,12 @@ section! {
         pub tls: PeerFiles,
         /// How this node joins a cluster, unless it belongs to one.
         pub join: Option<JoinConfig>,
+        /// Whether this node renews its certificate.
+        pub renews: bool,
+        /// The key with which it renews those of the members.
+        pub ca_key_file: Option<PathBuf>,
+        /// How this node finds its cluster under a scheduler.
+        pub discovery: Option<DiscoveryConfig>,
     }
 }
 
@@ -70,6 +79,11 @@ section! {
         cert_file: Option<PathBuf> = key(Form::Path).required().local();
         /// This node's private key (PEM). Rejected if other users can read it.
         key_file: Option<PathBuf> = key(Form::Path).required().local();
+        /// Replace `cert_file` when it has less than 120 days left, with one from a node that has `ca_key_file`. Its
+        /// directory must be writable.
+        renew: bool = key(Form::Flag).default("false").local();
+        /// The CA's private key. While this file exists, this node renews the certificates of the cluster's members.
+        ca_key_file: Option<PathBuf> = key(Form::Path).local();
     }
 }
 
@@ -81,5 +95,16 @@ section! {
         token_file: Option<PathBuf> = key(Form::Path).local();
         /// Addresses (`host:port`) of existing cluster nodes. One reachable node is enough.
         addresses: Option<Vec<String>> = key(Form::Texts).required().local();
+    }
+}
+
+section! {
+    struct DiscoveryKeys {
+        /// The `node_name` that creates the cluster if neither the backends nor a listed node belong to one.
+        /// The same on every node.
+        founder: Option<String> = key(Form::Text).required().local();
+        /// File with the peer addresses (`host:port`) of other nodes, one per line, of which the first 64 are used. A
+        /// node with an empty `data_dir` reads it every second until it has joined.
+        addresses_file: Option<PathBuf> = key(Form::Path).required().local();
     }
 }

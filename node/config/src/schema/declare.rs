@@ -88,6 +88,7 @@ macro_rules! section {
 
         impl $name {
             #[allow(unused_variables, reason = "a section may have no `pub` key")]
+            #[allow(clippy::too_many_arguments, reason = "one argument for each computed field")]
             pub(crate) fn from_keys(keys: &$keys $(, $derived: $derived_ty)*) -> Self {
                 Self { $($field: keys.$field.value(),)* $($derived,)* }
             }

@@ -10,6 +10,7 @@
 mod declare;
 
 pub(super) mod access;
+pub(super) mod backup;
 pub(super) mod budgets;
 pub(super) mod cluster;
 pub(super) mod jobs;
@@ -29,6 +30,7 @@ use std::time::Duration;
 use node_planner::RoutingStrategy;
 
 use self::access::{BucketKeys, UserKeys};
+use self::backup::BackupKeys;
 use self::budgets::UsageFlushKeys;
 use self::cluster::ClusterKeys;
 use self::jobs::{GarbageKeys, SessionKeys, UploadKeys};
@@ -393,9 +395,8 @@ section! {
         master_credentials: AccountKeys = key(Form::Section(AccountKeys::KEYS)).local().switch();
         /// Which buckets of `master_credentials` are passed through, and their encryption.
         pass_through: PassThroughKeys = key(Form::Section(PassThroughKeys::KEYS)).local().switch();
-        /// Scheduled metadata backups.
-        backup =
-            key(Form::Any).not_built(&[], "backups cannot be scheduled yet; run `holdfast admin backup`");
+        /// Automatic metadata backups. The leader's values apply.
+        backup: BackupKeys = key(Form::Section(BackupKeys::KEYS)).local();
         /// The database of s3-orchestrator. While this section is present, `admin status` reports backends that hold
         /// objects of that program.
         database: DatabaseKeys = key(Form::Section(DatabaseKeys::KEYS)).no_effect(

@@ -19,13 +19,16 @@ section! {
     struct BackendKeys {
         /// Unique backend name. Objects refer to it, so it cannot be changed.
         name: Option<String> = key(Form::Text).required();
-        /// `fs` is a directory, `s3` is a bucket at a provider, and `memory` is non-persistent, for tests. Defaults
-        /// to `s3` if `endpoint` is set and to `fs` if `path` is set.
+        /// `fs` is a directory, `node` is one that a single node serves to the others, `s3` is a bucket at a
+        /// provider, and `memory` is non-persistent, for tests. Defaults to `s3`
+        /// if `endpoint` is set and to `fs` if `path` is set.
         kind: Option<BackendType> = key(Form::Choice(BackendType::WORDS)).named("type");
-        /// Directory of an `fs` backend. It is not created automatically, because a missing directory may be an
+        /// Directory of an `fs` or `node` backend. It is not created, because a missing directory may be an
         /// unmounted disk. While it is missing the node runs without this backend; with no usable backend the node
         /// does not start.
         path: Option<PathBuf> = key(Form::Path);
+        /// The `node_name` of the node that serves a `node` backend. It is also the default failure domain.
+        node: Option<String> = key(Form::Text).goes_with("applies only to backends of type node");
         /// Whether `path` is the same shared directory on every node. Must be true in a multi-node cluster.
         shared: Sharing = key(Form::Flag).default("false");
         /// Provider URL, including the scheme. TLS is used unless the scheme is `http://`.

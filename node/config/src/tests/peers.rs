@@ -117,6 +117,29 @@ fn a_section_of_three_nodes_is_read_with_its_defaults() {
 }
 
 #[test]
+fn discovery_needs_the_cluster_secret_and_excludes_peers() {
+    let files = Files::new();
+    let (discovery, address) = (
+        "discovery: {founder: node-0, addresses_file: /run/peers}",
+        "advertise_addr: 'one:9100'",
+    );
+    let config = cluster(&files.yaml(&[discovery, address, &files.secret()]));
+    assert_eq!(config.discovery.unwrap().founder.as_str(), "node-0");
+    assert!(
+        files
+            .problems(&[discovery, address])
+            .concat()
+            .starts_with("cluster.secret_file: is required")
+    );
+    assert!(
+        files
+            .problems(&[discovery, THREE, &files.secret()])
+            .concat()
+            .starts_with("cluster.discovery: conflicts")
+    );
+}
+
+#[test]
 fn what_is_printed_of_it_can_be_read_again() {
     let files = Files::new();
     let first = load(&files.yaml(&[THREE, &files.secret(), "voters: 5"])).unwrap();

@@ -134,6 +134,15 @@ integrity:
   scrubber_mode: auto
 housekeeping:
   share: 0.05
+reconcile:
+  enabled: false
+  interval: 24h
+backup:
+  enabled: false
+  interval: 24h
+  log_interval: 30s
+  retention: 72h
+  copies: 2
 "#;
 
 #[test]

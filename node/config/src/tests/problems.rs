@@ -232,7 +232,7 @@ const REFUSED_BACKENDS: &[(&str, &[&str])] = &[
     ),
     (
         "backends: [{name: a, type: ftp}]",
-        &["backends[0].type: \"ftp\" is invalid: expected one of fs, s3, memory"],
+        &["backends[0].type: \"ftp\" is invalid: expected one of fs, s3, memory, node"],
     ),
     (
         "backends: [{name: a, type: fs}]",
@@ -290,7 +290,6 @@ users: [{access_key: k, secret_key: short, allowed_buckets: ['a*']}]
 backends: [{name: disk}]
 encryption: {enabled: true}
 replication: {factor: 30}
-backup: {interval: 1h}
 garbage: {min_age: '${NONE}'}
 ";
     let found = problems(yaml);
@@ -307,7 +306,6 @@ garbage: {min_age: '${NONE}'}
             "data_dir",
             "replication.factor",
             "garbage.min_age",
-            "backup",
             "node_name",
             "buckets[0].name",
             "buckets[1].name",

@@ -109,8 +109,10 @@ impl Credentials {
             authority: trust.until,
         };
         let wrong = |error: Error| own(error.to_string());
+        let mut of_peers = server(&trust.clients, chain.clone(), key.clone_key()).map_err(wrong)?;
+        of_peers.alpn_protocols = vec![super::DISK_PROTOCOL.to_vec(), super::RENEWAL_PROTOCOL.to_vec()];
         Ok(Self {
-            server: Arc::new(server(&trust.clients, chain.clone(), key.clone_key()).map_err(wrong)?),
+            server: Arc::new(of_peers),
             server_of_admins: Arc::new(server(&trust.admins, chain.clone(), key.clone_key()).map_err(wrong)?),
             client: Arc::new(client(trust, chain, key).map_err(wrong)?),
             host: peer_server().map_err(wrong)?,

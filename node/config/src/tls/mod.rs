@@ -17,3 +17,9 @@ pub use reload::{FromFiles, Reloadable};
 /// What every peer's certificate bears as a DNS name, and what clients verify it by. Its own name stands in
 /// a URI, since a node keeps its name while its addresses change.
 pub const PEER_HOST: &str = "peer.holdfast.internal";
+
+/// The ALPN name under which the peer port serves node disks. A Raft connection names no protocol.
+pub const DISK_PROTOCOL: &[u8] = b"holdfast-disk/1";
+
+/// The ALPN name under which it renews the caller's certificate.
+pub const RENEWAL_PROTOCOL: &[u8] = b"holdfast-renew/1";

@@ -11,7 +11,7 @@ use http::{Method, StatusCode};
 use node_crypto::envelope::LEGACY_OVERHEAD;
 
 use super::layout::{Layout, ObjectId};
-use super::read::{Stored, failure_of_head};
+use super::read::{CHANGED, Stored, failure_of_head};
 use super::write::as_plaintext;
 use super::{DAMAGED, Encrypting, Format};
 
@@ -94,6 +94,8 @@ impl Encrypting {
             Ok(Some(Format::Multipart(wrapped))) if self.options.keys.data_key(&wrapped).is_err() => None,
             Ok(Some(format)) => match self.layout(&stored, format, true).await {
                 Err(error) if error == DAMAGED => None,
+                // Replaced meanwhile, or archived.
+                Err(error) if error == CHANGED => return Ok(None),
                 layout => Some(layout?),
             },
         };

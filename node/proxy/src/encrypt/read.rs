@@ -16,7 +16,7 @@ use super::chunks::Chunks;
 use super::layout::{Layout, ObjectId};
 use super::{DAMAGED, Encrypting, Format, failure, text};
 
-const CHANGED: Failure = Failure::new(
+pub(super) const CHANGED: Failure = Failure::new(
     ErrorCode::ServiceUnavailable,
     "The object was replaced or could not be read. Please try again.",
 );
@@ -24,6 +24,8 @@ pub(super) const PLAINTEXT: Failure = Failure::new(
     ErrorCode::AccessDenied,
     "The object is not encrypted, and pass_through.refuse_unencrypted is set.",
 );
+/// Shorter than the read timeout of the AWS clients.
+const MEMORY_WAIT: std::time::Duration = std::time::Duration::from_secs(45);
 const TOO_LARGE: Failure = Failure::new(
     ErrorCode::InternalError,
     "An object of s3proxy must fit into memory to be verified. Raise server.body_memory.",
@@ -303,9 +305,10 @@ impl Encrypting {
         let size = Some(stored - LEGACY_OVERHEAD)
             .filter(|size| *size <= self.options.legacy_memory)
             .ok_or(TOO_LARGE)?;
-        let memory = Arc::clone(&self.legacy_memory)
-            .acquire_many_owned((size >> 10) as u32)
+        let memory = Arc::clone(&self.legacy_memory).acquire_many_owned((size >> 10) as u32);
+        let memory = tokio::time::timeout(MEMORY_WAIT, memory)
             .await
+            .map_err(|_| ErrorCode::SlowDown)?
             .map_err(|_| TOO_LARGE)?;
         let (object, options) = (body.collect(stored as usize).await?, Arc::clone(&self.options));
         let open = move || {

@@ -54,6 +54,46 @@ impl CertPolicy for PeerCertPolicy {
     }
 }
 
+/// Accepts node certificates, for any protocol of the peer port.
+#[derive(Debug)]
+pub struct PeerPortPolicy;
+
+/// A stream of another node.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct PeerCall {
+    /// The ALPN name; `None` for Raft.
+    pub protocol: Option<Vec<u8>>,
+    /// The node's certificate, which the handshake has verified.
+    pub certificate: Vec<u8>,
+    /// The stream.
+    pub stream: PeerStream,
+}
+
+impl CertPolicy for PeerPortPolicy {
+    type Stream = PeerCall;
+
+    const PORT: &'static str = PeerCertPolicy::PORT;
+    const REFUSALS: &'static str = PeerCertPolicy::REFUSALS;
+
+    fn server(credentials: &Credentials) -> Arc<ServerConfig> {
+        credentials.server()
+    }
+
+    fn enter(stream: TlsStream<Accepted>) -> Result<PeerCall, IdentityError> {
+        let session = stream.get_ref().1;
+        Ok(PeerCall {
+            protocol: session.alpn_protocol().map(<[u8]>::to_vec),
+            certificate: session
+                .peer_certificates()
+                .and_then(<[_]>::first)
+                .map(|der| der.to_vec())
+                .unwrap_or_default(),
+            stream: PeerCertPolicy::enter(stream)?,
+        })
+    }
+}
+
 /// Accepts admin certificates.
 #[derive(Debug)]
 pub struct AdminCertPolicy;

@@ -67,6 +67,35 @@ impl Dialer {
         }
     }
 
+    /// Opens a stream to `node` at `address` for another protocol than Raft.
+    ///
+    /// # Errors
+    /// The node cannot be reached, another one answers, or its release lacks the protocol.
+    pub async fn dial_for(
+        &self,
+        protocol: &[u8],
+        node: &raft_types::NodeName,
+        address: &str,
+    ) -> io::Result<PeerStream> {
+        let credentials = self.tls.current();
+        let mut client = ClientConfig::clone(&credentials.client());
+        client.alpn_protocols = vec![protocol.to_vec()];
+        let dialling = Dialling {
+            client: Arc::new(client),
+            host: credentials.host(),
+            resolver: Arc::clone(&self.resolver),
+            limits: self.limits,
+        };
+        let stream = dialling.in_time(address).await?;
+        if stream.name != *node {
+            return Err(io::Error::other(format!(
+                "{} answers at {address}, not {node}",
+                stream.name
+            )));
+        }
+        Ok(stream)
+    }
+
     #[cfg(test)]
     pub(super) fn with_limits(tls: Arc<PeerTls>, limits: DialLimits) -> Self {
         Self {
@@ -187,6 +216,9 @@ impl Dialling {
         let stream = timeout(handshake, connector.connect(self.host.clone(), stream))
             .await
             .map_err(|_| timed_out("the TLS handshake", handshake))??;
+        if !self.client.alpn_protocols.is_empty() && stream.get_ref().1.alpn_protocol().is_none() {
+            return Err(io::Error::other("the node runs an earlier release"));
+        }
         let shown = stream.get_ref().1.peer_certificates();
         let name = Identity::of_peer(shown)
             .map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error))?;

@@ -30,7 +30,7 @@ mod tests;
 
 pub use accepted::Accepted;
 pub use admin::{AdminCredentials, AdminFiles};
-pub use cert_policy::{AdminCertPolicy, CertPolicy, PeerCertPolicy};
+pub use cert_policy::{AdminCertPolicy, CertPolicy, PeerCall, PeerCertPolicy, PeerPortPolicy};
 // Former names, kept for compatibility.
 pub use cert_policy::{AdminCertPolicy as AdminDoor, CertPolicy as Door, PeerCertPolicy as PeerDoor};
 pub use dial::{Dialer, dial_as_admin, is_listening};

@@ -82,7 +82,7 @@ impl Authority {
     ///
     /// # Errors
     /// They cannot be read, or do not belong together.
-    pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, PkiError> {
+    pub fn read(certificate: &Path, key: &Path) -> Result<Self, PkiError> {
         let chain = read_chain(TlsFile::Authorities, certificate)?;
         let der = read_key(key)?;
         let pair =
@@ -109,6 +109,52 @@ impl Authority {
     /// # Errors
     /// The authority is not valid for as long, there is no randomness, or the library refuses.
     pub fn issue(&self, subject: &Subject, validity: Validity) -> Result<Issued, PkiError> {
+        let (key, public) = Self::new_key()?;
+        Ok(Issued {
+            certificate: self.certify(subject, &public, validity)?,
+            key,
+        })
+    }
+
+    /// A new private key in PEM, and its public key in DER.
+    ///
+    /// # Errors
+    /// There is no randomness.
+    pub fn new_key() -> Result<(Zeroizing<String>, Vec<u8>), PkiError> {
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        Ok((Zeroizing::new(key.serialize_pem()), key.subject_public_key_info()))
+    }
+
+    /// A new certificate for the key of a node's certificate (DER), valid for `days` or as long as the authority.
+    ///
+    /// # Errors
+    /// As for [`certify`](Self::certify).
+    pub fn renew(&self, name: NodeName, certificate: &[u8], days: u32) -> Result<String, PkiError> {
+        let (_, parsed) =
+            X509Certificate::from_der(certificate).map_err(|_| rcgen::Error::CouldNotParseCertificate)?;
+        let mut validity = Validity::days(OffsetDateTime::now_utc(), days)?;
+        validity.until = validity.until.min(self.validity.until);
+        self.certify(
+            &Subject::Peer {
+                name,
+                hosts: Vec::new(),
+                addresses: Vec::new(),
+            },
+            parsed.public_key().raw,
+            validity,
+        )
+    }
+
+    /// Makes a certificate in PEM for a public key in DER.
+    ///
+    /// # Errors
+    /// The authority is not valid for as long, the key is malformed, or there is no randomness.
+    pub fn certify(
+        &self,
+        subject: &Subject,
+        public_key: &[u8],
+        validity: Validity,
+    ) -> Result<String, PkiError> {
         if validity.until > self.validity.until {
             return Err(PkiError::Outlives {
                 until: self.validity.until.date(),
@@ -123,11 +169,9 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages(subject);
         params.subject_alt_names = names(subject)?;
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        Ok(Issued {
-            certificate: params.signed_by(&key, &self.issuer)?.pem(),
-            key: Zeroizing::new(key.serialize_pem()),
-        })
+        Ok(params
+            .signed_by(&rcgen::SubjectPublicKeyInfo::from_der(public_key)?, &self.issuer)?
+            .pem())
     }
 
     /// Refuses where the authority is not valid at `now`.

@@ -12,7 +12,7 @@ use super::folder::Existing;
 ///
 /// # Errors
 /// There is one of that name and it is to be kept, or the system refuses.
-pub(super) fn write(path: &Path, contents: &str, mode: u32, existing: Existing) -> Result<(), PkiError> {
+pub fn write(path: &Path, contents: &str, mode: u32, existing: Existing) -> Result<(), PkiError> {
     match try_write(path, contents, mode, existing) {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(PkiError::Exists(path.to_owned())),

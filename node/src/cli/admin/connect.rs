@@ -1,15 +1,16 @@
 //! Connection options of `holdfast admin`: which node to query and how to reach it.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use api::admin::AdminClient;
 use clap::Args;
 
 use super::{AdminError, FAILED, UNAVAILABLE};
 use crate::admin::connect;
+use crate::cli::setup::{CONFIG_DIR, CONFIG_FILE};
 use crate::config::{Problems, data_dir};
-use crate::lifecycle::chain;
+use crate::lifecycle::{AssembleError, chain};
 use crate::peers::{AdminCredentials, AdminFiles, dial_as_admin};
 use crate::tls::TlsError;
 
@@ -19,7 +20,7 @@ const WITHOUT_FILES: &str = "--addr requires --ca, --cert and --key: the cluster
                              from `holdfast pki issue --admin`";
 
 // Which node to ask. No doc comment: clap would show it.
-#[derive(Args)]
+#[derive(Args, serde::Serialize, serde::Deserialize)]
 pub(super) struct Node {
     /// Admin address of a node (cluster.admin_addr). If several are given, the first that responds is used.
     #[arg(
@@ -61,9 +62,11 @@ pub(super) struct Node {
     private_key: Option<PathBuf>,
     /// Connect to the local node that uses this configuration file. Overrides --addr.
     #[arg(long, global = true, value_name = "FILE", conflicts_with = "data_dir")]
+    #[serde(skip)]
     config: Option<PathBuf>,
     /// Connect to the local node that uses this data directory. Overrides --addr.
     #[arg(long, global = true, value_name = "DIR")]
+    #[serde(skip)]
     data_dir: Option<PathBuf>,
 }
 
@@ -96,18 +99,62 @@ pub(in crate::cli) enum ConnectError {
     /// None of the addresses leads to a node.
     #[error("{0}")]
     Remote(String),
+    /// The saved context cannot be read or written.
+    #[error("{0}")]
+    Context(String),
 }
 
 impl ConnectError {
     pub(super) fn exit_code(&self) -> u8 {
         match self {
-            Self::Files(_) | Self::Config(_) => FAILED,
+            Self::Files(_) | Self::Config(_) | Self::Context(_) => FAILED,
             Self::Local { .. } | Self::Remote(_) => UNAVAILABLE,
         }
     }
 }
 
+/// Where `save-context` keeps the connection options.
+fn context_file() -> Option<PathBuf> {
+    let set = |name| {
+        std::env::var_os(name)
+            .filter(|value| !value.is_empty())
+            .map(PathBuf::from)
+    };
+    let folder = set("XDG_CONFIG_HOME").or_else(|| Some(set("HOME")?.join(".config")));
+    set("HOLDFAST_CONTEXT").or_else(|| Some(folder?.join("holdfast/context.json")))
+}
+
 impl Node {
+    pub(super) fn save(&self) -> Result<(), AdminError> {
+        if self.addr.is_empty() {
+            return Err(AdminError::Usage(
+                "save-context requires --addr, --ca, --cert and --key",
+            ));
+        }
+        let write = || {
+            let (file, whole) = (
+                context_file().ok_or("HOME is not set")?,
+                |path: &Option<PathBuf>| path.as_ref().map(std::path::absolute).transpose(),
+            );
+            let saved = Self {
+                addr: self.addr.clone(),
+                ca: whole(&self.ca)?,
+                cert: whole(&self.cert)?,
+                private_key: whole(&self.private_key)?,
+                config: None,
+                data_dir: None,
+            };
+            std::fs::create_dir_all(file.parent().unwrap_or(&file))?;
+            std::fs::write(&file, serde_json::to_vec_pretty(&saved)?)?;
+            eprintln!(
+                "holdfast: saved to {}; delete that file to forget it",
+                file.display()
+            );
+            Ok::<_, AssembleError>(())
+        };
+        Ok(write().map_err(|error| ConnectError::Context(format!("cannot save the context: {error}")))?)
+    }
+
     /// Chooses the transport and reads the files that it needs.
     pub(super) fn way(&self) -> Result<Transport, AdminError> {
         if let Some(path) = &self.data_dir {
@@ -117,7 +164,22 @@ impl Node {
             return Ok(Transport::Local(data_dir(file).map_err(ConnectError::Config)?));
         }
         if self.addr.is_empty() {
-            return Err(AdminError::Usage(WHICH));
+            if let Some(file) = context_file().filter(|file| file.exists()) {
+                let read = || Ok::<Self, AssembleError>(serde_json::from_slice(&std::fs::read(&file)?)?);
+                let saved = read().map_err(|error| {
+                    ConnectError::Context(format!("cannot read {}: {error}", file.display()))
+                })?;
+                if !saved.addr.is_empty() {
+                    return saved.way();
+                }
+            }
+            let installed = Path::new(CONFIG_DIR).join(CONFIG_FILE);
+            if installed.try_exists().is_ok_and(|exists| !exists) {
+                return Err(AdminError::Usage(WHICH));
+            }
+            return Ok(Transport::Local(
+                data_dir(&installed).map_err(ConnectError::Config)?,
+            ));
         }
         let (Some(ca), Some(cert), Some(key)) = (&self.ca, &self.cert, &self.private_key) else {
             return Err(AdminError::Usage(WITHOUT_FILES));

@@ -136,7 +136,12 @@ async fn convert(
         follower.show(
             now.total,
             now.total.saturating_sub(now.checked),
-            [vec![line(&now)], now.waits_for].concat().join("; "),
+            [
+                vec![format!("running, also if interrupted; so far {}", line(&now))],
+                now.waits_for,
+            ]
+            .concat()
+            .join("; "),
         );
     };
     drop(follower);
@@ -153,7 +158,7 @@ async fn convert(
     let why = match (end.paused, end.failed) {
         (true, _) => format!("the job is paused; `holdfast admin jobs resume {job}` continues it"),
         (false, 1..) => {
-            "the leader's log names the objects that failed; run this again to retry them".to_owned()
+            "the leader's log names the objects that failed and why; open uploads must be completed or aborted, then run this again".to_owned()
         }
         (false, 0) => return Ok(()),
     };

@@ -60,7 +60,8 @@ const UNAVAILABLE: u8 = 4;
 const HELP: &str = "\
 Any node can serve requests for the whole cluster. Connect over the network with --addr and an admin certificate \
 (`holdfast pki issue --admin`), or to a local node with --config or --data-dir, as a user with access to the socket \
-in its data directory.
+in its data directory. Without these options, the connection from `save-context` is used, or else the node of \
+/etc/holdfast/config.yaml.
 
 Exit codes: 0 success (`status`: healthy); 1 refused or failed (`status`: problems found); 2 usage error; 4 no node \
 reachable, or no leader.";
@@ -133,6 +134,9 @@ enum AdminCommand {
         #[arg(value_parser = ["trace", "debug", "info", "warn", "error"])]
         level: Option<String>,
     },
+    /// Save --addr, --ca, --cert and --key as the default for later commands, in $HOLDFAST_CONTEXT or
+    /// ~/.config/holdfast/context.json.
+    SaveContext,
     /// Inspect buckets.
     #[command(subcommand)]
     Buckets(BucketsCommand),
@@ -252,6 +256,10 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
                 .await?;
         }
         AdminCommand::Jobs(arguments) => arguments.at(&mut way.open().await?, form).await?,
+        AdminCommand::SaveContext => {
+            way.open().await?.status().await?;
+            arguments.node.save()?;
+        }
         AdminCommand::Garbage => form.write(&way.open().await?.garbage().await?, jobs::show_garbage)?,
         AdminCommand::Settings(SettingsCommand::Show) => settings::show(&mut way.open().await?, form).await?,
         AdminCommand::Settings(SettingsCommand::Apply(apply)) => {

@@ -33,7 +33,7 @@ enum ImportCommand {
     /// Let the imports of a bucket delete originals, now and from now on: each once its object has been copied,
     /// overwritten or deleted. Originals that another program has changed are kept.
     Commit {
-        /// The bucket.
+        /// The bucket that was imported.
         #[arg(long)]
         bucket: String,
         /// Do not ask for confirmation.
@@ -70,7 +70,7 @@ struct Inbound {
 
 #[derive(Args)]
 pub(super) struct ExportArgs {
-    /// The bucket.
+    /// The bucket to export.
     bucket: String,
     /// One of `remotes` in the configuration. Objects there with the same keys are overwritten.
     #[arg(long, value_name = "REMOTE")]

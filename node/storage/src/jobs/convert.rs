@@ -145,7 +145,12 @@ impl Run<'_> {
                     objects,
                     bytes = progress.bytes,
                     failed,
-                    "conversion finished; take a metadata backup, because earlier ones refer to the replaced blobs"
+                    "conversion finished{}",
+                    if objects == 0 {
+                        ""
+                    } else {
+                        "; take a metadata backup, because earlier ones refer to the replaced blobs"
+                    }
                 );
                 return Ok(());
             };
@@ -212,6 +217,10 @@ impl Run<'_> {
                     }
                     Err(wait @ RewriteError::Wait(_)) => {
                         self.pass.hold(wait, 1);
+                        progress.walk.has_deferred = true;
+                    }
+                    Err(RewriteError::Store(error)) if error.is_over_budget() => {
+                        self.pass.hold("waiting: a monthly budget is spent", 1);
                         progress.walk.has_deferred = true;
                     }
                     Err(error) => {

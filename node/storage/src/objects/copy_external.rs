@@ -14,6 +14,7 @@ use raft_types::{BucketId, ETag, ObjectKey, limits};
 use super::external::External;
 use super::gateway::Gateway;
 use super::rewrite::{RewriteError, Throttle};
+use crate::replicas::{PlaceError, Route};
 
 const NOT_ITS_MD5: RewriteError = RewriteError::Impossible(
     "its bytes do not match its ETag: it is damaged, or the store encrypts objects and --opaque-etags is needed",
@@ -45,6 +46,14 @@ impl Gateway {
         else {
             return Ok(false);
         };
+        // Waiting for room would hold up the smaller objects.
+        if let Err(PlaceError::NoCapacity { .. }) =
+            Route::plan(&self.parts.backends, &view, &record.name, object.size)
+        {
+            return Err(RewriteError::Impossible(
+                "too few backends have enough free quota for it",
+            ));
+        }
         drop(view);
         if object.size > limits::BLOB_SIZE * limits::INLINE_BLOBS as u64 {
             return Err(RewriteError::Impossible(

@@ -48,7 +48,7 @@ struct AcceptedPut {
 impl Gateway {
     pub(super) async fn do_put_object<B: VerifiedBody>(
         &self,
-        view: RequestView,
+        mut view: RequestView,
         caller: Caller,
         request: PutObject,
         body: B,
@@ -62,8 +62,13 @@ impl Gateway {
             )
             .await?;
         let AcceptedPut { bucket, key, route } = accepted;
-        self.prepare_write(&view, &bucket, &request.key, &request.conditions)
-            .await?;
+        if self
+            .prepare_write(&view, &bucket, &request.key, &request.conditions)
+            .await?
+        {
+            // A rebuild must order this write after the import.
+            view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;
+        }
         let UsableBucket { id, record } = bucket;
         let order = self.order(view.read_index());
         // A body may take hours; a snapshot that old would pin files of the store.

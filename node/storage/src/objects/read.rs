@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::port::{ByteRange, Caller, Error, FindObject, Found, ObjectInfo, PartNumber, PartSpan, VersionId};
 use raft_machine::queries::{self, Lookup};
-use raft_types::records::{BlobRecord, Content, ObjectRecord};
+use raft_types::records::{BlobRecord, Content, ObjectRecord, VersionName};
 use raft_types::{BlobId, BucketId, ObjectKey};
 
 use super::access::{UsableBucket, usable_bucket};
@@ -103,6 +103,7 @@ impl Gateway {
                 {
                     view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;
                 }
+                Sought::Unlisted(_) if context.3.is_some() => return Err(Error::NoSuchVersion),
                 Sought::Unlisted(_) => return Err(Error::NoSuchKey { marker: None }),
             }
         };
@@ -179,7 +180,7 @@ impl Gateway {
                     last_modified,
                 });
             }
-            (Lookup::Nothing, None) if bucket.transfers > 0 => {
+            (Lookup::Nothing, _) if bucket.transfers > 0 && !matches!(name, Some(VersionName::Id(_))) => {
                 return Ok(Sought::Unlisted(UsableBucket { id, record: bucket }));
             }
             (Lookup::Nothing, None) => return Err(Error::NoSuchKey { marker: None }),

@@ -24,20 +24,16 @@ use super::translate;
 use crate::metadata::RequestView;
 
 impl Gateway {
-    /// Imports a key that a write's conditions, or the bucket's version history, depend on.
+    /// Imports a key that a write's conditions, or the bucket's version history, depend on. Returns whether it has.
     pub(super) async fn prepare_write(
         &self,
         view: &RequestView,
         bucket: &UsableBucket,
         key: &ObjectKey,
         conditions: &WriteConditions,
-    ) -> Result<(), Error> {
-        if bucket.record.transfers > 0
-            && (!conditions.is_empty() || bucket.record.versioning != Versioning::Off)
-        {
-            Box::pin(self.read_through(view, bucket, key)).await?;
-        }
-        Ok(())
+    ) -> Result<bool, Error> {
+        let matters = !conditions.is_empty() || bucket.record.versioning != Versioning::Off;
+        Ok(bucket.record.transfers > 0 && matters && Box::pin(self.read_through(view, bucket, key)).await?)
     }
 
     /// Returns whether a store holds a key that the view knows nothing of. A newer view then has a row for it.

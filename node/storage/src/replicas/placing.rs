@@ -51,7 +51,17 @@ impl Backends {
     pub(crate) fn read_order(&self, replicas: &mut [Replica], bytes: u64) {
         node_planner::read_order(replicas, |id| self.health(id));
         let policy = self.policy();
-        if replicas.len() > 1 && policy.budgets.values().any(|settings| settings.price.is_some()) {
+        let has_prices = policy.budgets.values().any(|settings| settings.price.is_some());
+        if replicas.len() > 1 && (has_prices || policy.backends.iter().any(|listed| listed.is_local)) {
+            let is_remote = |replica: &Replica| {
+                let attached = self.get(replica.backend);
+                !attached.is_some_and(|attached| {
+                    policy
+                        .backends
+                        .iter()
+                        .any(|listed| listed.is_local && listed.name == **attached.backend.name())
+                })
+            };
             let price = |replica: &Replica| {
                 let price = self
                     .get(replica.backend)
@@ -59,12 +69,19 @@ impl Backends {
                 price.map_or(0.0, |price| price.of_traffic(&cost(Operation::Get, bytes)))
             };
             // The bits of non-negative floats sort like their values. Both sorts are stable.
-            replicas.sort_by_cached_key(|replica| price(replica).to_bits());
+            replicas.sort_by_cached_key(|replica| (price(replica).to_bits(), is_remote(replica)));
             node_planner::read_order(replicas, |id| Health {
                 latency: None,
                 ..self.health(id)
             });
         }
+    }
+
+    /// Whether optional work fits a backend's budgets and its `housekeeping.share`.
+    pub fn affords_housekeeping(&self, id: BackendId, cost: Counts) -> bool {
+        let share = self.policy().maintenance.housekeeping_share;
+        self.account(id)
+            .is_some_and(|account| account.affords(cost) && account.is_within_share(cost, share))
     }
 
     /// The usage account of an attached backend.

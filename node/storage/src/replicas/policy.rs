@@ -31,6 +31,8 @@ pub struct ListedBackend {
     pub host: Option<String>,
     /// Whether it is a bucket at a provider, where failed writes are worth retrying.
     pub is_provider: bool,
+    /// Whether it is a disk of this node.
+    pub is_local: bool,
 }
 
 impl StoragePolicy {

@@ -242,6 +242,7 @@ impl World {
         let attached = Arc::new(Backends::default());
         attached.usage().connect(&metadata);
         let listed = backends.iter().map(|memory| ListedBackend {
+            is_local: false,
             name: BackendName::clone(memory.name()),
             domain: None,
             host: Some(memory.name().to_string()),

@@ -33,7 +33,11 @@ pub(super) fn delete_objects<T: ReadTables>(
         results.push(match delete(context, &place, target, command.owner.as_ref()) {
             Ok(gone) => {
                 let is_by_id = matches!(target.version, Some(VersionName::Id(_)));
-                if !is_by_id && transfers.iter().any(|(_, row)| row.may_hide(target.key.as_str())) {
+                if !is_by_id
+                    && transfers
+                        .iter()
+                        .any(|(_, row)| row.may_import(target.key.as_str()))
+                {
                     transfer::remember_key(context, command.bucket, &target.key)?;
                 }
                 DeleteResult::Gone(gone)

@@ -72,9 +72,14 @@ pub(super) fn change<T: ReadTables>(
             }
             return Ok(Outcome::Done);
         }
-        TransferChange::Forget(list) => {
+        TransferChange::Forget(ref list) | TransferChange::Remove(ref list) => {
             for key in bounded(&list.keys)? {
-                forget(context, &place(key), transfer, row.is_cancelled)?;
+                forget(
+                    context,
+                    &place(key),
+                    transfer,
+                    matches!(change, TransferChange::Remove(_)),
+                )?;
             }
             return Ok(Outcome::Done);
         }
@@ -204,6 +209,8 @@ fn import<T: ReadTables>(
         Content::External(transfer),
     );
     record.modified = found.modified.min(context.now);
+    let held = queries::external_version(&*context.tx, bucket, place.key)?
+        .filter(|held| held.content == record.content);
     let is_adopted = match queries::lookup(&*context.tx, bucket, place.key, None)? {
         Lookup::Nothing if known.is_none() => {
             versions::put_current(context, place, None, &record)?;
@@ -228,7 +235,7 @@ fn import<T: ReadTables>(
             true
         }
         // A duplicate, such as a replica on a second backend.
-        Lookup::Object(object) => (object.etag, object.size) == (record.etag, size),
+        Lookup::Object(object) => held.is_none() && (object.etag, object.size) == (record.etag, size),
         Lookup::Nothing | Lookup::DeleteMarker(_) => false,
     };
     let mut origin = known.unwrap_or_default();
@@ -238,6 +245,11 @@ fn import<T: ReadTables>(
         tag: found.tag.clone(),
         size,
         is_adopted,
+        version: if is_adopted {
+            Some(version)
+        } else {
+            held.map(|held| held.version)
+        },
     });
     context.put(&key, &origin);
     count(context, bucket, transfer, |row| {
@@ -252,7 +264,7 @@ fn forget<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     place: &Place<'_>,
     transfer: TransferId,
-    is_cancelled: bool,
+    removes_version: bool,
 ) -> Result<(), Stop> {
     let key = origin_key(place.bucket, place.key);
     let Some(mut origin) = context.get(&key)? else {
@@ -261,7 +273,7 @@ fn forget<T: ReadTables>(
     let external = queries::external_version(&*context.tx, place.bucket, place.key)?;
     let external = external.filter(|object| object.content == Content::External(transfer));
     if let Some(object) = &external {
-        if !is_cancelled {
+        if !removes_version {
             return Ok(());
         }
         if let Some(found) = versions::find(context, place, &VersionName::of(object.version, object.is_null))?

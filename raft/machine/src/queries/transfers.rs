@@ -85,10 +85,18 @@ pub fn external_version(
     if let Some(current) = super::current(tables, bucket, key)?.filter(is_external) {
         return Ok(Some(current));
     }
-    let mut versions = rows::scan::<_, VersionKey>(tables, &VersionKey::of_object(bucket, key))?;
-    while let Some((_, entry)) = versions.take()? {
-        if let VersionEntry::Object(object) = entry
-            && is_external(&object)
+    let originals = origin(tables, bucket, key.as_str())?
+        .unwrap_or_default()
+        .originals;
+    for version in originals.into_iter().filter_map(|original| original.version) {
+        if let Some(VersionEntry::Object(object)) = rows::get(
+            tables,
+            &VersionKey {
+                bucket,
+                key: key.clone(),
+                version,
+            },
+        )? && is_external(&object)
         {
             return Ok(Some(*object));
         }

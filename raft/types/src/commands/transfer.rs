@@ -32,8 +32,10 @@ choice! {
         4 => Save(SaveTransfer),
         /// Records originals, and adds them to the bucket unless it has or has had their key.
         5 => Import(FoundOriginals),
-        /// Forgets originals that were deleted at the store or, after a cancel, those that were not copied.
+        /// Forgets originals that no version needs.
         6 => Forget(ObjectKeys),
+        /// Forgets originals, and removes the versions that need them.
+        7 => Remove(ObjectKeys),
     }
 }
 

@@ -1,5 +1,5 @@
 use crate::codec::{numbered, record};
-use crate::ids::{BackendId, TransferId};
+use crate::ids::{BackendId, TransferId, VersionId};
 use crate::names::BackendName;
 use crate::time::MillisUtc;
 
@@ -60,6 +60,12 @@ record! {
 }
 
 impl TransferRecord {
+    /// Whether this run, or its retry, may still come to a key.
+    pub fn may_import(&self, key: &str) -> bool {
+        let is_unfinished = self.progress.phase != TransferPhase::Done || self.progress.skipped > 0;
+        !self.spec.is_export && is_unfinished && key.starts_with(self.spec.prefixes().0)
+    }
+
     /// Whether the store may hold this key although the bucket has no row for it yet.
     pub fn may_hide(&self, key: &str) -> bool {
         self.progress.reads_through
@@ -177,5 +183,7 @@ record! {
         3 => size: u64,
         /// Whether its content has been in the bucket. No other original is ever deleted.
         4 => is_adopted: bool,
+        /// The version that was created for it, which may have been deleted or copied since.
+        5 => version: Option<VersionId>,
     }
 }

@@ -6,7 +6,7 @@ use raft_machine::queries::{self, ListEntry, ListStart};
 use raft_types::ObjectKey;
 use raft_types::commands::{FoundOriginals, ObjectKeys, TransferChange};
 use raft_types::limits::TRANSFER_KEYS;
-use raft_types::records::{Content, Original};
+use raft_types::records::{Content, Original, SkippedRecord};
 
 use super::run::{CONCURRENCY, Run, Step};
 use crate::jobs::convert::admit;
@@ -46,13 +46,12 @@ impl Run {
             })
             .collect();
         for (number, batch) in (1..).zip(entries.chunks(TRANSFER_KEYS)) {
-            let mut new = Vec::new();
+            let (mut new, mut adopted) = (Vec::new(), Vec::new());
             for Entry { key, size, tag, .. } in batch {
                 step.progress.listed.add(*size);
-                if self
-                    .original(key)?
-                    .is_none_or(|known| tag.as_ref().is_some_and(|tag| *tag != known.tag))
-                {
+                let known = self.original(key)?;
+                adopted.push(known.as_ref().is_some_and(|known| known.is_adopted));
+                if known.is_none_or(|known| tag.as_ref().is_some_and(|tag| *tag != known.tag)) {
                     new.push(key.clone());
                 }
             }
@@ -68,9 +67,18 @@ impl Run {
             {
                 return Err(CHANGED);
             }
-            for Entry { key, .. } in batch {
-                step.progress.superseded +=
-                    u64::from(self.original(key)?.is_some_and(|known| !known.is_adopted));
+            for (Entry { key, .. }, was_adopted) in batch.iter().zip(adopted) {
+                if self.original(key)?.is_some_and(|known| !known.is_adopted) {
+                    step.progress.superseded += 1;
+                    let reason =
+                        "it has changed at the source since it was migrated; the bucket keeps what it has"
+                            .to_owned();
+                    step.skipped
+                        .extend((was_adopted && spec.backend.is_none()).then(|| SkippedRecord {
+                            key: key.clone(),
+                            reason,
+                        }));
+                }
             }
             // One command saves the skipped objects of one batch.
             if !step.skipped.is_empty() && number * TRANSFER_KEYS < entries.len() {
@@ -102,37 +110,45 @@ impl Run {
             .last()
             .filter(|_| page.len() == TRANSFER_KEYS)
             .map(|(last, _)| last.key.clone());
-        let mut keys: Vec<_> = page
+        let keys: Vec<_> = page
             .into_iter()
             .filter(|(_, origin)| origin.of(self.key.transfer).is_some())
             .map(|(origin, _)| origin.key)
             .collect();
-        if !row.is_cancelled {
-            let settled = self.for_each(keys, &mut step.skipped, |key| async move {
-                let object = object_key(&key)?;
-                let copied = if copies { self.copy(&object).await? } else { None };
-                Ok((
-                    copied,
-                    (row.is_committed && self.delete_original(&object).await?).then_some(key),
-                ))
-            });
-            let (copied, deleted): (Vec<_>, Vec<_>) = settled.await?.into_iter().unzip();
-            copied
-                .into_iter()
-                .flatten()
-                .for_each(|size| step.progress.copied.add(size));
-            keys = deleted.into_iter().flatten().collect();
+        if row.is_cancelled {
+            return self.forget(keys, TransferChange::Remove).await;
         }
-        let keys: Vec<_> = keys.iter().map(|key| object_key(key)).collect::<Result<_, _>>()?;
-        if !keys.is_empty()
-            && !self
-                .source
-                .change(Some(row.revision), TransferChange::Forget(ObjectKeys { keys }))
-                .await?
-        {
-            return Err(CHANGED);
-        }
+        let deleted = parking_lot::Mutex::new(Vec::new());
+        let copied = self.for_each(keys, &mut step.skipped, |key| async {
+            let object = object_key(&key)?;
+            let copied = if copies { self.copy(&object).await? } else { None };
+            if row.is_committed && self.delete_original(&object).await? {
+                deleted.lock().push(key);
+            }
+            Ok(copied)
+        });
+        let copied = copied.await;
+        // Also after a failure, because the rest may be waiting for the quota that this frees.
+        self.forget(deleted.into_inner(), TransferChange::Forget).await?;
+        copied?
+            .into_iter()
+            .flatten()
+            .for_each(|size| step.progress.copied.add(size));
         Ok(())
+    }
+
+    async fn forget(
+        &self,
+        keys: Vec<String>,
+        how: fn(ObjectKeys) -> TransferChange,
+    ) -> Result<(), RewriteError> {
+        let keys: Vec<_> = keys.iter().map(|key| object_key(key)).collect::<Result<_, _>>()?;
+        let is_done = keys.is_empty()
+            || self
+                .source
+                .change(Some(self.row.revision), how(ObjectKeys { keys }))
+                .await?;
+        if is_done { Ok(()) } else { Err(CHANGED) }
     }
 
     /// Returns the size of what was copied.
@@ -144,16 +160,43 @@ impl Run {
                 return Ok(None);
             };
             let throttle = admit(&self.pace, CONCURRENCY).await;
-            if Box::pin(
+            match Box::pin(
                 self.shared
                     .gateway
                     .copy_external((self.key.bucket, key, &object), throttle),
             )
-            .await?
+            .await
             {
-                return Ok(Some(object.size));
+                Ok(true) => return Ok(Some(object.size)),
+                Ok(false) => {}
+                Err(RewriteError::Store(error)) if error.is_not_found() && self.is_gone(key).await? => {
+                    self.forget(vec![key.as_str().to_owned()], TransferChange::Remove)
+                        .await?;
+                    return Err(RewriteError::Impossible(
+                        "it was deleted at the source, and so removed from the bucket",
+                    ));
+                }
+                Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Asks for a listing, because a 404 can also mean that the bucket is missing.
+    async fn is_gone(&self, key: &ObjectKey) -> Result<bool, RewriteError> {
+        let query = ListQuery {
+            prefix: self.row.spec.store_key(key.as_str()),
+            limit: 1,
+            ..Default::default()
+        };
+        Ok(self
+            .source
+            .store()
+            .await?
+            .list(&query)
+            .await?
+            .entries
+            .iter()
+            .all(|entry| entry.key != query.prefix))
     }
 
     /// Deletes an original that no version needs, unless another program has changed it. Returns whether it is gone.

@@ -17,6 +17,7 @@ mod members;
 mod numbers;
 mod objects;
 mod reservations;
+mod transfers;
 mod uploads;
 mod usage;
 mod versions;

@@ -1,0 +1,323 @@
+//! A cluster that `init` and `join` have set up stores objects on its nodes' disks, and is restored from them.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Command, Output};
+use std::time::Duration;
+
+use cluster_tests::admin::admin_at;
+use cluster_tests::port::Port;
+use cluster_tests::{Client, backend, node, tools, wait};
+use cluster_tests_kit::process::Process;
+use http::Method;
+use tempfile::TempDir;
+
+const PATIENCE: Duration = Duration::from_secs(90);
+
+struct Machine {
+    name: String,
+    folder: TempDir,
+    ports: [Port; 3],
+    process: Option<Process>,
+}
+
+impl Machine {
+    fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            folder: TempDir::new().unwrap(),
+            ports: [(); 3].map(|()| Port::reserve()),
+            process: None,
+        }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(node::binary());
+        command
+            .args(words.split(' '))
+            .current_dir(self.folder.path())
+            .env("HOLDFAST_CONTEXT", self.path("context"));
+        command
+    }
+
+    fn setup(&self, words: &str) -> Command {
+        let [s3, peer, admin] = self.ports.each_ref().map(|port| port.address().port());
+        self.command(&format!("{words} --name {} --config-dir etc --state-dir var --listen 127.0.0.1 --s3-port {s3} --peer-port {peer} --admin-port {admin}", self.name))
+    }
+
+    fn configure(&self, from: &str, to: &str) {
+        let yaml = fs::read_to_string(self.path("etc/config.yaml")).unwrap();
+        assert!(yaml.contains(from), "{from:?} in {yaml}");
+        fs::write(self.path("etc/config.yaml"), yaml.replace(from, to)).unwrap();
+    }
+
+    fn serve(&mut self) {
+        self.process = Some(
+            Process::spawn(
+                &mut self.command("serve --config etc/config.yaml"),
+                &self.path("log"),
+            )
+            .unwrap(),
+        );
+    }
+
+    fn admin(&self, words: &str) -> cluster_tests::admin::Said {
+        admin_at(&self.path("var/metadata"), &words.split(' ').collect::<Vec<_>>())
+    }
+
+    async fn until_healthy(&self) {
+        wait::until("a healthy cluster", PATIENCE, || async {
+            let said = self.admin("status");
+            (said.code == 0)
+                .then_some(())
+                .ok_or(format!("{}{}", said.out, said.words))
+        })
+        .await;
+    }
+
+    fn backups(&self) -> Vec<PathBuf> {
+        let entries = |folder: PathBuf| {
+            fs::read_dir(folder)
+                .into_iter()
+                .flatten()
+                .map(|entry| entry.unwrap().path())
+        };
+        entries(self.path("var/objects/.holdfast/backups"))
+            .flat_map(entries)
+            .collect()
+    }
+}
+
+fn refusal(output: std::io::Result<Output>) -> String {
+    let output = output.unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    String::from_utf8(output.stderr).unwrap()
+}
+
+/// Three machines that are set up and not started, and the access key that `init` has printed.
+async fn founded() -> ([Machine; 3], [String; 2]) {
+    let machines = ["one", "two", "three"].map(Machine::new);
+    let log = machines[0].path("init.log");
+    let mut init = tools::start(&mut machines[0].setup("init --address 127.0.0.1"), &log);
+    let printed = |start: &str| {
+        fs::read_to_string(&log)
+            .unwrap()
+            .lines()
+            .filter_map(|line| Some(line.strip_prefix(start)?.to_owned()))
+            .collect::<Vec<_>>()
+    };
+    wait::until_true("the join lines", PATIENCE, || printed("holdfast ").len() == 2).await;
+    let lines = printed("holdfast ");
+    let mut second = tools::start(&mut machines[1].setup(&lines[0]), &machines[1].path("join.log"));
+    wait::until_true("the first join", PATIENCE, || {
+        !printed("holdfast: two has joined").is_empty()
+    })
+    .await;
+    assert!(refusal(machines[2].setup(&lines[0]).output()).contains("has been used"));
+    let other_ca = format!(
+        "{}hfinit-{}",
+        lines[1].split_once("hfinit-").unwrap().0,
+        "A".repeat(64)
+    );
+    assert!(refusal(machines[2].setup(&other_ca).output()).contains("CA is not the one"));
+    tools::succeed(&mut machines[2].setup(&lines[1]));
+    assert!(
+        tools::end_within(&mut init, PATIENCE).success()
+            && tools::end_within(&mut second, PATIENCE).success()
+    );
+    assert!(refusal(machines[0].setup("init --address 127.0.0.1").output()).contains("exists"));
+    assert!(!machines[1].path("etc/keys/ca.key").exists());
+    let key = ["AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY="].map(|name| printed(name).remove(0));
+    (machines, key)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_machines_survive_the_loss_of_one_and_of_all_metadata() {
+    let (mut machines, [id, secret]) = founded().await;
+    for machine in &mut machines {
+        machine.configure("backup:\n", "backup:\n  log_interval: 1s\n");
+        machine.serve();
+    }
+    machines[0].until_healthy().await;
+    let s3 = machines
+        .each_ref()
+        .map(|machine| Client::new(machine.ports[0].address(), &id, &secret));
+    s3[0].put("/bucket", "").await.expect(200);
+    let mut objects: Vec<_> = (0..12)
+        .map(|n| (format!("/bucket/{n:02}"), vec![n; 300_000 * usize::from(n)]))
+        .collect();
+    for (n, (path, body)) in objects.iter().enumerate() {
+        s3[n % 3].put(path, body.clone()).await.expect(200);
+    }
+    let parts = [vec![1; 5 << 20], vec![2]];
+    s3[1].put_in_parts("/bucket/parts", &parts).await;
+    s3[2]
+        .send(
+            Method::PUT,
+            "/bucket/shared",
+            &[],
+            &[("x-amz-copy-source", "/bucket/parts")],
+            "",
+        )
+        .await
+        .expect(200);
+    objects.extend(["/bucket/parts", "/bucket/shared"].map(|path| (path.to_owned(), parts.concat())));
+    for machine in &machines {
+        assert!(
+            !backend::attempts(&machine.path("var/objects")).is_empty(),
+            "{}",
+            machine.name
+        );
+    }
+    assert!(
+        machines[0]
+            .admin("nodes remove three")
+            .expect(1)
+            .words
+            .contains("serves backend three")
+    );
+
+    machines[2].process = None;
+    wait::until("a write without the third node", PATIENCE, || async {
+        let answer = s3[0].put("/bucket/later", "later").await;
+        (answer.status == 200).then_some(()).ok_or(answer.text())
+    })
+    .await;
+    for (path, body) in &objects {
+        assert!(s3[1].get(path).await.expect(200).body == body, "{path}");
+    }
+    machines[2].serve();
+    machines[0].until_healthy().await;
+    let before_deletion = jiff::Timestamp::now();
+    s3[0].delete("/bucket/later").await.expect(204);
+    // A backup that began after the deletion has ended once two more files are written.
+    for _ in 0..2 {
+        let written = machines[0].backups().len();
+        s3[0].put("/bucket/last", "").await.expect(200);
+        wait::until_true("a backup", PATIENCE, || machines[0].backups().len() > written).await;
+    }
+    assert!(machines[1].admin("status").out.contains("last metadata backup"));
+
+    for machine in &mut machines {
+        machine.process = None;
+        fs::remove_dir_all(machine.path("var/metadata")).unwrap();
+    }
+    assert!(
+        refusal(machines[0].command("restore --config etc/config.yaml").output()).contains("--accept-stale")
+    );
+    // Nodes without metadata serve their disks while they wait.
+    for machine in &mut machines[1..] {
+        machine.serve();
+        wait::until_true("the peer port", PATIENCE, || {
+            std::net::TcpStream::connect(machine.ports[1].address()).is_ok()
+        })
+        .await;
+    }
+    let offline = |words: &str| {
+        let _ = fs::remove_dir_all(machines[0].path("var/metadata"));
+        let said = tools::succeed(&mut machines[0].command(&format!("{words} --config etc/config.yaml")));
+        String::from_utf8(said.stdout)
+            .unwrap()
+            .lines()
+            .next()
+            .unwrap()
+            .strip_prefix("backup of")
+            .unwrap()
+            .trim()
+            .parse::<jiff::Timestamp>()
+            .unwrap()
+    };
+    assert!(offline(&format!("rebuild --until {before_deletion}")) <= before_deletion);
+    assert!(offline("restore") > before_deletion);
+    machines.iter_mut().for_each(|machine| machine.process = None);
+    machines[0].serve();
+    let issued = wait::until("a join token", PATIENCE, || async {
+        let said = machines[0].admin("nodes token --uses 2");
+        (said.code == 0).then_some(said.out).ok_or(said.words)
+    });
+    let (token, first) = (issued.await, machines[0].ports[1].address());
+    for machine in &mut machines[1..] {
+        let yaml = fs::read_to_string(machine.path("etc/config.yaml")).unwrap();
+        let peers = &yaml[yaml.find("  peers:").unwrap()..yaml.find("\n\n# Keep").unwrap()];
+        machine.configure(
+            peers,
+            &format!("  join: {{token: {}, addresses: ['{first}']}}", token.trim()),
+        );
+        machine.serve();
+    }
+    for (path, body) in &objects {
+        wait::until(path, PATIENCE, || async {
+            let answer = s3[2]
+                .try_send(Method::GET, path, &[], &[], "")
+                .await
+                .map_err(|error| error.0)?;
+            (answer.body == body).then_some(()).ok_or(answer.text())
+        })
+        .await;
+    }
+    s3[1].get("/bucket/later").await.expect(404);
+    s3[1].put("/bucket/again", "again").await.expect(200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificates_are_renewed_and_a_saved_context_reaches_the_cluster() {
+    let (mut machines, _) = founded().await;
+    tools::succeed(&mut machines[0].command("pki issue two --dir etc/keys --out short --days 2"));
+    for kind in ["crt", "key"] {
+        fs::copy(
+            machines[0].path(&format!("short/two.{kind}")),
+            machines[1].path(&format!("etc/keys/node.{kind}")),
+        )
+        .unwrap();
+    }
+    let (file, short) = (
+        machines[1].path("etc/keys/node.crt"),
+        fs::read(machines[0].path("short/two.crt")).unwrap(),
+    );
+    machines.iter_mut().for_each(Machine::serve);
+    wait::until_true("a new certificate", PATIENCE, || {
+        fs::read(&file).unwrap() != short
+    })
+    .await;
+    machines[1].process = None;
+    machines[1].serve();
+    machines[1].until_healthy().await;
+
+    let address = machines[1].ports[2].address();
+    tools::succeed(&mut machines[0].command(&format!("admin --addr {address} --ca etc/keys/ca.crt --cert etc/keys/admin.crt --key etc/keys/admin.key save-context")));
+    let listed = tools::succeed(&mut machines[0].command("admin backends list")).stdout;
+    assert!(String::from_utf8(listed).unwrap().contains("three"));
+    tools::succeed(&mut machines[0].command(&format!(
+        "health http://{}/health",
+        machines[0].ports[0].address()
+    )));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_backups_expire_and_an_idle_node_writes_none() {
+    let mut machine = Machine::new("one");
+    tools::succeed(&mut machine.setup("init --address 127.0.0.1 --nodes 1"));
+    machine.configure(
+        "backup:\n",
+        "usage_flush: {interval: 1s}\nbackup:\n  log_interval: 1s\n  interval: 1s\n  retention: 0s\n",
+    );
+    machine.serve();
+    let names = || machine.backups();
+    wait::until_true("a snapshot", PATIENCE, || !names().is_empty()).await;
+    let first = names();
+    machine.admin("jobs pause scrub").expect(0);
+    wait::until_true("its replacement", PATIENCE, || {
+        names().len() == 1 && names() != first
+    })
+    .await;
+    wait::until("a quiet period of several intervals", PATIENCE, || async {
+        let before = names();
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        (names() == before).then_some(()).ok_or(format!("{before:?}"))
+    })
+    .await;
+}

@@ -1,0 +1,37 @@
+//! Node disks: a directory that one node serves to its peers.
+//!
+//! The protocol is HTTP/1.1 over a stream that the caller has authenticated. A request's body is a call in JSON, and a
+//! response's body its result. A put and a get carry that JSON in a header, in hex, and the bytes in the body.
+
+mod client;
+mod server;
+mod wire;
+
+pub use client::{Connect, DiskIo, RemoteDisk};
+pub use server::DiskServer;
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::conformance::Fixture;
+
+    async fn fixture() -> Fixture {
+        let (folder, server, name) = (
+            tempfile::tempdir().unwrap(),
+            Arc::new(DiskServer::default()),
+            "disk".parse().unwrap(),
+        );
+        server.offer(&name, folder.path());
+        let connect: Connect = Arc::new(move || {
+            let _ = &folder;
+            let (near, far) = tokio::io::duplex(64 << 10);
+            tokio::spawn(Arc::clone(&server).serve(far));
+            Box::pin(async { Ok(Box::new(near) as _) })
+        });
+        Fixture::new(RemoteDisk::new(name, connect))
+    }
+
+    crate::conformance_suite!(fixture());
+}

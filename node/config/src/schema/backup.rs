@@ -1,0 +1,28 @@
+//! Schema of `backup`.
+
+use std::time::Duration;
+
+use super::{Form, hours, key, millis};
+
+section! {
+    struct BackupKeys {
+        /// Have the leader write snapshots of the metadata, and the log between them, to the backends. They are
+        /// encrypted with the cluster secret and do not count towards quotas.
+        pub enabled: bool = key(Form::Flag).default("false").local();
+        /// The least time between snapshots, unless the log outgrows the last one.
+        pub interval: Duration = key(Form::Time(millis(1000), hours(24 * 366))).default("24h").local();
+        /// How long a change may wait to be written. Each write is one request per copy.
+        pub log_interval: Duration = key(Form::Time(millis(1000), hours(24))).default("30s").local();
+        /// How far back a restore can go. Objects that were deleted more than `garbage.min_age` ago are gone anyway.
+        pub retention: Duration = key(Form::Time(millis(0), hours(24 * 3660))).default("72h").local();
+        /// How many backends get each file.
+        pub copies: usize = key(Form::Count(1, 16)).default("2").local();
+        /// The backends to use, in order of preference. Defaults to all, in the order of `backends`.
+        pub backends: Option<Vec<String>> = key(Form::Texts).local();
+    }
+
+    /// Automatic metadata backups.
+    #[derive(Clone, Debug)]
+    #[non_exhaustive]
+    pub struct BackupConfig {}
+}

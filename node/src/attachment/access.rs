@@ -1,0 +1,114 @@
+//! What a node needs to reach its backends: provider credentials, and connections to other nodes.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use node_backend::disk::{DiskServer, RemoteDisk};
+use parking_lot::Mutex;
+use raft::PeerStream;
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::{BackendName, NodeName};
+
+use crate::config::{BackendKind, BackendSecrets, Config};
+use crate::peers::{Dialer, PeerTls};
+use crate::tls::{DISK_PROTOCOL, TlsError};
+
+/// Cheap to clone; clones share everything.
+#[derive(Clone, Debug)]
+pub(crate) struct BackendAccess {
+    pub(crate) secrets: BackendSecrets,
+    pub(crate) own: NodeName,
+    pub(crate) disks: Arc<DiskServer>,
+    /// `None` without a `cluster` section.
+    pub(crate) tls: Option<Arc<PeerTls>>,
+    /// Peer addresses from the file, and then from the metadata.
+    addresses: Arc<Mutex<BTreeMap<NodeName, String>>>,
+    /// The addresses of `cluster.join`, whose nodes are not known by name.
+    unnamed: Arc<[String]>,
+    /// The cluster's nodes; empty until the metadata is read.
+    members: Arc<Mutex<Vec<NodeName>>>,
+}
+
+impl BackendAccess {
+    /// Reads the node's certificates. Its disks are offered before it has metadata, because a restore needs them.
+    pub(crate) fn new(Config { node: local, cluster }: &Config) -> Result<Self, TlsError> {
+        let disks = Arc::new(DiskServer::default());
+        for backend in &cluster.backends {
+            if let BackendKind::Node { node, path } = &backend.kind
+                && *node == local.name
+            {
+                disks.offer(&backend.name, path);
+            }
+        }
+        let section = local.cluster.as_ref();
+        let peers = section
+            .iter()
+            .flat_map(|section| &section.peers)
+            .map(|peer| (peer.name.clone(), peer.addr.clone()));
+        Ok(Self {
+            secrets: local.backend_secrets.clone(),
+            own: local.name.clone(),
+            disks,
+            tls: section
+                .map(|section| PeerTls::load(section.tls.clone()))
+                .transpose()?
+                .map(Arc::new),
+            addresses: Arc::new(Mutex::new(peers.collect())),
+            unnamed: section
+                .and_then(|section| section.join.as_ref())
+                .map(|join| join.addresses.clone())
+                .unwrap_or_default()
+                .into(),
+            members: Arc::default(),
+        })
+    }
+
+    /// Takes over the cluster's nodes and their addresses.
+    pub(crate) fn follow(&self, tables: &impl ReadTables) -> Result<(), Fault> {
+        let nodes: Vec<_> = queries::nodes(tables)?
+            .into_iter()
+            .map(|(_, node)| (node.name, node.address))
+            .collect();
+        *self.members.lock() = nodes.iter().map(|(name, _)| name.clone()).collect();
+        self.addresses
+            .lock()
+            .extend(nodes.into_iter().filter(|(_, address)| !address.is_empty()));
+        Ok(())
+    }
+
+    pub(crate) fn members(&self) -> Vec<NodeName> {
+        self.members.lock().clone()
+    }
+
+    pub(crate) async fn dial(&self, protocol: &[u8], node: &NodeName) -> io::Result<PeerStream> {
+        let tls = self.tls.clone().ok_or_else(|| {
+            io::Error::other(format!("this node needs a `cluster` section to reach {node}"))
+        })?;
+        let known = self.addresses.lock().get(node).cloned();
+        let mut failure = io::Error::other(format!(
+            "the address of {node} is unknown: it has not joined, and is not in `cluster.peers`"
+        ));
+        for address in known.map_or_else(|| self.unnamed.to_vec(), |address| vec![address]) {
+            match Dialer::new(Arc::clone(&tls))
+                .dial_for(protocol, node, &address)
+                .await
+            {
+                Ok(stream) => return Ok(stream),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    pub(crate) fn remote_disk(&self, name: &BackendName, node: &NodeName) -> RemoteDisk {
+        let (access, node) = (self.clone(), node.clone());
+        RemoteDisk::new(
+            name.clone(),
+            Arc::new(move || {
+                let (access, node) = (access.clone(), node.clone());
+                Box::pin(async move { Ok(Box::new(access.dial(DISK_PROTOCOL, &node).await?.io) as _) })
+            }),
+        )
+    }
+}

@@ -1,0 +1,182 @@
+//! Log export: the applied entries that follow a state export, and their replay onto it.
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use openraft::EntryPayload;
+use prost::Message;
+use raft_types::{ClusterId, Envelope, Incarnation, MillisUtc, Proposal, Record};
+
+use super::{CopyAbout, CopyError, StateCopy};
+use crate::consensus::Entry;
+use crate::directory::DirectoryLock;
+use crate::error::Error;
+use crate::handle::MetadataHandle;
+use crate::incarnation::Stage;
+use crate::log::batch::CommandBatch;
+use crate::log::record;
+use crate::snapshot::SnapshotStore;
+use crate::state::StateStore;
+
+/// Consecutive committed entries of one incarnation. Its protobuf encoding is a stored format.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct LogSegment {
+    #[prost(bytes = "vec", tag = "1")]
+    cluster: Vec<u8>,
+    #[prost(fixed64, tag = "2")]
+    incarnation_tag: u64,
+    /// The index of the first entry.
+    #[prost(uint64, tag = "3")]
+    pub first: u64,
+    /// As in the log.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    records: Vec<Bytes>,
+}
+
+impl LogSegment {
+    /// An empty segment that will begin with the entry `first`.
+    pub fn new(cluster: ClusterId, incarnation: Incarnation, first: u64) -> Self {
+        Self {
+            cluster: cluster.0.to_vec(),
+            incarnation_tag: incarnation.tag,
+            first,
+            records: Vec::new(),
+        }
+    }
+
+    /// The index after its last entry.
+    pub fn end(&self) -> u64 {
+        self.first + self.records.len() as u64
+    }
+}
+
+fn batch_of(entry: &Entry) -> Option<CommandBatch> {
+    let EntryPayload::Normal(proposal) = &entry.payload else {
+        return None;
+    };
+    CommandBatch::from_bytes(proposal.0.clone()).ok()
+}
+
+impl MetadataHandle {
+    /// Appends some of the applied entries that follow, and shows `seen` their proposals. Returns `false` if the log
+    /// no longer has them. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The log cannot be read.
+    pub fn extend_segment(
+        &self,
+        segment: &mut LogSegment,
+        mut seen: impl FnMut(&Proposal),
+    ) -> Result<bool, Error> {
+        let (applied, log) = (self.shared().state.applied_index(), &self.shared().log);
+        if segment.end() > applied {
+            return Ok(true);
+        }
+        let entries = log
+            .entries_from(segment.end())
+            .map_err(Error::io("read", log.path()))?;
+        if entries
+            .first()
+            .is_none_or(|first| first.log_id.index() != segment.end())
+        {
+            return Ok(false);
+        }
+        for entry in entries.iter().take_while(|entry| entry.log_id.index() <= applied) {
+            let commands = batch_of(entry).into_iter().flat_map(|batch| batch.commands);
+            commands
+                .filter_map(|bytes| Envelope::decode(bytes).ok())
+                .for_each(|envelope| seen(&envelope.proposal));
+            let mut bytes = Vec::new();
+            record::encode(entry, &mut bytes);
+            segment.records.push(bytes.into());
+        }
+        Ok(true)
+    }
+}
+
+/// A state export in a scratch directory, onto which later entries are replayed. Blocks on the disk.
+pub struct RollForward {
+    state: StateStore,
+    folder: PathBuf,
+    about: CopyAbout,
+}
+
+impl RollForward {
+    /// Reads a state export into `folder`, which must be empty.
+    ///
+    /// # Errors
+    /// The export is damaged, or the disk is full or fails.
+    pub fn new(copy: &mut dyn Read, folder: &Path) -> Result<Self, Error> {
+        let stage = Stage::begin(folder, &Arc::new(DirectoryLock::take(folder)?))?;
+        let (known, state) = (super::receive(copy, &stage.state_folder())?, stage.open_state()?);
+        known.compare(&state.generation())?;
+        Ok(Self {
+            state,
+            folder: folder.to_owned(),
+            about: known.about,
+        })
+    }
+
+    /// The index of the next entry that it needs.
+    pub fn next(&self) -> u64 {
+        self.state.applied_index() + 1
+    }
+
+    /// The cluster time of the last entry.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn time(&self) -> Result<MillisUtc, raft_machine::Fault> {
+        raft_machine::queries::clock(&self.state.view())
+    }
+
+    /// Applies the entries that are new, unless they were proposed after `until`. Returns whether it has reached the
+    /// segment's end.
+    ///
+    /// # Errors
+    /// The segment is damaged, of another incarnation, or begins after a gap.
+    pub fn apply(&self, segment: &LogSegment, until: MillisUtc) -> Result<bool, Error> {
+        let wrong = |why: String| Error::from(CopyError::Header(why));
+        if (&segment.cluster[..], segment.incarnation_tag)
+            != (&self.about.cluster.0[..], self.about.incarnation.tag)
+            || segment.first > self.next()
+        {
+            return Err(wrong("the log segment does not follow this state".to_owned()));
+        }
+        let mut entries = Vec::new();
+        for (index, bytes) in (segment.first..)
+            .zip(&segment.records)
+            .skip((self.next() - segment.first) as usize)
+        {
+            let entry = record::decode(index, bytes)
+                .map_err(|problem| wrong(format!("log entry {index}: {problem}")))?;
+            if batch_of(&entry).is_some_and(|batch| batch.now > until.0) {
+                break;
+            }
+            entries.push(entry);
+        }
+        if !entries.is_empty() {
+            self.state.apply_offline(entries)?;
+        }
+        Ok(self.next() >= segment.end())
+    }
+
+    /// Exports the state as it is now.
+    ///
+    /// # Errors
+    /// The disk is full or fails.
+    pub fn finish(self) -> Result<StateCopy, Error> {
+        SnapshotStore::create(&self.folder)?;
+        StateCopy::of(SnapshotStore::open(&self.folder)?.copy(&self.state)?)
+    }
+}
+
+impl std::fmt::Debug for RollForward {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RollForward")
+            .field("about", &self.about)
+            .finish_non_exhaustive()
+    }
+}
