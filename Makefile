@@ -1,4 +1,5 @@
 # make demo · make test · make test-all · make verify (never writes) · make fix · make release · make bench
+# make deb · make tarball · make test-deploy
 # make campaign BUDGET=3600 · make crash-points · make mutants · make test-upgrade FROM=COMMIT · make test-backends
 #
 # Every target installs the system packages it needs (see deploy/install-build-deps), so a fresh Debian machine needs
@@ -31,7 +32,7 @@ IN_MEMORY = $(shell df --output=avail /dev/shm 2>/dev/null | awk 'NR == 2 && $$1
 .PHONY: help build-deps test-deps bench-deps demo release optimized test test-all verify fix test-upgrade test-backends bench campaign crash-points mutants
 
 help:
-	@sed -n '1,5p' Makefile
+	@sed -n '1,6p' Makefile
 
 build-deps:
 	@deploy/install-build-deps build
@@ -58,13 +59,15 @@ deb: release
 tarball: release
 	@deploy/package/build "$(CARGO_TARGET_DIR)/release/holdfast" "$(CARGO_TARGET_DIR)/dist" tarball
 
-# Installs, upgrades and purges packages of the debug binary in private namespaces, and checks the Helm chart.
+# Installs, upgrades and purges packages of the debug binary in private namespaces, checks the Helm chart, and runs
+# the Nomad job.
 test-deploy: build-deps
 	@$(WITH_TOOLS) deploy/install-build-deps deb
 	@$(WITH_TOOLS) deploy/install-build-deps deploy
 	$(PREBUILT) $(CARGO) build --locked --workspace --bins --test house
 	$(WITH_TOOLS) deploy/package/check "$(CARGO_TARGET_DIR)/debug/holdfast"
 	$(WITH_TOOLS) deploy/check-chart "$(CARGO_TARGET_DIR)/debug/holdfast"
+	$(PREBUILT) deploy/nomad/check "$(CARGO_TARGET_DIR)/debug/holdfast"
 
 # A release build for this machine, which may load a prebuilt RocksDB. Silent, because `make demo` owns standard output.
 optimized: build-deps
