@@ -93,6 +93,8 @@ test: test-deps
 test-all: test-deps
 	@deploy/install-venv "$(HOLDFAST_VENV)-data" deploy/data-clients.txt
 	$(call run-tests,all)
+	@if unshare --mount --net true 2>/dev/null && command -v micromamba >/dev/null; then $(MAKE) test-deploy; \
+	else echo "skipped: make test-deploy, which needs root and micromamba"; fi
 
 # Tests upgrade and downgrade in a cluster that mixes this commit with FROM (default: the main branch commit that this
 # checkout is based on). LD_LIBRARY_PATH is set because a 0.1.0 binary cannot locate a prebuilt RocksDB.
