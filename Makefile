@@ -1,5 +1,5 @@
 # make demo · make test · make test-all · make verify (never writes) · make fix · make release · make bench
-# make deb · make tarball · make test-deploy
+# make deb · make tarball · make test-deploy · make screenshot
 # make campaign BUDGET=3600 · make crash-points · make mutants · make test-upgrade FROM=COMMIT · make test-backends
 #
 # Every target installs the system packages it needs (see deploy/install-build-deps), so a fresh Debian machine needs
@@ -77,6 +77,12 @@ optimized: build-deps
 demo: optimized
 	@exec "$(CARGO_TARGET_DIR)/release/holdfast" demo $(DEMO_ARGS)
 
+# Takes the README's screenshot of the console, after five minutes of load on a demo cluster.
+.PHONY: screenshot
+screenshot: test-deps optimized
+	AWS_EC2_METADATA_DISABLED=true "$(HOLDFAST_VENV)/bin/python" -B cluster-tests/tests/clients/screenshot.py \
+		"$(CARGO_TARGET_DIR)/release/holdfast" docs/images/console.png
+
 define run-tests
 	@mkdir -p "$(dir $(HOLDFAST_SKIP_REPORT))" && : > "$(HOLDFAST_SKIP_REPORT)"
 	CARGO="$(CARGO)" $(PREBUILT) deploy/run-tests $(1)
@@ -117,6 +123,8 @@ test-backends: test-deps
 verify: test-deps
 	@deploy/install-venv "$(HOLDFAST_VENV)-lint" deploy/lint-tools.txt
 	deploy/lint-scripts "$(HOLDFAST_VENV)-lint"
+	@deploy/install-build-deps lint
+	deploy/lint-javascript/run "$(CACHE)/lint-javascript"
 	$(CARGO) fmt --all --check
 	$(PREBUILT) $(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(PREBUILT) $(CARGO) doc --locked --workspace --no-deps --quiet

@@ -104,6 +104,14 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         access_key: &str,
     ) -> impl Future<Output = Result<(Self::View, Option<Arc<Credential>>), Error>> + Send;
 
+    /// Charges an authenticated request to its user's rate limit.
+    ///
+    /// # Errors
+    /// [`Error::SlowDown`] if the limit is reached.
+    fn admit(&self, _caller: &Caller) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// The buckets that the caller owns or may use, by name.
     fn list_buckets(
         &self,

@@ -40,6 +40,7 @@ pub mod balancer;
 pub mod budget;
 pub mod checker;
 pub mod cluster;
+pub mod console;
 pub mod cut;
 pub mod disk;
 pub mod evidence;

@@ -312,6 +312,11 @@ impl Node {
         write_private(&path, yaml.replace(from, to).as_bytes());
     }
 
+    /// The id of its process.
+    pub fn pid(&self) -> u32 {
+        self.process.as_ref().expect("a running node").0.id()
+    }
+
     /// Sends a signal to its process, such as `TERM`.
     pub fn signal(&self, name: &str) {
         self.process.as_ref().expect("a running node").signal(name);

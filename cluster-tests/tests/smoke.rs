@@ -13,7 +13,7 @@ use std::time::Duration;
 use cluster_tests::history::chance::assert_has_copies_and_version_deletes;
 use cluster_tests::tools::{assert_same_tree, command, find_or_skip, succeed_within};
 use cluster_tests::trial::strike::{LEADER_KILLED, POWER_CUT};
-use cluster_tests::{Cluster, Disk, Node, NodeConfig, Rng, Trial, budget, cut};
+use cluster_tests::{Cluster, Disk, Node, NodeConfig, Rng, Store, Trial, budget, console, cut};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_versioned_bucket_stays_linearizable_while_leaders_are_killed() {
@@ -69,4 +69,17 @@ async fn aws_cli_uploads_moves_and_downloads() {
     }
     assert_same_tree(&home.join("in"), &home.join("out"));
     node.assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_console_uploads_a_file_and_shows_every_section() {
+    let store = Store::fs("first");
+    let cluster = Cluster::start_over(1, &[&store], console::CONFIG).await;
+    console::walk(
+        "the_console_uploads_a_file_and_shows_every_section",
+        "smoke",
+        cluster.node(0),
+        &[],
+    );
+    cluster.assert_no_orphans().await;
 }

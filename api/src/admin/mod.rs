@@ -25,7 +25,7 @@ mod wire;
 
 pub use backup::BackupPieces;
 pub use client::{AdminClient, CallError};
-pub use server::{AdminStream, serve, serve_with_routes, with_admin_service};
+pub use server::{AdminStream, serve, serve_routes, serve_with_routes, with_admin_service};
 pub use service::admin as authenticated_admin;
 
 /// The name and text of every `.proto` file of the admin API.
@@ -37,4 +37,5 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("placement.proto", include_str!("../../proto/placement.proto")),
     ("transfers.proto", include_str!("../../proto/transfers.proto")),
     ("usage.proto", include_str!("../../proto/usage.proto")),
+    ("users.proto", include_str!("../../proto/users.proto")),
 ];

@@ -6,3 +6,12 @@
 #![allow(clippy::all, missing_docs, rustdoc::all, reason = "written by a generator")]
 
 include!("wire/holdfast.admin.v1.topics.rs");
+
+/// Omits the secret.
+impl std::fmt::Debug for NewAccessKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NewAccessKey")
+            .field("access_key_id", &self.access_key_id)
+            .finish_non_exhaustive()
+    }
+}

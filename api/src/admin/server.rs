@@ -53,11 +53,22 @@ pub async fn serve_with_routes<G, S>(
     G: AdminGateway,
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
+    serve_routes(with_admin_service(gateway, routes), streams, stopped).await;
+}
+
+/// Like [`serve`], for exactly the services in `routes`.
+pub async fn serve_routes<S>(
+    routes: Routes,
+    streams: impl Stream<Item = AdminStream<S>> + Send,
+    stopped: impl Future<Output = ()> + Send,
+) where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
     let served = Server::builder()
         .max_concurrent_streams(CALLS_PER_CONNECTION)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .add_routes(with_admin_service(gateway, routes))
+        .add_routes(routes)
         .serve_with_incoming_shutdown(streams.map(Ok::<_, io::Error>), stopped);
     if let Err(error) = served.await {
         tracing::error!(

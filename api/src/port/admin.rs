@@ -1,7 +1,7 @@
 //! The admin port: the interface that a node provides for cluster administration.
 //!
 //! It consists of the trait [`AdminGateway`], its types, and the closed error enum [`Error`]. Callers are already
-//! authenticated, and every admin has full rights. Scripts read the field names, so fields are only ever added, as in
+//! authenticated and authorized. Scripts read the field names, so fields are only ever added, as in
 //! `proto/admin.proto`. Only requests and newly issued tokens contain secrets.
 
 mod backends;
@@ -37,6 +37,7 @@ pub use nodes::{IssueToken, IssuedToken, RemoveNode, ReplaceNode, SetVote, Token
 pub use objects::{ObjectStat, ReplicaState, StatObject, StoredBlob, StoredReplica};
 pub use probe::Probe;
 pub use quarantine::Quarantine;
+pub use raft_types::records::AdminRole;
 pub use rebuild::{Finding, FindingCount, ListFindings, Rebuild};
 pub use settings::{ApplyMode, ApplySettings, Difference, Settings, SettingsApplied};
 pub use status::{ClusterStatus, NodeReport, NodeStatus, Problem, Role};
@@ -52,6 +53,26 @@ pub enum Admin {
         /// The uid, if the operating system reports it.
         user: Option<u32>,
     },
+}
+
+impl Admin {
+    /// A caller with a role, named `NAME (ROLE)`.
+    #[must_use]
+    pub fn with_role(name: impl fmt::Display, role: AdminRole) -> Self {
+        Self::Certified(format!("{name} ({})", role.name()))
+    }
+
+    /// The role given to [`with_role`](Self::with_role). Any other caller has the role admin.
+    #[must_use]
+    pub fn role(&self) -> AdminRole {
+        let Self::Certified(name) = self else {
+            return AdminRole::Admin;
+        };
+        let suffix = name.strip_suffix(')').and_then(|name| name.rsplit_once(" ("));
+        suffix
+            .and_then(|(_, role)| AdminRole::named(role))
+            .unwrap_or(AdminRole::Admin)
+    }
 }
 
 impl fmt::Display for Admin {

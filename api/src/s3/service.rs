@@ -16,7 +16,9 @@ use http::{HeaderName, HeaderValue, Method, Request, Response, Version};
 use http_body::Body;
 use raft_trace::Instrument as _;
 
-use super::auth::{AuthConfig, AuthError, AuthRequest, SigningKeys, VerifiedAuth, parse, parse_version_two};
+use super::auth::{
+    AuthConfig, AuthError, AuthRequest, PayloadMode, SigningKeys, VerifiedAuth, parse, parse_version_two,
+};
 use super::body::BodyResources;
 use super::code::ErrorCode;
 use super::config::{S3Config, S3Options};
@@ -48,6 +50,10 @@ pub(crate) struct Inner<G> {
     observer: Arc<dyn RequestObserver>,
     ids: RequestIds,
 }
+
+/// The request extension of [`S3Service::handle_as`].
+#[derive(Clone)]
+struct Authenticated(Caller);
 
 /// What the body of an answer of `G` is.
 pub type Answer<G> = Response<ReplyBody<<G as ObjectGateway>::ReadBody>>;
@@ -113,6 +119,16 @@ impl<G: ObjectGateway> S3Service<G> {
     /// The observer of its requests.
     pub fn observer(&self) -> Arc<dyn RequestObserver> {
         Arc::clone(&self.inner.observer)
+    }
+
+    /// Answers an unsigned request for a caller that was authenticated in another way.
+    pub async fn handle_as<B>(&self, caller: Caller, mut request: Request<B>) -> Answer<G>
+    where
+        B: Body<Data = Bytes> + Send + Unpin + 'static,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        request.extensions_mut().insert(Authenticated(caller));
+        self.handle(request).await
     }
 
     /// Answers one request.
@@ -186,24 +202,35 @@ impl<G: ObjectGateway> Inner<G> {
         let operation = route(&parts.method, &target, &query, copies)?;
         record.operation = Some(operation);
 
-        let auth = parse_auth(
-            parts,
-            &target,
-            &query,
-            &self.auth,
-            &self.options,
-            self.config.domain.as_deref(),
-        );
-        let auth = auth.map_err(|error| refused(&error, record))?;
         let info = RequestInfo {
             id: record.id,
             operation,
         };
-        let (view, caller, verified) = self
-            .authenticate(&auth, &info, record)
-            .instrument(raft_trace::span!("authenticate"))
-            .await?;
-        drop(auth);
+        let (view, caller, mode) = if let Some(Authenticated(caller)) = parts.extensions.get() {
+            let (view, _) = self
+                .gateway
+                .identify(self.gateway.begin(&info), caller.access_key())
+                .await?;
+            (view, caller.clone(), PayloadMode::Unsigned)
+        } else {
+            let auth = parse_auth(
+                parts,
+                &target,
+                &query,
+                &self.auth,
+                &self.options,
+                self.config.domain.as_deref(),
+            );
+            let auth = auth.map_err(|error| refused(&error, record))?;
+            let (view, caller, verified) = self
+                .authenticate(&auth, &info, record)
+                .instrument(raft_trace::span!("authenticate"))
+                .await?;
+            (view, caller, verified.payload)
+        };
+        record.access_key = Some(Arc::clone(caller.access_key()));
+        record.user = Some(Arc::clone(caller.user()));
+        self.gateway.admit(&caller)?;
         *staleness = self.gateway.staleness(&view);
 
         // Authenticate before validating headers, so anonymous callers cannot probe for supported features.
@@ -220,15 +247,7 @@ impl<G: ObjectGateway> Inner<G> {
             caller,
             id: record.id,
         };
-        dispatch(
-            operation,
-            call,
-            Payload {
-                body,
-                mode: verified.payload,
-            },
-        )
-        .await
+        dispatch(operation, call, Payload { body, mode }).await
     }
 
     /// Verifies the signature while the barrier runs, and decides on the snapshot after it.
@@ -261,8 +280,6 @@ impl<G: ObjectGateway> Inner<G> {
             Some(_) | None => auth.verify(Some(&credential.secret), &self.signing_keys),
         };
         let verified = verified.map_err(|error| refused(&error, record))?;
-        record.access_key = Some(Arc::clone(&credential.access_key));
-        record.user = Some(Arc::clone(&credential.user));
         Ok((view, Caller::verified(credential), verified))
     }
 }

@@ -15,7 +15,8 @@ const TOPICS_CODE: &str = "src/admin/wire/holdfast.admin.v1.topics.rs";
 /// The generator names its output after the protobuf package.
 const OUTPUT: &str = "holdfast.admin.v1.rs";
 /// Messages that contain secrets. They implement `Debug` by hand.
-const SECRET: [&str; 2] = [
+const SECRET: [&str; 3] = [
+    "holdfast.admin.v1.NewAccessKey",
     "holdfast.admin.v1.ApplySettingsRequest",
     "holdfast.admin.v1.IssuedToken",
 ];

@@ -1,4 +1,4 @@
-//! The cost of tracing, key rotation and pass-through. Each measurement has nodes of its own.
+//! The cost of tracing, key rotation, pass-through and the console. Each measurement has nodes of its own.
 
 use std::io;
 use std::path::PathBuf;
@@ -16,7 +16,8 @@ use crate::presign::Presigner;
 use crate::report::{Figure, Goal, Report, median};
 use crate::servers::{Holdfast, HoldfastSetup, directory, output};
 use crate::suite::{
-    ACCESS_KEY, BUCKET, CLIENTS, KIB_4, Part, Plan, SECRET_KEY, SuiteError, checked, noise, object,
+    ACCESS_KEY, BUCKET, CLIENTS, KIB_4, Part, Plan, SECRET_KEY, SuiteError, checked, million_key, noise,
+    object,
 };
 
 /// The objects that GETs choose from.
@@ -34,6 +35,9 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     }
     if plan.parts.contains(&Part::PassThrough) {
         crate::pass_through::run(plan, report)?;
+    }
+    if plan.parts.contains(&Part::Console) {
+        console(plan, report)?;
     }
     Ok(())
 }
@@ -233,5 +237,80 @@ fn keys(plan: &Plan, report: &mut Report, objects: usize) -> Result<(), SuiteErr
         Goal::Under(100.0),
         json!(null),
     );
+    Ok(())
+}
+
+fn console(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
+    let subject = Subject::start(
+        plan,
+        "console",
+        "key",
+        "ui: {enabled: true, admin_key: root, admin_secret: password}",
+    )?;
+    subject.send("PUT", vec![format!("/{BUCKET}")], 0, Until::AllSent)?;
+    subject.send(
+        "PUT",
+        (0..plan.objects).map(million_key).collect(),
+        100,
+        Until::AllSent,
+    )?;
+    let curl = |arguments: &[&str], page: &str| {
+        let (mut command, cookies) = (Command::new("curl"), subject.folder.join("cookies"));
+        command
+            .args([
+                "--silent",
+                "--fail",
+                "--noproxy",
+                "*",
+                "-o",
+                "/dev/null",
+                "-w",
+                "%{time_total}",
+            ])
+            .args(arguments);
+        command
+            .arg("-b")
+            .arg(&cookies)
+            .arg("-c")
+            .arg(&cookies)
+            .arg(format!("http://{}/ui/{page}", subject.node.address));
+        Ok::<_, SuiteError>(
+            1e3 * String::from_utf8_lossy(&output(&mut command)?)
+                .parse::<f64>()
+                .map_err(io::Error::other)?,
+        )
+    };
+    curl(&["-d", "access_key=root&secret_key=password"], "login")?;
+    let key = million_key(plan.objects / 2).replacen(&format!("/{BUCKET}/"), "", 1);
+    let of_bucket = [
+        "browse?prefix=m/",
+        "browse?prefix=m/0500/",
+        "browse?flat=on",
+        "browse?prefix=m/&versions=on",
+        &format!("object?key={key}"),
+    ]
+    .map(|page| format!("{page}&bucket={BUCKET}"));
+    let sections = [
+        "",
+        "buckets",
+        "backends",
+        "users",
+        "encryption",
+        "jobs",
+        "settings",
+        "logs?kind=requests",
+    ];
+    let mut pages = serde_json::Map::new();
+    for page in sections.into_iter().chain(of_bucket.iter().map(String::as_str)) {
+        let times = (0..5).map(|_| curl(&[], page)).collect::<Result<Vec<_>, _>>()?;
+        pages.insert(page.to_owned(), times.into_iter().fold(0.0, f64::max).into());
+    }
+    report.add(Figure {
+        name: format!("slowest console page, {} objects", plan.objects),
+        value: pages.values().filter_map(Value::as_f64).fold(0.0, f64::max),
+        unit: "ms",
+        goal: Goal::Under(100.0),
+        detail: pages.into(),
+    });
     Ok(())
 }

@@ -56,6 +56,8 @@ pub(crate) enum Part {
     Keys,
     /// Latency, connections and memory of pass-through buckets.
     PassThrough,
+    /// Time to render the console's pages with a large bucket.
+    Console,
     /// Three nodes: commits per sync on a slow disk.
     SlowDisk,
     /// Three nodes: 4 KiB GETs, compared with nginx.

@@ -9,6 +9,7 @@
 
 mod admin_api;
 mod budgets;
+mod console;
 mod conversion;
 mod copies;
 mod credentials;
@@ -31,4 +32,5 @@ mod request_costs;
 mod telemetry;
 mod transfers;
 mod two_providers;
+mod users;
 mod vault;

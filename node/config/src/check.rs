@@ -141,11 +141,16 @@ impl<'a> Check<'a> {
         }
         let reported = self.problems.len();
         let value = self.value(key.form, raw, path, below);
-        if below == WarningScope::Muted {
-            // A key without effect does not need its environment variable.
-            let mut own = self.problems.split_off(reported);
-            own.retain(|problem| !problem.message.contains("the environment variable"));
-            self.problems.extend(own);
+        // A key without effect does not need its environment variable.
+        if below == WarningScope::Muted || key.tolerates_unset {
+            let is_unset = |problem: &mut Problem| problem.message.contains("the environment variable");
+            let unset = self.problems.extract_if(reported.., is_unset).count();
+            if unset > 0 && key.tolerates_unset {
+                self.warnings.push(Warning {
+                    path: path.to_owned(),
+                    message: "is ignored: its environment variable is not set".to_owned(),
+                });
+            }
         }
         if let KeySupport::NotBuilt { harmless, why } = key.standing
             && value != Value::Invalid

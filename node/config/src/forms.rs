@@ -124,7 +124,7 @@ const SIZE_UNITS: [(&[&str], u32); 6] = [
 ];
 
 /// Reads a number of bytes, such as `512`, `1e10`, `10Gi` or `1.5GB`. A fraction of a unit is rounded down to bytes.
-pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
+pub fn parse_size(text: &str) -> Result<u64, &'static str> {
     const FORM: &str = "expected a number of bytes, such as 10737418240, 256MB or 1.5GiB";
     let text = text.trim_end();
     let (number, unit) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
@@ -150,7 +150,7 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
 }
 
 /// Writes a number of bytes in the largest unit that is exact.
-pub(crate) fn format_size(bytes: u64) -> String {
+pub fn format_size(bytes: u64) -> String {
     const NAMES: [(&str, u32); 5] = [("PiB", 50), ("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
     NAMES
         .iter()

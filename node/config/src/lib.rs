@@ -18,6 +18,7 @@ mod backend_secrets;
 mod build;
 mod check;
 mod cluster;
+mod console;
 mod differences;
 mod document;
 mod effective;
@@ -53,11 +54,12 @@ pub use cluster::{
     AllowedBuckets, BackendKind, BucketCreation, ClusterSettings, CredentialSettings, EncryptionMode,
     Fingerprint, OPERATOR, Sharing,
 };
+pub use console::ConsoleConfig;
 pub use differences::SettingChange;
 pub use document::data_dir;
 pub use effective::{Difference, Effective, REDACTED, TakesEffect};
 pub use forms::{ListenAddr, ListenHost};
-pub use forms::{is_host_name, parse_duration};
+pub use forms::{format_size, is_host_name, parse_duration, parse_size};
 pub use limits::RequestLimits;
 pub use master_key::{MasterKeySource, VaultConfig};
 pub use node::{

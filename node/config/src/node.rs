@@ -43,6 +43,8 @@ pub struct NodeConfig {
     pub admin_token: Option<crate::Secret>,
     /// Where that API is served, if not on the S3 listener.
     pub admin_api_addr: Option<crate::ListenAddr>,
+    /// The web console.
+    pub console: crate::ConsoleConfig,
     /// Credentials for the S3 backends.
     pub backend_secrets: BackendSecrets,
     /// Cluster membership; `None` for a single node without a peer listener.
@@ -81,7 +83,7 @@ impl NodeConfig {
     /// Reserved bucket names: the S3 listener serves `/NAME` itself.
     #[must_use]
     pub fn reserved_bucket_names(&self) -> Vec<String> {
-        super::build::reserved_names(self.metrics.as_ref())
+        super::build::reserved_names(self.metrics.as_ref(), &self.console)
     }
 }
 

@@ -22,9 +22,12 @@ use std::future::Future;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use api::port::admin::Admin;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode};
+use http_body_util::combinators::UnsyncBoxBody;
+use hyper::body::Incoming;
 use node_config::{ClusterSettings, Config, NodeConfig};
 
 use crate::surface::S3Surface;
@@ -87,7 +90,22 @@ pub trait Lifecycle: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Answers an authenticated request to the HTTP admin API.
+    /// The admin that an access key and its secret stand for, if the key carries a role.
+    fn admin_of<'a>(&'a self, _access_key: &'a str, _secret: &'a str) -> BoxFuture<'a, Option<Admin>> {
+        Box::pin(std::future::ready(None))
+    }
+
+    /// Answers a request to the web console; `None` if this process has none.
+    fn console_request(
+        &self,
+        _client: ConsoleClient,
+        _request: Request<Incoming>,
+    ) -> Option<BoxFuture<'_, Response<ConsoleBody>>> {
+        None
+    }
+
+    /// Answers an authenticated request to the HTTP admin API. The request's extension `Option<Admin>` is the result
+    /// of [`admin_of`](Self::admin_of), and `None` for the token.
     fn admin_request(&self, _client: IpAddr, _request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
         let mut response = Response::default();
         *response.status_mut() = StatusCode::NOT_FOUND;
@@ -110,6 +128,19 @@ pub trait Lifecycle: Send + Sync + 'static {
     /// Resolves when the process cannot go on, such as after a failed fsync of the log. May never
     /// resolve.
     fn failed(&self) -> BoxFuture<'_, Failure>;
+}
+
+/// The body of a console response.
+pub type ConsoleBody = UnsyncBoxBody<Bytes, api::port::Error>;
+
+/// The browser behind a console request, as far as trusted proxies report it.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct ConsoleClient {
+    /// Its address.
+    pub address: IpAddr,
+    /// Whether it uses HTTPS.
+    pub is_https: bool,
 }
 
 /// Whether reads can be served.

@@ -48,6 +48,17 @@ fn list(tables: &impl ReadTables, request: &ListBucketsRequest) -> Result<ListBu
     Ok(page)
 }
 
+/// Those of the named buckets that exist.
+pub(super) fn by_names(tables: &impl ReadTables, names: &[String]) -> Result<Vec<Bucket>, Error> {
+    let mut buckets = Vec::new();
+    for name in names.iter().flat_map(BucketName::new) {
+        if let Some((id, record)) = queries::bucket_by_name(tables, &name).map_err(fault)? {
+            buckets.push(describe(tables, id, &record)?);
+        }
+    }
+    Ok(buckets)
+}
+
 fn describe(tables: &impl ReadTables, id: BucketId, record: &BucketRecord) -> Result<Bucket, Error> {
     let counters = queries::bucket_counters(tables, id).map_err(fault)?;
     let versioning = match record.versioning {

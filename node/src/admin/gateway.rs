@@ -3,16 +3,18 @@
 use std::sync::{Arc, OnceLock};
 
 use api::port::admin::{
-    Admin, AdminGateway, ApplySettings, Backend, Backup, ChangeBackend, ClusterStatus, ControlJob, Drain,
-    Error, Finding, Garbage, Incident, IssueToken, IssuedToken, Job, ListFindings, ListLosses, LossPage,
-    ObjectStat, Probe, Quarantine, Rebuild, RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied,
-    StatObject, Token, TransferLeadership, Upgrade,
+    Admin, AdminGateway, AdminRole, ApplySettings, Backend, BackendAction, Backup, ChangeBackend,
+    ClusterStatus, ControlJob, Drain, Error, Finding, Garbage, Incident, IssueToken, IssuedToken, Job,
+    JobAction, ListFindings, ListLosses, LossPage, ObjectStat, Probe, Quarantine, Rebuild, RemoveNode,
+    ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token, TransferLeadership, Upgrade,
 };
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 
+use super::roles;
 use super::service::AdminService;
+use crate::jobs::JobId;
 
 /// Serves admin requests once the node has started. Clones share state.
 #[derive(Clone, Debug, Default)]
@@ -83,6 +85,12 @@ impl AdminGateway for Administrator {
     }
 
     async fn change_backend(&self, admin: Admin, request: ChangeBackend) -> Result<(), Error> {
+        if !matches!(
+            request.action,
+            BackendAction::Attach | BackendAction::Drain | BackendAction::Cancel
+        ) {
+            roles::require(&admin, AdminRole::Admin, "removing a backend")?;
+        }
         self.service()?.change_backend(&admin, request).await
     }
 
@@ -103,6 +111,9 @@ impl AdminGateway for Administrator {
     }
 
     async fn control_job(&self, admin: Admin, request: ControlJob) -> Result<(), Error> {
+        if request.job == JobId::DecryptExisting.name() && request.action != JobAction::Pause {
+            roles::require(&admin, AdminRole::Admin, "decrypting objects")?;
+        }
         self.service()?.control_job(&admin, request).await
     }
 

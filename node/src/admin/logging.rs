@@ -1,7 +1,7 @@
 //! The `Logging` service of `api/proto/logging.proto`. It also works while the node is starting.
 
 use api::admin::proto::logging_server::Logging;
-use api::admin::proto::{GetLogLevelRequest, LogLevel};
+use api::admin::proto::{GetLogLevelRequest, ListLogLinesRequest, LogLevel, LogLineList};
 use node_common::audit;
 use tonic::{Request, Response, Status};
 
@@ -16,6 +16,14 @@ impl Logging for Administrator {
         Ok(Response::new(LogLevel {
             level: level.name().to_owned(),
         }))
+    }
+
+    async fn list_log_lines(
+        &self,
+        request: Request<ListLogLinesRequest>,
+    ) -> Result<Response<LogLineList>, Status> {
+        let lines = telemetry::recent_lines(request.get_ref()).map_err(Status::invalid_argument)?;
+        Ok(Response::new(LogLineList { lines }))
     }
 
     async fn set_log_level(&self, request: Request<LogLevel>) -> Result<Response<LogLevel>, Status> {

@@ -13,12 +13,13 @@
 //! gRPC server in `api`; every change goes through a replicated command.
 //!
 //! `Administrator` also implements the topic services of [`api::admin::proto`], one module each, such as `buckets`.
-//! `servers` registers them.
+//! `servers` registers them, behind the check of `roles`. `http_api` and `console` call the same services.
 
 mod backend_changes;
 mod backends;
 mod backups;
 mod buckets;
+mod console;
 mod drains;
 mod garbage;
 mod gateway;
@@ -36,6 +37,7 @@ mod placement;
 mod probe;
 mod quarantine;
 mod rebuild;
+mod roles;
 mod sample;
 mod servers;
 mod service;
@@ -46,6 +48,7 @@ mod tests;
 mod transfers;
 mod upgrade;
 mod usage;
+mod users;
 
 use std::time::Duration;
 
@@ -54,6 +57,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(600);
 /// Poll interval while waiting for a change; shorter than the node report interval.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
+pub(crate) use console::Console;
 pub(crate) use gateway::Administrator;
 pub(crate) use http_api::HttpApi;
 pub(crate) use local::connect;

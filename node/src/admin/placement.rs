@@ -198,6 +198,10 @@ fn rebalance(tables: &impl ReadTables, backends: &Backends) -> Result<Rebalance,
     }
     let job = queries::job(tables, JobId::Rebalance.name()).map_err(fault)?;
     let (progress, settings) = (Progress::of(&job), policy.maintenance.rebalance);
+    let cordoned = queries::backends(tables)
+        .map_err(fault)?
+        .into_iter()
+        .filter(|(_, row)| row.cordoned);
     Ok(Rebalance {
         strategy: if settings.strategy == RoutingStrategy::Pack {
             "pack"
@@ -212,5 +216,6 @@ fn rebalance(tables: &impl ReadTables, backends: &Backends) -> Result<Rebalance,
         paused: job.paused || plan.is_held,
         moved_replicas: progress.replicas,
         moved_bytes: progress.bytes,
+        cordoned: cordoned.map(|(_, row)| row.name.to_string()).collect(),
     })
 }

@@ -10,7 +10,8 @@ use api::admin::proto::logging_server::LoggingServer;
 use api::admin::proto::placement_server::PlacementServer;
 use api::admin::proto::transfers_server::TransfersServer;
 use api::admin::proto::usage_server::UsageServer;
-use api::admin::{AdminStream, serve_with_routes, with_admin_service};
+use api::admin::proto::users_server::UsersServer;
+use api::admin::{AdminStream, serve_routes, with_admin_service};
 use futures_util::{Stream, stream};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
@@ -27,15 +28,17 @@ use crate::peers::{AdminCertPolicy, ListenerLimits, PeerTls, ProvenListener};
 /// Grace period for in-flight requests at shutdown.
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 
-/// The services that every listener serves in addition to `Admin`: one per `.proto` file.
-fn topic_services(administrator: &Administrator) -> Routes {
-    Routes::default()
+/// `Admin` and one service per topic, behind the role check.
+fn services(administrator: &Administrator) -> Routes {
+    let topics = Routes::default()
         .add_service(BucketsServer::new(administrator.clone()))
         .add_service(KeysServer::new(administrator.clone()))
         .add_service(LoggingServer::new(administrator.clone()))
         .add_service(PlacementServer::new(administrator.clone()))
         .add_service(TransfersServer::new(administrator.clone()))
         .add_service(UsageServer::new(administrator.clone()))
+        .add_service(UsersServer::new(administrator.clone()));
+    super::roles::guarded(with_admin_service(administrator.clone(), topics))
 }
 
 /// The admin listeners. Dropping this stops accepting connections.
@@ -61,8 +64,7 @@ impl AdminServers {
 
     /// The same services as JSON.
     pub(crate) fn http_api(&self) -> HttpApi {
-        let services = with_admin_service(self.administrator.clone(), topic_services(&self.administrator));
-        HttpApi::new(self.administrator.clone(), services)
+        HttpApi::new(self.administrator.clone(), services(&self.administrator))
     }
 
     /// Serves the admin API to clients that present an admin certificate.
@@ -100,13 +102,8 @@ impl AdminServers {
             // A closed channel means that the servers were dropped, which also stops them.
             let _ = stopping.wait_for(|stopping| *stopping).await;
         };
-        let routes = topic_services(&self.administrator);
-        self.serving.spawn(serve_with_routes(
-            self.administrator.clone(),
-            routes,
-            streams,
-            stopped,
-        ));
+        self.serving
+            .spawn(serve_routes(services(&self.administrator), streams, stopped));
     }
 
     /// Stops accepting connections and gives in-flight requests a grace period to finish.

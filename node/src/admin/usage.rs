@@ -4,8 +4,9 @@ use std::ops::Range;
 
 use api::admin::proto::usage_server::Usage;
 use api::admin::proto::{
-    BackendUsage, BudgetUsage, ClientUsage, GetBackendUsageRequest, GetBackendUsageResponse,
-    ListClientUsageRequest, ListClientUsageResponse, Traffic,
+    Activity, ActivityInterval, BackendUsage, BudgetUsage, ClientUsage, GetActivityRequest,
+    GetBackendUsageRequest, GetBackendUsageResponse, ListClientUsageRequest, ListClientUsageResponse,
+    Traffic, UsagePoint,
 };
 use api::port::admin::{Error, Problem};
 use raft::{Clock, SystemClock};
@@ -17,6 +18,7 @@ use tonic::{Request, Response, Status};
 use super::gateway::Administrator;
 use super::service::{AdminService, fault, require};
 use crate::config::{Billing, Budget, BudgetSettings};
+use crate::node_report::{ACTIVITY_INTERVAL_MS, ACTIVITY_INTERVALS};
 use crate::replicas::StoragePolicy;
 
 const MAX_PAGE: usize = 1_000;
@@ -38,6 +40,28 @@ impl Usage for Administrator {
         });
         Ok(Response::new(GetBackendUsageResponse {
             backends: backends.await?,
+        }))
+    }
+
+    async fn get_activity(&self, _: Request<GetActivityRequest>) -> Result<Response<Activity>, Status> {
+        let reports = self.service()?.latest_reports().await?;
+        // Nodes need up to a second to report an interval that has ended.
+        let end = (SystemClock.now().0 - 1_000) / ACTIVITY_INTERVAL_MS;
+        let intervals = (end - ACTIVITY_INTERVALS..end).map(|number| {
+            let mut sum = ActivityInterval::default();
+            for own in reports
+                .values()
+                .filter_map(|received| received.report.about.activity.get(&number))
+            {
+                sum.requests += own.requests;
+                sum.errors += own.errors;
+                sum.latency_us += own.latency_us;
+            }
+            sum
+        });
+        Ok(Response::new(Activity {
+            interval_ms: ACTIVITY_INTERVAL_MS,
+            intervals: intervals.collect(),
         }))
     }
 
@@ -151,6 +175,14 @@ fn describe(settings: &BudgetSettings, month: u32, usage: &UsageRecord, now: u64
             limit: Some(limit.max).filter(|max| *max > 0),
             forecast: (amount as f64 * growth) as u64,
             exhausted_ms: Some(exhausted).filter(|at| limit.max > 0 && *at < end),
+            history: usage
+                .days
+                .iter()
+                .map(|day| UsagePoint {
+                    at_ms: day.at.0,
+                    used: limit.used(&day.used),
+                })
+                .collect(),
             // The last bytes of a budget fit no object.
             spent: limit.max > 0 && left <= if is_bytes { limit.max / 200 } else { 0 },
         }

@@ -220,7 +220,10 @@ impl Users for Clients {
         if self.is_master(access_key) {
             self.master.clone()
         } else {
-            (self.policy)().credential(access_key)
+            let policy = (self.policy)();
+            policy
+                .credential(access_key)
+                .filter(|_| !policy.is_managed(access_key))
         }
     }
 

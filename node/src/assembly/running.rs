@@ -4,10 +4,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::port::admin::Admin;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
+use hyper::body::Incoming;
 use parking_lot::Mutex;
 use raft::Node;
 use tokio::sync::watch;
@@ -17,14 +19,14 @@ use super::digests::Digests;
 use super::gauges::Gauges;
 use super::inventory::Inventory;
 use super::read_probe::ReadProbe;
-use crate::admin::{AdminServers, HttpApi};
+use crate::admin::{AdminServers, Console, HttpApi};
 use crate::attachment::keep_attaching::KeepAttaching;
 use crate::attachment::stores::ConfiguredStores;
 use crate::backup::Backup;
 use crate::config::{ClusterSettings, NodeConfig};
 use crate::jobs::{Jobs, LocalNodeStatus};
 use crate::keys::BucketKeys;
-use crate::lifecycle::{Failure, Lifecycle, Readiness, ReconfigureError};
+use crate::lifecycle::{ConsoleBody, ConsoleClient, Failure, Lifecycle, Readiness, ReconfigureError};
 use crate::metadata::Metadata;
 use crate::peering::Peers;
 use crate::replicas::{Backends, Epochs};
@@ -49,6 +51,7 @@ const MAJORITY_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub struct RunningNode {
     pub(super) admin_api: HttpApi,
+    pub(super) console: Console,
     pub(super) metadata: Metadata,
     pub(super) settings: Arc<Adopted>,
     pub(super) epochs: Arc<Epochs>,
@@ -238,6 +241,7 @@ impl Lifecycle for RunningNode {
     }
 
     fn reconfigure_node(&self, config: &NodeConfig) -> Result<(), ReconfigureError> {
+        self.console.reconfigure(config.console.clone());
         let sources = crate::master_keys::load(config, self.keys.masters.domain);
         let sources = sources.map_err(|error| ReconfigureError::because(&error))?;
         self.keys
@@ -247,8 +251,22 @@ impl Lifecycle for RunningNode {
         Ok(())
     }
 
+    fn admin_of<'a>(&'a self, access_key: &'a str, secret: &'a str) -> BoxFuture<'a, Option<Admin>> {
+        self.console.admin_of(access_key, secret).boxed()
+    }
+
+    fn console_request(
+        &self,
+        client: ConsoleClient,
+        request: Request<Incoming>,
+    ) -> Option<BoxFuture<'_, Response<ConsoleBody>>> {
+        Some(self.console.answer(client, request).boxed())
+    }
+
     fn admin_request(&self, client: IpAddr, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
-        self.admin_api.answer(client, request).boxed()
+        let user = request.extensions().get::<Option<Admin>>().cloned().flatten();
+        let admin = user.unwrap_or_else(|| Admin::Certified(format!("admin token from {client}")));
+        self.admin_api.answer(admin, request).boxed()
     }
 
     fn reloaded(&self, refusal: Option<String>) {

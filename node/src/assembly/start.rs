@@ -27,7 +27,7 @@ use super::gauges::{GaugeParts, Gauges, clock_ahead};
 use super::inventory::Inventory;
 use super::read_probe::ReadProbe;
 use super::running::{Parts, RunningNode};
-use crate::admin::{AdminServers, AdminService, Administrator};
+use crate::admin::{AdminServers, AdminService, Administrator, Console};
 use crate::attachment::access::BackendAccess;
 use crate::attachment::existing_cluster::ExistingClusterCheck;
 use crate::attachment::keep_attaching::{AttachParts, KeepAttaching};
@@ -159,6 +159,7 @@ fn nobody_joins() -> watch::Sender<Admission> {
 
 /// The components of a running node, except for the Raft node.
 struct NodeComponents {
+    console: Console,
     backups: tokio::task::JoinSet<()>,
     stores: Arc<ConfiguredStores>,
     metadata: Metadata,
@@ -177,6 +178,7 @@ struct NodeComponents {
 impl NodeComponents {
     fn running(self, node: raft::Node, peers: Option<Peers>, admins: AdminServers) -> RunningNode {
         let Self {
+            console,
             backups,
             stores,
             metadata,
@@ -207,6 +209,7 @@ impl NodeComponents {
         RunningNode {
             stores,
             admin_api,
+            console,
             reads: ReadProbe::start(metadata.clone()),
             metadata,
             settings,
@@ -452,8 +455,9 @@ impl Started<'_> {
             local_status: Arc::clone(&local_status),
         });
         Ok((
-            s3,
+            s3.clone(),
             NodeComponents {
+                console: Console::new(administrator, s3, local.console.clone()),
                 backups: shipper.start(),
                 stores,
                 metadata,

@@ -30,6 +30,7 @@ use clap::{Args, Parser, Subcommand};
 use rustix::fs::Mode;
 
 use crate::config::{Loaded, Loader, Places, Problems};
+use crate::human::printable;
 use crate::pki::PkiError;
 use crate::supervisor::RunError;
 use admin::{AdminArgs, AdminError};
@@ -245,20 +246,6 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
         Command::Version => print_line(&format!("holdfast {}", env!("CARGO_PKG_VERSION")))?,
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Escapes control characters other than line breaks, and bidirectional overrides, so that text from users cannot
-/// control a terminal.
-fn printable(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        if (c.is_control() && c != '\n') || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
-            out.extend(c.escape_default());
-        } else {
-            out.push(c);
-        }
-    }
-    out
 }
 
 /// One line per problem, each with the name of the program in front.

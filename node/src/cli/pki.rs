@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use raft_types::NodeName;
+use raft_types::records::AdminRole;
 use time::OffsetDateTime;
 
 use crate::config::is_host_name;
@@ -40,6 +41,9 @@ pub(super) struct IssueArgs {
     /// Issue an admin certificate instead of a node certificate. NAME defaults to `admin`.
     #[arg(long, conflicts_with_all = ["dns", "ip"])]
     admin: bool,
+    /// Role of the admin certificate: viewer, operator or admin (the default).
+    #[arg(long, requires = "admin", value_parser = |name: &str| AdminRole::named(name).ok_or("expected viewer, operator or admin"))]
+    role: Option<AdminRole>,
     /// CA directory created by `pki init`.
     #[arg(long, value_name = "DIR", default_value = FOLDER)]
     dir: PathBuf,
@@ -119,11 +123,12 @@ impl IssueArgs {
     }
 
     fn subject(self) -> Subject {
+        let role = self.role.unwrap_or(AdminRole::Admin);
         let Some(name) = self.name else {
-            return Subject::Admin(AdminName::default());
+            return Subject::Admin(AdminName::default().with_role(role));
         };
         if self.admin {
-            return Subject::Admin(AdminName::from(&name));
+            return Subject::Admin(AdminName::from(&name).with_role(role));
         }
         Subject::Peer {
             name,

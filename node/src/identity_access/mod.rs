@@ -1,22 +1,32 @@
-//! Maps access keys to the configured users and their permissions. No IO.
+//! Maps access keys to their users and permissions, for the configured and the managed users. No IO.
 
 #[cfg(test)]
 mod bucket_tests;
+mod managed;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use api::port::{Credential, SecretKey};
+use api::port::{Credential, Error, SecretKey};
+use raft_types::records::{Action, AdminRole};
 
 use crate::config::{AllowedBuckets, BucketCreation, ClusterSettings, CredentialSettings};
 use crate::objects::{AccessPolicy, CreateBuckets};
+use managed::KeyLimits;
+pub(crate) use managed::{key_status, split_scope};
 
-/// What the configuration grants to each access key. Immutable; a reload makes another.
+/// Stands for the console's admin login, which may use every bucket. No access key contains a slash, and it has no
+/// credential, so no S3 request can name it.
+pub(crate) const CONSOLE_ADMIN: &str = "/console";
+
+/// The permissions of each access key. Immutable; a change of the settings or the users makes another.
 #[derive(Debug)]
 pub struct Grants {
     by_key: HashMap<String, Grant>,
     /// The names of the buckets that the configuration has.
     configured: HashSet<String>,
+    /// Byte quotas by user name.
+    quotas: HashMap<String, u64>,
 }
 
 #[derive(Debug)]
@@ -24,6 +34,8 @@ struct Grant {
     credential: Arc<Credential>,
     buckets: AllowedBuckets,
     creation: BucketCreation,
+    /// `None` for a key of the configuration.
+    limits: Option<KeyLimits>,
 }
 
 impl Grants {
@@ -36,6 +48,7 @@ impl Grants {
                 credential: credential(&user.credential, user.name.as_str()),
                 buckets: user.allowed.clone(),
                 creation: user.creation,
+                limits: None,
             };
             by_key.insert(user.credential.access_key_id.clone(), grant);
         }
@@ -45,6 +58,7 @@ impl Grants {
                     credential: credential(key, &key.access_key_id),
                     buckets: AllowedBuckets::Named(vec![bucket.name.clone()]),
                     creation: BucketCreation::Denied,
+                    limits: None,
                 };
                 by_key.insert(key.access_key_id.clone(), grant);
             }
@@ -56,7 +70,12 @@ impl Grants {
         Self {
             by_key,
             configured: configured.collect(),
+            quotas: HashMap::new(),
         }
+    }
+
+    fn limits(&self, access_key: &str) -> Option<&KeyLimits> {
+        self.by_key.get(access_key)?.limits.as_ref()
     }
 }
 
@@ -72,29 +91,73 @@ impl AccessPolicy for Grants {
     fn credential(&self, access_key: &str) -> Option<Arc<Credential>> {
         self.by_key
             .get(access_key)
+            .filter(|grant| !grant.limits.as_ref().is_some_and(KeyLimits::has_expired))
             .map(|grant| Arc::clone(&grant.credential))
     }
 
     fn grants(&self, access_key: &str, bucket: &str) -> bool {
-        self.by_key
-            .get(access_key)
-            .is_some_and(|grant| match &grant.buckets {
-                AllowedBuckets::All => true,
-                AllowedBuckets::Named(names) => names
-                    .iter()
-                    .any(|name| name.as_str().eq_ignore_ascii_case(bucket)),
-            })
+        access_key == CONSOLE_ADMIN
+            || self
+                .by_key
+                .get(access_key)
+                .is_some_and(|grant| match &grant.buckets {
+                    AllowedBuckets::All => true,
+                    AllowedBuckets::Named(names) => names
+                        .iter()
+                        .any(|name| name.as_str().eq_ignore_ascii_case(bucket)),
+                })
     }
 
     fn create_buckets(&self, access_key: &str) -> CreateBuckets {
         match self.by_key.get(access_key).map(|grant| grant.creation) {
             Some(BucketCreation::Allowed) => CreateBuckets::Allowed,
+            None if access_key == CONSOLE_ADMIN => CreateBuckets::Allowed,
             Some(BucketCreation::Denied) | None => CreateBuckets::Denied,
         }
     }
 
     fn is_configured(&self, bucket: &str) -> bool {
         self.configured.contains(bucket)
+    }
+
+    fn is_in_scope(&self, access_key: &str, bucket: &str, access: Option<(Action, &str)>) -> bool {
+        match self.by_key.get(access_key) {
+            Some(grant) => grant
+                .limits
+                .as_ref()
+                .is_none_or(|limits| limits.allow(bucket, access)),
+            // The key may have been revoked since the request was authenticated.
+            None => access_key == CONSOLE_ADMIN,
+        }
+    }
+
+    fn prefixes(&self, access_key: &str, bucket: &str) -> Vec<String> {
+        let prefixes = self
+            .limits(access_key)
+            .into_iter()
+            .flat_map(|limits| limits.prefixes(bucket));
+        let prefixes: Vec<_> = prefixes.map(str::to_owned).collect();
+        if prefixes.iter().any(String::is_empty) {
+            Vec::new()
+        } else {
+            prefixes
+        }
+    }
+
+    fn is_managed(&self, access_key: &str) -> bool {
+        access_key == CONSOLE_ADMIN || self.limits(access_key).is_some()
+    }
+
+    fn role(&self, access_key: &str) -> Option<AdminRole> {
+        self.limits(access_key)?.role
+    }
+
+    fn quota(&self, user: &str) -> Option<u64> {
+        self.quotas.get(user).copied()
+    }
+
+    fn admit(&self, access_key: &str) -> Result<(), Error> {
+        self.limits(access_key).map_or(Ok(()), KeyLimits::admit)
     }
 }
 

@@ -13,11 +13,10 @@ use tokio::task::JoinHandle;
 
 use crate::backup::Backup;
 use crate::config::{ClusterSettings, Problems, SettingChange};
-use crate::identity_access::Grants;
 use crate::jobs::{SettingsStatus, SharedSettingsStatus};
 use crate::lifecycle::chain;
 use crate::node_report::Drift;
-use crate::objects::{Access, Granted};
+use crate::objects::Access;
 use crate::replicas::Backends;
 use crate::settings::agreement::{Agreed, Agreement, SettingsError};
 use crate::settings::buckets::{self, BucketsError};
@@ -136,14 +135,17 @@ impl Adopted {
     }
 
     async fn adopt(&self, texts: &Texts) -> Result<(), AdoptError> {
-        let present = self.agreement.present();
+        let tables = self.agreement.metadata.local();
+        let present = self.agreement.settings_in(&tables);
         self.unreadable.store(present.is_err(), Ordering::Relaxed);
         let (revision, present) = present?;
         // Before anything that can fail: who has lost a right has lost it here, too.
-        self.access.renew(Granted {
-            revision,
-            policy: Arc::new(Grants::of(&present)),
-        });
+        self.access.renew(
+            self.agreement
+                .granted(&tables, revision, &present)
+                .map_err(SettingsError::from)?,
+        );
+        drop(tables);
         // Before the policy lets a new backend take writes.
         self.backends.quotas().adopt(revision, present.quotas());
         self.backends.set_policy(storage_policy(

@@ -12,6 +12,7 @@ use node_crypto::{ClusterSecret, Purpose, SealError};
 use raft::{ExecuteError, View};
 use raft_machine::{Fault, queries};
 use raft_types::commands::{ProposeSettings, SettingsProposal};
+use raft_types::keys::Table;
 use raft_types::records::SettingsRecord;
 use raft_types::{BackendName, Command, Digest, NodeId, Outcome, SettingsVerdict};
 
@@ -235,8 +236,30 @@ impl Agreement {
     /// # Errors
     /// There are none, or they cannot be used.
     pub(crate) fn present(&self) -> Result<(u64, ClusterSettings), SettingsError> {
-        let present = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
+        self.settings_in(&self.metadata.local())
+    }
+
+    /// Like [`present`](Self::present), in a given view.
+    pub(crate) fn settings_in(&self, tables: &View) -> Result<(u64, ClusterSettings), SettingsError> {
+        let present = queries::settings(tables)?.ok_or(SettingsError::Missing)?;
         Ok((present.revision, self.open(&present)?))
+    }
+
+    /// What the settings of a revision and the users in `tables` grant together.
+    pub(crate) fn granted(
+        &self,
+        tables: &View,
+        revision: u64,
+        settings: &ClusterSettings,
+    ) -> Result<Granted, Fault> {
+        let mut grants = Grants::of(settings);
+        for (name, user) in queries::users(tables)? {
+            grants.add_user(&name, user, &self.secret);
+        }
+        Ok(Granted {
+            revision: revision.max(queries::revision(tables, Table::Principals)?),
+            policy: Arc::new(grants),
+        })
     }
 
     pub(crate) fn fingerprint(&self, settings: &ClusterSettings) -> Digest {
@@ -273,10 +296,7 @@ pub(crate) fn open(row: &SettingsRecord, secret: &ClusterSecret) -> Result<Clust
 
 impl ReadGranted for Agreement {
     fn read(&self, tables: &View) -> Result<Granted, Box<dyn std::error::Error + Send + Sync>> {
-        let present = queries::settings(tables)?.ok_or(SettingsError::Missing)?;
-        Ok(Granted {
-            revision: present.revision,
-            policy: Arc::new(Grants::of(&self.open(&present)?)),
-        })
+        let (revision, settings) = self.settings_in(tables)?;
+        Ok(self.granted(tables, revision, &settings)?)
     }
 }

@@ -202,6 +202,11 @@ impl Metadata {
         self.handle.local_view()
     }
 
+    /// Like [`local`](Self::local), as the view of a request that accepts a stale state.
+    pub fn unconfirmed_view(&self) -> RequestView {
+        self.view_now(Arc::new(self.reads.register(self.applied_index())))
+    }
+
     /// A copy of the whole state, for a backup.
     pub async fn copy_state(&self) -> Result<StateCopy, raft::Error> {
         self.handle.copy_state().await

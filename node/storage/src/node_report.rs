@@ -76,9 +76,31 @@ pub struct About {
     /// The master key that its configuration asks for; empty if there is none.
     #[prost(string, tag = "16")]
     pub primary_key: String,
+    /// Its recent S3 requests, by the number of their interval since 1970.
+    #[prost(btree_map = "uint64, message", tag = "17")]
+    pub activity: BTreeMap<u64, Activity>,
     /// What its jobs have done since it leads; nothing of a follower.
     #[prost(message, repeated, tag = "110")]
     pub jobs: Vec<JobReport>,
+}
+
+/// The length of an [`Activity`].
+pub const ACTIVITY_INTERVAL_MS: u64 = 5_000;
+/// How many of them a report covers.
+pub const ACTIVITY_INTERVALS: u64 = 60;
+
+/// The S3 requests that ended in one interval.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Activity {
+    /// Their number.
+    #[prost(uint64, tag = "1")]
+    pub requests: u64,
+    /// Those with a 5xx status.
+    #[prost(uint64, tag = "2")]
+    pub errors: u64,
+    /// The sum of their times to the first byte, in microseconds.
+    #[prost(uint64, tag = "3")]
+    pub latency_us: u64,
 }
 
 /// What a job has done, as a whole or on one backend.

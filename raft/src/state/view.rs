@@ -30,6 +30,7 @@ struct Shared {
     pinned: Pinned,
     /// Cached on first use.
     settings_revision: OnceLock<u64>,
+    users_revision: OnceLock<u64>,
 }
 
 /// All tables as they were at one moment.
@@ -63,6 +64,7 @@ impl View {
             shared: Arc::new(Shared {
                 pinned: Pinned::new(generation, |generation| generation.db.snapshot()),
                 settings_revision: OnceLock::new(),
+                users_revision: OnceLock::new(),
             }),
             applied,
             reach: ReadScope::Disk,
@@ -112,13 +114,27 @@ impl View {
     /// # Errors
     /// As [`query`](Self::query).
     pub async fn settings_revision(&self) -> Result<u64, Fault> {
-        if let Some(known) = self.shared.settings_revision.get() {
+        self.revision(Table::Settings, &self.shared.settings_revision)
+            .await
+    }
+
+    /// Like [`settings_revision`](Self::settings_revision), for the last change of the settings or the users.
+    ///
+    /// # Errors
+    /// As [`query`](Self::query).
+    pub async fn access_revision(&self) -> Result<u64, Fault> {
+        let users = self
+            .revision(Table::Principals, &self.shared.users_revision)
+            .await?;
+        Ok(users.max(self.settings_revision().await?))
+    }
+
+    async fn revision(&self, table: Table, cached: &OnceLock<u64>) -> Result<u64, Fault> {
+        if let Some(known) = cached.get() {
             return Ok(*known);
         }
-        let revision = self
-            .query(|view| queries::revision(view, Table::Settings))
-            .await?;
-        Ok(*self.shared.settings_revision.get_or_init(|| revision))
+        let revision = self.query(move |view| queries::revision(view, table)).await?;
+        Ok(*cached.get_or_init(|| revision))
     }
 
     /// The last entry in this view and the digest of everything in it. Nodes that have applied the same

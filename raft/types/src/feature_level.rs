@@ -11,7 +11,7 @@
 //! | 2 | [`Feature::NodeAddresses`] |
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
-//! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`], [`Feature::NodeDisks`] |
+//! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`], [`Feature::NodeDisks`], [`Feature::Users`] |
 //!
 //! To add a level, add a [`Feature`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
 //! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
@@ -54,6 +54,8 @@ pub enum Feature {
     Transfers,
     /// The settings may include backends of type `node`.
     NodeDisks,
+    /// Users, access keys and console logouts are stored in the state.
+    Users,
 }
 
 /// This release does not support the cluster's feature level.
@@ -118,6 +120,7 @@ impl Feature {
         Self::KeyRotation,
         Self::Transfers,
         Self::NodeDisks,
+        Self::Users,
     ];
 
     /// The first level that enables the feature.
@@ -132,9 +135,12 @@ impl Feature {
             | Self::Drains
             | Self::JobControl
             | Self::Rebuild => FeatureLevel(4),
-            Self::Budgets | Self::Placement | Self::KeyRotation | Self::Transfers | Self::NodeDisks => {
-                FeatureLevel(5)
-            }
+            Self::Budgets
+            | Self::Placement
+            | Self::KeyRotation
+            | Self::Transfers
+            | Self::NodeDisks
+            | Self::Users => FeatureLevel(5),
         }
     }
 
@@ -156,6 +162,7 @@ impl Feature {
             Self::KeyRotation => "key rotation and Vault",
             Self::Transfers => "import, migration and export",
             Self::NodeDisks => "backends of type node",
+            Self::Users => "managed users and access keys, and the web console",
             Self::Placement => {
                 "cordons, rebalancing, scrubbing, per-bucket policies and expiry of stale uploads"
             }

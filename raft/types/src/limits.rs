@@ -106,3 +106,6 @@ pub const TRANSFER_KEYS: usize = 100;
 
 /// Skipped objects that are listed per run; more are only counted.
 pub const SKIPPED_LISTED: u64 = 10_000;
+
+/// Length of the record of a user with its access keys, in bytes.
+pub const USER_RECORD: usize = 32 * 1024;

@@ -12,8 +12,8 @@ use crate::schema::server::TlsKeys;
 use crate::tls::TlsFile;
 use crate::tls::listener as tls;
 use crate::{
-    ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, RequestLabels, RequestLimits,
-    Secret, ServerConfig, TlsConfig, TracingConfig, UsageFlush, master_key,
+    ConsoleConfig, ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, RequestLabels,
+    RequestLimits, Secret, ServerConfig, TlsConfig, TracingConfig, UsageFlush, master_key,
 };
 
 /// First path segments that the S3 listener reserves for its own endpoints.
@@ -96,6 +96,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         vault,
         rotate_every: *root.encryption.rotate_every,
         admin_token,
+        console: console(root, findings),
         admin_api_addr: root.admin_api.listen_addr.value(),
         limits,
         usage_flush: UsageFlush {
@@ -128,6 +129,30 @@ fn request_labels(root: &RootKeys, findings: &mut Diagnostics) -> RequestLabels 
         bucket: has("bucket"),
         user: has("user"),
         max_sets: *root.metrics.max_label_sets,
+    }
+}
+
+fn console(root: &RootKeys, findings: &mut Diagnostics) -> ConsoleConfig {
+    let (ui, path) = (&root.ui, root.ui.path.trim_end_matches('/'));
+    let admin = ui.admin_key.value().zip(ui.admin_secret.value());
+    if *ui.enabled && admin.is_none() && (ui.admin_key.is_given() || ui.admin_secret.is_given()) {
+        findings.warning(
+            ui.path(),
+            "needs both admin_key and admin_secret for an admin login; only access keys can log in",
+        );
+    }
+    let wrong =
+        wrong_path(path).or((first_segment(path) == "admin").then_some("is reserved for the admin API"));
+    if let Some(why) = wrong.filter(|_| *ui.enabled) {
+        findings.warning(ui.path.path(), format!("leaves the console off: it {why}"));
+    }
+    ConsoleConfig {
+        enabled: *ui.enabled && wrong.is_none(),
+        path: path.to_owned(),
+        listen_addr: ui.listen_addr.value(),
+        admin,
+        session_secret: ui.session_secret.value(),
+        force_secure_cookies: *ui.force_secure_cookies,
     }
 }
 
@@ -207,7 +232,7 @@ fn metrics(root: &RootKeys, findings: &mut Diagnostics) -> Option<MetricsConfig>
         .as_deref()
         .or(here.path.as_deref())
         .unwrap_or("/metrics");
-    if let Some(why) = wrong_metrics_path(path) {
+    if let Some(why) = wrong_path(path) {
         findings.problem(path_key, why);
     }
     let enabled = there.enabled.or(*here.enabled).unwrap_or(true);
@@ -218,7 +243,7 @@ fn metrics(root: &RootKeys, findings: &mut Diagnostics) -> Option<MetricsConfig>
     })
 }
 
-fn wrong_metrics_path(path: &str) -> Option<&'static str> {
+fn wrong_path(path: &str) -> Option<&'static str> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'/' | b'-' | b'_' | b'.' | b'~');
     if !path.starts_with('/') || path.len() < 2 {
         return Some("must be a slash followed by a name, such as /metrics");
@@ -237,11 +262,11 @@ fn first_segment(path: &str) -> &str {
 pub(super) fn reserved_bucket_names(root: &RootKeys) -> Vec<String> {
     let mut ignored = Diagnostics::default();
     let metrics = metrics(root, &mut ignored);
-    reserved_names(metrics.as_ref())
+    reserved_names(metrics.as_ref(), &console(root, &mut ignored))
 }
 
 /// As [`reserved_bucket_names`], from the typed configuration.
-pub(crate) fn reserved_names(metrics: Option<&MetricsConfig>) -> Vec<String> {
+pub(crate) fn reserved_names(metrics: Option<&MetricsConfig>, console: &ConsoleConfig) -> Vec<String> {
     let shared = metrics
         .filter(|metrics| metrics.address.is_none())
         .map(|metrics| first_segment(&metrics.path));
@@ -249,6 +274,10 @@ pub(crate) fn reserved_names(metrics: Option<&MetricsConfig>) -> Vec<String> {
         .iter()
         .copied()
         .chain([shared.unwrap_or("metrics")])
+        .chain(
+            Some(first_segment(&console.path))
+                .filter(|name| console.enabled && console.listen_addr.is_none() && !RESERVED.contains(name)),
+        )
         .map(str::to_owned)
         .collect()
 }

@@ -4,25 +4,6 @@ use super::{ANY_SIZE, ANY_TIME, Form, Key, key};
 
 const STREAMED: &str = "bodies are always verified while streaming, without buffering";
 
-section! {
-    struct UiKeys {
-        /// Enable the web interface.
-        enabled = key(Form::Flag);
-        /// URL path of the web interface.
-        path = key(Form::Text);
-        /// Login name.
-        admin_key = key(Form::Secret).local();
-        /// Password, in plain text or as a bcrypt hash.
-        admin_secret = key(Form::Secret).local();
-        /// The same as `admin_api.token`.
-        admin_token: Option<crate::Secret> = key(Form::Secret).local().live();
-        /// Key for signing session cookies.
-        session_secret = key(Form::Secret).local();
-        /// Always set the Secure attribute on cookies.
-        force_secure_cookies = key(Form::Flag);
-    }
-}
-
 pub(super) const CACHE: &[Key] = keys! {
     /// Enable the cache.
     enabled = key(Form::Flag);

@@ -34,11 +34,12 @@ use self::backup::BackupKeys;
 use self::budgets::UsageFlushKeys;
 use self::cluster::ClusterKeys;
 use self::jobs::{GarbageKeys, SessionKeys, UploadKeys};
-use self::later::{DatabaseKeys, UiKeys};
+use self::later::DatabaseKeys;
 use self::limits::{DegradedKeys, RateLimitKeys};
 use self::maintenance::{CleanupKeys, HousekeepingKeys, IntegrityKeys, RebalanceKeys};
 use self::metadata::MetadataKeys;
 use self::pass_through::{AccountKeys, PassThroughKeys};
+use self::server::UiKeys;
 use self::server::{AdminApiKeys, ServerKeys};
 use self::storage::{BackendKeys, BreakerKeys, EncryptionKeys, ReplicationKeys};
 use self::telemetry::{LoggingKeys, MetricsKeys, TelemetryKeys};
@@ -64,6 +65,8 @@ pub(crate) struct Key {
     pub(crate) change: Change,
     /// Implementation status.
     pub(crate) standing: KeySupport,
+    /// Whether an unset environment variable leaves the key unset with a warning, instead of being an error.
+    pub(crate) tolerates_unset: bool,
     /// Description for the reference page.
     pub(crate) doc: &'static str,
 }
@@ -204,6 +207,7 @@ const fn key(form: Form) -> Key {
         scope: Scope::Cluster,
         change: Change::Restart,
         standing: KeySupport::Works,
+        tolerates_unset: false,
         doc: "",
     }
 }
@@ -264,6 +268,11 @@ impl Key {
 
     const fn live(mut self) -> Self {
         self.change = Change::Reload;
+        self
+    }
+
+    const fn tolerates_unset(mut self) -> Self {
+        self.tolerates_unset = true;
         self
     }
 
@@ -365,9 +374,8 @@ section! {
         circuit_breaker: DegradedKeys = key(Form::Section(DegradedKeys::KEYS));
         /// The HTTP admin API under `/admin/api/`.
         admin_api: AdminApiKeys = key(Form::Section(AdminApiKeys::KEYS));
-        /// The web interface.
-        ui: UiKeys = key(Form::Section(UiKeys::KEYS))
-            .no_effect("there is no web interface yet; only `admin_token` is used");
+        /// The web console.
+        ui: UiKeys = key(Form::Section(UiKeys::KEYS));
         /// How often each node reports its usage to the cluster.
         usage_flush: UsageFlushKeys = key(Form::Section(UsageFlushKeys::KEYS));
         /// Rebalancing of objects between backends.

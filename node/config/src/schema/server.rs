@@ -115,3 +115,24 @@ section! {
         listen_addr: Option<crate::ListenAddr> = key(Form::Address).local();
     }
 }
+
+section! {
+    struct UiKeys {
+        /// Serve the web console.
+        enabled: bool = key(Form::Flag).default("false").local().live();
+        /// Its URL path. On the S3 listener, no bucket can have the name of the first segment.
+        path: String = key(Form::Text).default("/ui").local();
+        /// Serve the console on this address instead of the S3 listener. It uses `server.tls`.
+        listen_addr: Option<crate::ListenAddr> = key(Form::Address).local();
+        /// Name of a login with the admin role and access to all buckets. Without one, only access keys can log in.
+        admin_key: Option<crate::Secret> = key(Form::Secret).local().live().tolerates_unset();
+        /// Its password, in plain text or as a bcrypt hash. Use the same text on every node.
+        admin_secret: Option<crate::Secret> = key(Form::Secret).local().live().tolerates_unset();
+        /// The same as `admin_api.token`.
+        admin_token: Option<crate::Secret> = key(Form::Secret).local().live().tolerates_unset();
+        /// Signs sessions and share links, together with the cluster secret. Changing it ends them all.
+        session_secret: Option<crate::Secret> = key(Form::Secret).local().live().tolerates_unset();
+        /// Mark the session cookie `Secure` even if neither `server.tls` nor a trusted proxy indicates HTTPS.
+        force_secure_cookies: bool = key(Form::Flag).default("false").local().live();
+    }
+}

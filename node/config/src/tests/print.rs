@@ -116,6 +116,10 @@ rate_limit:
 circuit_breaker:
   degraded_reads: false
   max_staleness: 5m
+ui:
+  enabled: false
+  path: /ui
+  force_secure_cookies: false
 usage_flush:
   interval: 30s
   adaptive_enabled: false

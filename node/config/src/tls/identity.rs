@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use raft_types::records::AdminRole;
 use raft_types::{InvalidName, NodeName};
 use rustls::pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
@@ -19,13 +20,14 @@ const ADMIN: &str = "holdfast://admin/";
 pub enum Identity {
     /// A node: `holdfast://peer/NAME`.
     Peer(NodeName),
-    /// Somebody who administers the cluster: `holdfast://admin/NAME`.
+    /// Somebody who administers the cluster: `holdfast://admin/NAME`, followed by `/viewer` or `/operator` for those
+    /// roles. A release without roles rejects these.
     Admin(AdminName),
 }
 
 /// Name of somebody who administers a cluster, as in the certificate. Follows the rules of node names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct AdminName(String);
+pub struct AdminName(String, AdminRole);
 
 /// Why a certificate stands for nobody.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -132,7 +134,15 @@ impl FromStr for Identity {
             return NodeName::new(name).map(Self::Peer).map_err(|_| malformed());
         }
         let name = uri.strip_prefix(ADMIN).ok_or_else(malformed)?;
-        name.parse().map(Self::Admin).map_err(|_| malformed())
+        let (name, role) = match name.split_once('/') {
+            Some((name, role)) => (
+                name,
+                AdminRole::named(role).filter(|role| *role != AdminRole::Admin),
+            ),
+            None => (name, Some(AdminRole::Admin)),
+        };
+        let name: AdminName = name.parse().map_err(|_| malformed())?;
+        Ok(Self::Admin(name.with_role(role.ok_or_else(malformed)?)))
     }
 }
 
@@ -140,7 +150,8 @@ impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Peer(name) => write!(f, "{PEER}{name}"),
-            Self::Admin(name) => write!(f, "{ADMIN}{name}"),
+            Self::Admin(AdminName(name, AdminRole::Admin)) => write!(f, "{ADMIN}{name}"),
+            Self::Admin(AdminName(name, role)) => write!(f, "{ADMIN}{name}/{}", role.name()),
         }
     }
 }
@@ -151,18 +162,30 @@ impl AdminName {
     pub fn as_str(&self) -> &str {
         &self.0
     }
+
+    /// The role that the certificate grants.
+    #[must_use]
+    pub fn role(&self) -> AdminRole {
+        self.1
+    }
+
+    /// The same name with another role.
+    #[must_use]
+    pub fn with_role(self, role: AdminRole) -> Self {
+        Self(self.0, role)
+    }
 }
 
 impl Default for AdminName {
     fn default() -> Self {
-        Self("admin".to_owned())
+        Self("admin".to_owned(), AdminRole::Admin)
     }
 }
 
 impl From<&NodeName> for AdminName {
     /// The rules are the same.
     fn from(name: &NodeName) -> Self {
-        Self(name.as_str().to_owned())
+        Self(name.as_str().to_owned(), AdminRole::Admin)
     }
 }
 

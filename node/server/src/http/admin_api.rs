@@ -1,20 +1,23 @@
 //! Authenticates requests to the HTTP admin API. The node answers them.
 
-use std::collections::HashMap;
 use std::net::IpAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use api::port::admin::Admin;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use node_config::Secret;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use tokio::time::timeout;
 
 use super::health::Health;
 use super::routes::json;
+use super::throttle::Throttle;
 
 pub(super) const PREFIX: &str = "/admin/api/";
 const MAX_BODY: usize = 1 << 20;
@@ -22,13 +25,25 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// After this many failures a client is turned away for the rest of the window, whatever token it sends.
 const MAX_FAILURES: u32 = 10;
 const WINDOW: Duration = Duration::from_secs(60);
-const MAX_CLIENTS: usize = 10_000;
 
-#[derive(Default)]
 pub(super) struct AdminApi {
     pub(super) token: RwLock<Option<Secret>>,
-    /// The start of each client's window, and its failures since.
-    failures: Mutex<HashMap<IpAddr, (Instant, u32)>>,
+    throttle: Throttle,
+}
+
+impl Default for AdminApi {
+    fn default() -> Self {
+        Self {
+            token: RwLock::default(),
+            throttle: Throttle::new(MAX_FAILURES, WINDOW),
+        }
+    }
+}
+
+/// The credentials of the `Authorization` header, if it has this scheme.
+fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let (name, value) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    name.eq_ignore_ascii_case(scheme).then_some(value)
 }
 
 impl AdminApi {
@@ -38,7 +53,20 @@ impl AdminApi {
         client: IpAddr,
         request: Request<Incoming>,
     ) -> Response<Full<Bytes>> {
-        if let Some(refusal) = self.refusal(client, request.headers()) {
+        let basic =
+            credentials(request.headers(), "basic").and_then(|text| BASE64_STANDARD.decode(text).ok());
+        let basic = basic
+            .and_then(|text| String::from_utf8(text).ok())
+            .filter(|_| !self.throttle.is_blocked(client));
+        let mut user = None;
+        if let Some(((key, secret), node)) = basic
+            .as_ref()
+            .and_then(|text| text.split_once(':'))
+            .zip(health.lifecycle())
+        {
+            user = node.admin_of(key, secret).await;
+        }
+        if let Some(refusal) = self.refusal(client, request.headers(), user.as_ref()) {
             return refusal;
         }
         let Some(node) = health.lifecycle() else {
@@ -47,7 +75,8 @@ impl AdminApi {
                 r#"{"error":"the node is starting"}"#,
             );
         };
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
+        head.extensions.insert(user);
         let Ok(Ok(body)) = timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY).collect()).await else {
             return json(
                 StatusCode::BAD_REQUEST,
@@ -59,13 +88,13 @@ impl AdminApi {
             .map(Full::new)
     }
 
-    fn refusal(&self, client: IpAddr, headers: &HeaderMap) -> Option<Response<Full<Bytes>>> {
-        let mut failures = self.failures.lock();
-        let recent = failures
-            .get(&client)
-            .filter(|(since, _)| since.elapsed() < WINDOW);
-        let (since, count) = recent.copied().unwrap_or((Instant::now(), 0));
-        if count >= MAX_FAILURES {
+    fn refusal(
+        &self,
+        client: IpAddr,
+        headers: &HeaderMap,
+        user: Option<&Admin>,
+    ) -> Option<Response<Full<Bytes>>> {
+        if self.throttle.is_blocked(client) {
             let mut response = json(
                 StatusCode::TOO_MANY_REQUESTS,
                 r#"{"error":"too many failed requests"}"#,
@@ -75,19 +104,15 @@ impl AdminApi {
                 .insert(RETRY_AFTER, WINDOW.as_secs().into());
             return Some(response);
         }
-        let text = |name: &str| headers.get(name)?.to_str().ok();
-        let bearer = text(AUTHORIZATION.as_str()).and_then(|value| value.split_once(' '));
-        let bearer = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        let given = bearer.map(|(_, token)| token).or_else(|| text("x-admin-token"));
+        let given = credentials(headers, "bearer").or_else(|| headers.get("x-admin-token")?.to_str().ok());
         // `Secret` compares in constant time.
-        if given.is_some_and(|given| Some(Secret::new(given.to_owned())) == *self.token.read()) {
+        if user.is_some()
+            || given.is_some_and(|given| Some(Secret::new(given.to_owned())) == *self.token.read())
+        {
             return None;
         }
-        if failures.len() >= MAX_CLIENTS {
-            failures.clear();
-        }
-        failures.insert(client, (since, count + 1));
-        tracing::warn!(%client, "admin API request with a wrong or missing token");
+        self.throttle.fail(client);
+        tracing::warn!(%client, "admin API request with wrong or missing credentials");
         let mut response = json(StatusCode::UNAUTHORIZED, r#"{"error":"unauthorized"}"#);
         response
             .headers_mut()
@@ -107,7 +132,7 @@ mod tests {
         let api = AdminApi::default();
         *api.token.write() = Some(Secret::new("right".to_owned()));
         let status = |client: u8, header| {
-            api.refusal([192, 0, 2, client].into(), &headers(&[header]))
+            api.refusal([192, 0, 2, client].into(), &headers(&[header]), None)
                 .map(|refusal| refusal.status().as_u16())
         };
         assert_eq!(status(1, ("authorization", "Bearer right")), None);

@@ -13,6 +13,7 @@ use raft_trace::Span;
 use super::BoxError;
 use super::activity::InFlight;
 use super::request::Counted;
+use crate::lifecycle::ConsoleBody;
 use crate::telemetry::step_of_request;
 
 pin_project! {
@@ -29,6 +30,7 @@ pin_project! {
     #[project = ContentProjection]
     enum Content<B> {
         Own { body: Full<Bytes> },
+        Console { body: ConsoleBody },
         Surface { #[pin] body: B, request: RequestId, span: Span },
     }
 }
@@ -40,6 +42,15 @@ impl<B> AnswerBody<B> {
             content: Content::Own { body },
             in_flight,
             counted: None,
+        }
+    }
+
+    /// An answer of the web console.
+    pub(super) fn console(body: ConsoleBody, in_flight: InFlight, counted: Counted) -> Self {
+        Self {
+            content: Content::Console { body },
+            in_flight,
+            counted: Some(counted),
         }
     }
 
@@ -77,6 +88,7 @@ where
             ContentProjection::Own { body } => Pin::new(body)
                 .poll_frame(context)
                 .map(|frame| frame.map(|frame| frame.map_err(|never| match never {}))),
+            ContentProjection::Console { body } => Pin::new(body).poll_frame(context).map_err(Into::into),
             ContentProjection::Surface { body, request, span } => step_of_request(*request, || {
                 let _entered = span.enter();
                 body.poll_frame(context)
@@ -92,6 +104,7 @@ where
     fn is_end_stream(&self) -> bool {
         match &self.content {
             Content::Own { body } => body.is_end_stream(),
+            Content::Console { body } => body.is_end_stream(),
             Content::Surface { body, .. } => body.is_end_stream(),
         }
     }
@@ -99,6 +112,7 @@ where
     fn size_hint(&self) -> SizeHint {
         match &self.content {
             Content::Own { body } => body.size_hint(),
+            Content::Console { body } => body.size_hint(),
             Content::Surface { body, .. } => body.size_hint(),
         }
     }

@@ -93,6 +93,13 @@ impl Limits {
         config.proxy_protocol && config.trusts(peer)
     }
 
+    /// Whether a trusted proxy has received the request over HTTPS.
+    pub(super) fn is_forwarded_https(&self, peer: IpAddr, headers: &HeaderMap) -> bool {
+        let scheme = headers.get("x-forwarded-proto").map(|value| value.as_bytes());
+        scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https"))
+            && self.reloadable.read().config.trusts(peer)
+    }
+
     /// The address by which a request's client is limited.
     pub(super) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         match client_address::client(&self.reloadable.read().config, peer, headers) {

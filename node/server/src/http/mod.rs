@@ -34,6 +34,7 @@ mod server;
 mod stalls;
 #[cfg(test)]
 mod tests;
+mod throttle;
 
 pub(crate) use crate::surface::BoxError;
 pub use crate::surface::S3Surface;
@@ -44,3 +45,4 @@ pub use health::{Health, HealthState};
 pub use node_config::tls::listener as tls;
 pub use routes::{NoSurface, Routes};
 pub use server::{Drained, Server, ServerOptions};
+pub use throttle::Throttle;

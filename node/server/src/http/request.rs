@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use api::s3::RequestIds;
 use futures_util::FutureExt;
-use http::header::CONNECTION;
+use http::header::{CONNECTION, CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use http_body::Body;
 use hyper::body::Incoming;
@@ -111,6 +111,14 @@ pub(super) async fn answer<S: S3Surface>(
     };
     let mut response = match (own, surface) {
         (Some(own), _) => own.map(|body| AnswerBody::own(body, in_flight)),
+        (None, _) if let Some(client) = shared.routes.console_client(peer, &request) => {
+            let counted = Counted::new(shared.counters.in_flight(request.method()), slot);
+            let response = Box::pin(shared.routes.answer_console(client, request)).await;
+            if response.status().is_success() {
+                answered = Answered::BySurface;
+            }
+            response.map(|body| AnswerBody::console(body, in_flight, counted))
+        }
         (None, None) => {
             let (id, status) = (shared.ids.next(), StatusCode::SERVICE_UNAVAILABLE);
             answered_for_the_surface(id, client, request.method(), status);
@@ -131,7 +139,13 @@ pub(super) async fn answer<S: S3Surface>(
             .catch_unwind()
             .await
             {
-                Ok(Ok(response)) => {
+                Ok(Ok(mut response)) => {
+                    // Otherwise a script in an object could act with the session of a console user who opens it.
+                    if shared.routes.has_console() {
+                        let headers = response.headers_mut();
+                        headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
+                        headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+                    }
                     answered = Answered::BySurface;
                     response.map(|body| AnswerBody::surface(body, in_flight, counted, id, span))
                 }

@@ -4,12 +4,13 @@ use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use api::port::RequestId;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
-use http_body_util::Full;
+use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::service::Service;
 use node_config::{Config, NodeConfig, RequestLimits, RootAnswer};
@@ -17,7 +18,7 @@ use node_config::{Config, NodeConfig, RequestLimits, RootAnswer};
 use super::admin_api::{self, AdminApi};
 use super::health::Health;
 use super::limits::{Limits, Rejection};
-use crate::lifecycle::Readiness;
+use crate::lifecycle::{ConsoleBody, ConsoleClient, Readiness};
 use crate::telemetry::{Metrics, names};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
@@ -31,6 +32,8 @@ struct Inner {
     place: Place,
     /// `None` if another listener serves it.
     admin_api: Option<AdminApi>,
+    /// `None` if another listener serves it.
+    console: Option<ConsoleRoute>,
     limits: Limits,
     health: Health,
     metrics: Option<(String, Metrics)>,
@@ -41,12 +44,19 @@ struct Inner {
     host_id: String,
 }
 
+struct ConsoleRoute {
+    path: String,
+    is_enabled: AtomicBool,
+    has_tls: bool,
+}
+
 /// Which listener the routes belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {
     Shared,
     Own,
     Admin,
+    Console,
 }
 
 impl Routes {
@@ -73,6 +83,11 @@ impl Routes {
     /// What the listener of the admin API answers.
     pub(crate) fn of_admin_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
         Self::new(config, health, metrics, Place::Admin, RootAnswer::S3, None)
+    }
+
+    /// What the listener of the console answers.
+    pub(crate) fn of_console_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
+        Self::new(config, health, metrics, Place::Console, RootAnswer::S3, None)
     }
 
     fn new(
@@ -106,10 +121,20 @@ impl Routes {
         admin_api
             .iter()
             .for_each(|api| api.token.write().clone_from(&config.node.admin_token));
+        let console = &config.node.console;
+        let console_place = console
+            .listen_addr
+            .as_ref()
+            .map_or(Place::Shared, |_| Place::Console);
         Self(Arc::new(Inner {
+            console: (place == console_place).then(|| ConsoleRoute {
+                path: console.path.clone(),
+                is_enabled: console.enabled.into(),
+                has_tls: config.node.server.tls.is_some(),
+            }),
             place,
             admin_api,
-            limits: Limits::new(if place == Place::Shared {
+            limits: Limits::new(if matches!(place, Place::Shared | Place::Console) {
                 &config.node.limits
             } else {
                 &unlimited
@@ -141,10 +166,15 @@ impl Routes {
         &self.0.limits
     }
 
-    /// Applies a reloaded rate limit, list of trusted proxies and admin token.
+    /// Applies a reloaded rate limit, list of trusted proxies, admin token and `ui.enabled`.
     pub(crate) fn reload(&self, config: &NodeConfig) {
-        if self.0.place == Place::Shared {
+        if matches!(self.0.place, Place::Shared | Place::Console) {
             self.0.limits.reload(&config.limits);
+        }
+        if let Some(console) = &self.0.console {
+            console
+                .is_enabled
+                .store(config.console.enabled, Ordering::Relaxed);
         }
         self.0
             .admin_api
@@ -174,6 +204,54 @@ impl Routes {
             request,
         )
         .await
+    }
+
+    /// Whether this listener serves the console, so that its other responses share the console's origin.
+    pub(super) fn has_console(&self) -> bool {
+        self.0
+            .console
+            .as_ref()
+            .is_some_and(|console| console.is_enabled.load(Ordering::Relaxed))
+    }
+
+    /// The client of a request for the console; `None` for any other request.
+    pub(super) fn console_client<B>(&self, peer: IpAddr, request: &Request<B>) -> Option<ConsoleClient> {
+        let (console, limits) = (
+            self.0.console.as_ref().filter(|_| self.has_console())?,
+            &self.0.limits,
+        );
+        let rest = request.uri().path().strip_prefix(&console.path)?;
+        ((rest.is_empty() || rest.starts_with('/')) && !self.0.names_a_bucket(request)).then(|| {
+            ConsoleClient {
+                address: limits.client(peer, request.headers()),
+                is_https: console.has_tls || limits.is_forwarded_https(peer, request.headers()),
+            }
+        })
+    }
+
+    pub(super) async fn answer_console(
+        &self,
+        client: ConsoleClient,
+        request: Request<Incoming>,
+    ) -> Response<ConsoleBody> {
+        let (status, text) = match self
+            .0
+            .health
+            .lifecycle()
+            .map(|node| node.console_request(client, request))
+        {
+            Some(Some(response)) => return response.await,
+            Some(None) => (
+                StatusCode::NOT_FOUND,
+                "A process without `backends` has no console.\n",
+            ),
+            None => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "This node is starting. Try again in a moment.\n",
+            ),
+        };
+        let response = answer(status, HeaderValue::from_static("text/plain"), text.into());
+        response.map(|body| body.map_err(|never| match never {}).boxed_unsync())
     }
 
     /// The response to a request that a limit has turned away.

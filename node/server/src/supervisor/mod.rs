@@ -120,6 +120,7 @@ pub(crate) async fn run_with<A: Assemble>(
     let metrics_address = node.metrics.as_ref().and_then(|metrics| metrics.address.as_ref());
     let metrics_listener = metrics_address.map(bind).transpose()?;
     let admin_listener = node.admin_api_addr.as_ref().map(bind).transpose()?;
+    let console_listener = node.console.listen_addr.as_ref().map(bind).transpose()?;
 
     let health = Health::default();
     let surface = Arc::new(SetOnce::new());
@@ -130,9 +131,8 @@ pub(crate) async fn run_with<A: Assemble>(
     let server = Server::start(s3_listener, tls.clone(), options, routes, Arc::clone(&surface));
     let routes = Routes::of_metrics_listener(&loaded.config, health.clone(), &metrics);
     let _metrics_server = metrics_listener.map(|listener| serve_metrics(listener, options, routes));
-    let _admin_server = admin_listener.map(|listener| {
-        tracing::info!(address = %listener.address(), "serving the admin API");
-        let routes = Routes::of_admin_listener(&loaded.config, health.clone(), &metrics);
+    let mut serve = |listener: Listener, what: &str, routes: Routes| {
+        tracing::info!(address = %listener.address(), "serving {what}");
         reloadable.push(routes.clone());
         Server::start(
             listener,
@@ -141,7 +141,11 @@ pub(crate) async fn run_with<A: Assemble>(
             routes,
             Arc::new(SetOnce::from(NoSurface)),
         )
-    });
+    };
+    let routes = Routes::of_admin_listener(&loaded.config, health.clone(), &metrics);
+    let _admin_server = admin_listener.map(|listener| serve(listener, "the admin API", routes));
+    let routes = Routes::of_console_listener(&loaded.config, health.clone(), &metrics);
+    let _console_server = console_listener.map(|listener| serve(listener, "the console", routes));
     let _upkeep = Upkeep::start(metrics);
     tracing::info!(%address, tls = tls.is_some(), node = %node.name, version = env!("CARGO_PKG_VERSION"), "starting");
 

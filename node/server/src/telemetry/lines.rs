@@ -105,11 +105,14 @@ impl Drop for LineWriter {
 }
 
 /// Takes one formatted line, which the subscriber hands over in a single call.
-pub(super) struct LineSink<'a>(&'a Lines);
+pub(super) struct LineSink<'a>(&'a Lines, Option<(&'static str, tracing::Level)>);
 
 impl Write for LineSink<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.0.push(line);
+        if let Some((target, level)) = self.1 {
+            super::recent::keep(target, level, line);
+        }
         Ok(line.len())
     }
 
@@ -122,7 +125,14 @@ impl<'a> MakeWriter<'a> for Lines {
     type Writer = LineSink<'a>;
 
     fn make_writer(&'a self) -> Self::Writer {
-        LineSink(self)
+        LineSink(self, None)
+    }
+
+    fn make_writer_for(&'a self, metadata: &tracing::Metadata<'_>) -> Self::Writer {
+        let target = [super::requests::ACCESS, node_common::audit::TARGET]
+            .into_iter()
+            .find(|known| *known == metadata.target());
+        LineSink(self, Some((target.unwrap_or_default(), *metadata.level())))
     }
 }
 

@@ -5,11 +5,10 @@ mod openapi;
 mod orchestrator;
 mod rpc;
 
-use std::net::IpAddr;
-
 use api::port::admin::{Admin, Error};
 use axum::body::Body;
 use axum::extract::Path;
+use axum::middleware::map_request;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
@@ -24,6 +23,8 @@ use tower::ServiceExt;
 
 use super::Administrator;
 use rpc::Caller;
+#[cfg(test)]
+pub(super) use rpc::all_methods;
 
 const PREFIX: &str = "/admin/api";
 
@@ -47,7 +48,11 @@ impl HttpApi {
             get(async || Ok::<_, Json>(ok(openapi::document()?))),
         );
         for endpoint in orchestrator::endpoints() {
-            router = router.route(endpoint.path, endpoint.handler);
+            let guard = move |Extension(caller): Extension<Caller>, request: Request<Body>| async move {
+                super::roles::authorize(&caller.admin, endpoint.call)?;
+                Ok::<_, Json>(request)
+            };
+            router = router.route(endpoint.path, endpoint.handler.route_layer(map_request(guard)));
         }
         let unknown = async |status| {
             Json(
@@ -66,11 +71,11 @@ impl HttpApi {
         }
     }
 
-    pub(crate) async fn answer(&self, client: IpAddr, mut request: Request<Bytes>) -> http::Response<Bytes> {
+    pub(crate) async fn answer(&self, admin: Admin, mut request: Request<Bytes>) -> http::Response<Bytes> {
         request.extensions_mut().insert(Caller {
             administrator: self.administrator.clone(),
             services: self.services.clone(),
-            admin: Admin::Certified(format!("admin token from {client}")),
+            admin,
         });
         let Ok(response) = self.router.clone().oneshot(request.map(Body::from)).await;
         let (head, body) = response.into_parts();
@@ -108,15 +113,19 @@ impl IntoResponse for Json {
 
 impl From<Status> for Json {
     fn from(status: Status) -> Self {
-        let code = match status.code() {
-            Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
-            Code::NotFound => StatusCode::NOT_FOUND,
-            Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,
-            Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
-            Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
-            _ => StatusCode::INTERNAL_SERVER_ERROR,
-        };
-        Self(code, json!({"error": status.message()}))
+        Self(http_status(&status), json!({"error": status.message()}))
+    }
+}
+
+pub(super) fn http_status(status: &Status) -> StatusCode {
+    match status.code() {
+        Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 

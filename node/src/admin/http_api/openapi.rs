@@ -39,8 +39,8 @@ pub(super) fn document() -> Result<Value, Status> {
         "openapi": "3.1.0",
         "info": {"title": "Holdfast admin API", "version": env!("CARGO_PKG_VERSION")},
         "paths": paths,
-        "components": {"schemas": schemas, "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}}},
-        "security": [{"token": []}],
+        "components": {"schemas": schemas, "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}, "accessKey": {"type": "http", "scheme": "basic"}}},
+        "security": [{"token": []}, {"accessKey": []}],
     }))
 }
 

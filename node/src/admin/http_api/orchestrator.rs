@@ -29,6 +29,8 @@ const JOB_WAIT: Duration = Duration::from_secs(30);
 pub(super) struct Endpoint {
     pub(super) method: &'static str,
     pub(super) path: &'static str,
+    /// The call whose role it needs.
+    pub(super) call: &'static str,
     pub(super) description: &'static str,
     pub(super) handler: MethodRouter,
 }
@@ -37,27 +39,27 @@ type Call = Extension<Caller>;
 
 pub(super) fn endpoints() -> Vec<Endpoint> {
     macro_rules! table {
-        ($($method:ident $path:literal => $handler:expr, $description:literal;)+) => {
-            vec![$(Endpoint { method: stringify!($method), path: $path, description: $description, handler: $method($handler) }),+]
+        ($($method:ident $path:literal as $call:ident => $handler:expr, $description:literal;)+) => {
+            vec![$(Endpoint { method: stringify!($method), path: $path, call: stringify!($call), description: $description, handler: $method($handler) }),+]
         };
     }
     table! {
-        get "/status" => status, "Each backend's stored bytes and this month's usage.";
-        get "/object-locations" => locations, "The replicas of the object given as `?key=BUCKET/KEY`.";
-        get "/cleanup-queue" => cleanup_queue, "The number of replicas that are waiting to be deleted.";
-        get "/log-level" => |call| log_level(call, "GetLogLevel", Bytes::new()), "This node's log level.";
-        put "/log-level" => |call, body| log_level(call, "SetLogLevel", body), "Sets it from the field `level`.";
-        post "/usage-flush" => flush_usage, "Reports this node's usage to the cluster now.";
-        post "/replicate" => |call| run(call, JobId::Replicate), "Starts a check for missing replicas.";
-        post "/over-replication" => |call| run(call, JobId::Replicate), "Starts a check for surplus replicas.";
-        post "/scrub" => |call| run(call, JobId::Scrub), "Starts verifying the next batch of replicas.";
-        post "/backends/{name}/drain" => |call, name| change(call, name, BackendAction::Drain), "Starts a drain.";
-        get "/backends/{name}/drain" => drain, "The progress of a drain.";
-        delete "/backends/{name}/drain" => |call, name| change(call, name, BackendAction::Cancel), "Cancels a drain.";
-        delete "/backends/{name}" => |call, name| change(call, name, BackendAction::Remove), "Removes an empty backend.";
-        post "/encrypt-existing" => |call| convert(call, false), "Encrypts unencrypted objects; waits up to 30 s.";
-        post "/decrypt-existing" => |call| convert(call, true), "Decrypts encrypted objects; waits up to 30 s.";
-        post "/rotate-encryption-key" => rotate, "Waits up to 30 s until the configured master key wraps all bucket keys.";
+        get "/status" as ListBackends => status, "Each backend's stored bytes and this month's usage.";
+        get "/object-locations" as StatObject => locations, "The replicas of the object given as `?key=BUCKET/KEY`.";
+        get "/cleanup-queue" as GetGarbage => cleanup_queue, "The number of replicas that are waiting to be deleted.";
+        get "/log-level" as GetLogLevel => |call| log_level(call, "GetLogLevel", Bytes::new()), "This node's log level.";
+        put "/log-level" as SetLogLevel => |call, body| log_level(call, "SetLogLevel", body), "Sets it from the field `level`.";
+        post "/usage-flush" as GetBackendUsage => flush_usage, "Reports this node's usage to the cluster now.";
+        post "/replicate" as ControlJob => |call| run(call, JobId::Replicate), "Starts a check for missing replicas.";
+        post "/over-replication" as ControlJob => |call| run(call, JobId::Replicate), "Starts a check for surplus replicas.";
+        post "/scrub" as ControlJob => |call| run(call, JobId::Scrub), "Starts verifying the next batch of replicas.";
+        post "/backends/{name}/drain" as ChangeBackend => |call, name| change(call, name, BackendAction::Drain), "Starts a drain.";
+        get "/backends/{name}/drain" as ListDrains => drain, "The progress of a drain.";
+        delete "/backends/{name}/drain" as ChangeBackend => |call, name| change(call, name, BackendAction::Cancel), "Cancels a drain.";
+        delete "/backends/{name}" as ChangeBackend => |call, name| change(call, name, BackendAction::Remove), "Removes an empty backend.";
+        post "/encrypt-existing" as ControlJob => |call| convert(call, false), "Encrypts unencrypted objects; waits up to 30 s.";
+        post "/decrypt-existing" as ControlJob => |call| convert(call, true), "Decrypts encrypted objects; waits up to 30 s.";
+        post "/rotate-encryption-key" as CheckVault => rotate, "Waits up to 30 s until the configured master key wraps all bucket keys.";
     }
 }
 

@@ -17,8 +17,14 @@ use tower::ServiceExt;
 
 use crate::admin::Administrator;
 
-/// `IssueToken` returns a secret and `Backup` returns wrapped keys. `ConfirmBackup` is a part of `Backup`.
-const WITHHELD: [&str; 3] = ["IssueToken", "Backup", "ConfirmBackup"];
+/// These return secrets or wrapped keys. `ConfirmBackup` is a part of `Backup`.
+const WITHHELD: [&str; 5] = [
+    "IssueToken",
+    "CreateAccessKey",
+    "RotateAccessKey",
+    "Backup",
+    "ConfirmBackup",
+];
 /// The compression flag and length before a gRPC message.
 const FRAME_HEADER: usize = 5;
 
@@ -32,13 +38,19 @@ static DESCRIPTORS: LazyLock<Result<DescriptorPool, Status>> = LazyLock::new(|| 
     Ok(pool)
 });
 
+/// Every call of the `.proto` files.
+pub(in crate::admin) fn all_methods() -> Result<Vec<MethodDescriptor>, Status> {
+    let services = DESCRIPTORS.as_ref().map_err(Clone::clone)?.services();
+    Ok(services
+        .flat_map(|service| service.methods().collect::<Vec<_>>())
+        .collect())
+}
+
 /// The calls that are offered as JSON.
 pub(super) fn methods() -> Result<Vec<MethodDescriptor>, Status> {
-    let services = DESCRIPTORS.as_ref().map_err(Clone::clone)?.services();
-    let all = services.flat_map(|service| service.methods().collect::<Vec<_>>());
-    Ok(all
-        .filter(|method| !WITHHELD.contains(&method.name()) && !method.is_server_streaming())
-        .collect())
+    let mut methods = all_methods()?;
+    methods.retain(|method| !WITHHELD.contains(&method.name()) && !method.is_server_streaming());
+    Ok(methods)
 }
 
 /// Makes calls on behalf of one request.

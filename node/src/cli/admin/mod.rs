@@ -24,6 +24,7 @@ mod table;
 mod transfers;
 mod upgrade;
 mod usage;
+mod users;
 
 use std::io;
 use std::process::ExitCode;
@@ -105,6 +106,12 @@ enum AdminCommand {
     Export(transfers::ExportArgs),
     /// Show and cancel imports, migrations and exports.
     Transfers(transfers::TransfersArgs),
+    /// Manage users, their buckets, roles and limits.
+    #[command(subcommand)]
+    Users(users::UsersCommand),
+    /// Manage access keys. A change holds on every node when the command returns.
+    #[command(subcommand)]
+    AccessKeys(users::AccessKeysCommand),
     /// List and rotate encryption keys.
     #[command(subcommand)]
     Keys(keys::KeysCommand),
@@ -281,6 +288,8 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
             form.write(current.get_ref(), |current| current.level.clone())?;
         }
         AdminCommand::Buckets(command) => command.at(&way.open().await?, form).await?,
+        AdminCommand::Users(command) => command.at(&way.open().await?, form).await?,
+        AdminCommand::AccessKeys(command) => command.at(&way.open().await?, form).await?,
         AdminCommand::Keys(command) => command.at(&mut way.open().await?, form).await?,
         AdminCommand::Import(arguments) => arguments.at(&way.open().await?, form).await?,
         AdminCommand::Migrate(arguments) => arguments.at(&way.open().await?, form).await?,

@@ -26,12 +26,14 @@ impl Embedded<'_> {
              encryption:\n  enabled: true\n  master_key_file: {}\n\
              buckets:\n  - name: {BUCKET}\n\
              users:\n  - name: {USER}\n    access_key_id: {}\n    secret_access_key: {}\n    allowed_buckets: [\"*\"]\n\
+             ui:\n  enabled: true\n  admin_key: admin\n  admin_secret: {}\n\
              replication:\n  factor: {}\n\
              backends:\n",
             self.address(number, 0),
             path(&self.folder.node(number)),
             path(self.master_key),
             scalar(&self.credentials.access_key),
+            scalar(self.credentials.secret_key.expose()),
             scalar(self.credentials.secret_key.expose()),
             self.backends.len().min(COPIES as usize),
         );

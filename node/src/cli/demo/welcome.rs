@@ -79,6 +79,7 @@ impl fmt::Display for Words<'_> {
             f,
             "  access key  {access_key}\n\
              \x20 secret key  {secret_key}\n\n\
+             Open the console at {first}/ui/ and log in as admin, with the secret key as the password.\n\n\
              Try it:\n\n\
              \x20 export AWS_ACCESS_KEY_ID={} AWS_SECRET_ACCESS_KEY={} AWS_DEFAULT_REGION=us-east-1\n\
              \x20 echo hello | aws --endpoint-url {first} s3 cp - s3://{BUCKET}/hello.txt\n\

@@ -51,6 +51,7 @@ impl Shared {
             identified: ours.map(|attached| attached.id).collect(),
             failing: self.backends.failing(),
             about: About {
+                activity: self.backends.usage().clients.activity.report(),
                 master_keys: self.keys.masters.ids(),
                 primary_key: self.keys.masters.primary().unwrap_or_default(),
                 ..self

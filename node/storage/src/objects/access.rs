@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use api::port::{BucketName, Caller, Credential, Error};
+use api::port::{BucketName, Caller, Credential, Error, UploadRef};
 use raft_machine::{ReadTables, queries};
 use raft_types::BucketId;
-use raft_types::records::BucketRecord;
+use raft_types::records::{Action, AdminRole, BucketRecord};
 
 use super::errors::state_fault;
 use super::gateway::Gateway;
@@ -34,6 +34,41 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
 
     /// Whether the bucket is declared in the configuration. Only an operator can remove such a bucket.
     fn is_configured(&self, bucket: &str) -> bool;
+
+    /// Whether the access key's own limits allow an action on every key that starts with `prefix` or, without one, any
+    /// use of the bucket. Its user needs access to the bucket as well.
+    fn is_in_scope(&self, _access_key: &str, _bucket: &str, _access: Option<(Action, &str)>) -> bool {
+        true
+    }
+
+    /// The prefixes to which the access key is confined in a bucket; empty if it reaches the whole bucket.
+    fn prefixes(&self, _access_key: &str, _bucket: &str) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Whether the key is stored in the Raft log. Such keys do not reach pass-through buckets, whose requests take no
+    /// read barrier.
+    fn is_managed(&self, _access_key: &str) -> bool {
+        false
+    }
+
+    /// The admin role that the access key carries.
+    fn role(&self, _access_key: &str) -> Option<AdminRole> {
+        None
+    }
+
+    /// The limit on the bytes in the buckets that a user owns.
+    fn quota(&self, _user: &str) -> Option<u64> {
+        None
+    }
+
+    /// Charges a request to the rate limit of the access key's user.
+    ///
+    /// # Errors
+    /// [`Error::SlowDown`] if the limit is reached.
+    fn admit(&self, _access_key: &str) -> Result<(), Error> {
+        Ok(())
+    }
 }
 
 /// A bucket that the caller may use.
@@ -46,8 +81,10 @@ pub struct UsableBucket {
 }
 
 /// Whether the caller is granted access to the named bucket or owns it. `owner` is `None` for a missing bucket.
-pub(crate) fn may_use(policy: &dyn AccessPolicy, caller: &Caller, name: &str, owner: Option<&str>) -> bool {
-    policy.grants(caller.access_key(), name) || owner.is_some_and(|owner| owner == &**caller.user())
+pub fn may_use(policy: &dyn AccessPolicy, caller: &Caller, name: &str, owner: Option<&str>) -> bool {
+    let is_owner = owner.is_some_and(|owner| owner == &**caller.user());
+    (is_owner || policy.grants(caller.access_key(), name))
+        && policy.is_in_scope(caller.access_key(), name, None)
 }
 
 /// The bucket, if the caller may use it.
@@ -91,6 +128,25 @@ pub fn owned_bucket(
 }
 
 impl Gateway {
+    /// Checks the limits of the caller's access key. See [`AccessPolicy::is_in_scope`].
+    pub(super) fn check_scope(
+        &self,
+        caller: &Caller,
+        action: Action,
+        bucket: &BucketName,
+        prefix: &str,
+    ) -> Result<(), Error> {
+        let allowed = self
+            .policy()
+            .is_in_scope(caller.access_key(), bucket.as_str(), Some((action, prefix)));
+        allowed.then_some(()).ok_or(Error::AccessDenied)
+    }
+
+    /// Checks that the caller's access key may write the upload's object.
+    pub(super) fn check_upload_scope(&self, caller: &Caller, upload: &UploadRef) -> Result<(), Error> {
+        self.check_scope(caller, Action::Write, &upload.bucket, upload.key.as_str())
+    }
+
     /// Returns the bucket and its name if the caller may use it. See [`usable_bucket`].
     pub(super) async fn usable(
         &self,
@@ -110,7 +166,8 @@ impl Gateway {
 
 fn missing(policy: &dyn AccessPolicy, caller: &Caller, bucket: &BucketName) -> Error {
     // This leaks nothing: CreateBucket already tells such a user which names are free.
-    let may_create = policy.create_buckets(caller.access_key()) == CreateBuckets::Allowed;
+    let may_create = policy.create_buckets(caller.access_key()) == CreateBuckets::Allowed
+        && policy.is_in_scope(caller.access_key(), bucket.as_str(), None);
     if may_create || may_use(policy, caller, bucket.as_str(), None) {
         Error::NoSuchBucket
     } else {

@@ -1,11 +1,15 @@
-//! Per-bucket limits: the byte quota and the number of multipart uploads.
+//! Limits on a bucket: its byte quota, that of its owner, and the number of multipart uploads.
 
+use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::port::Error;
-use raft_machine::{ReadTables, queries};
-use raft_types::ObjectKey;
+use parking_lot::Mutex;
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::keys::Table;
 use raft_types::records::Versioning;
+use raft_types::{BucketId, ObjectKey, PrincipalName};
 
 use super::access::UsableBucket;
 use super::errors::state_fault;
@@ -13,8 +17,41 @@ use super::gateway::Gateway;
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+type BucketsByOwner = HashMap<PrincipalName, Vec<BucketId>>;
+
+/// The buckets of each owner, cached for one revision of the bucket table.
+#[derive(Debug, Default)]
+pub struct Owners(Mutex<(u64, Arc<BucketsByOwner>)>);
+
+impl Owners {
+    /// The logical size of the versions and parts in a user's buckets.
+    pub fn used_bytes(&self, tables: &impl ReadTables, owner: &PrincipalName) -> Result<u64, Fault> {
+        let revision = queries::revision(tables, Table::Buckets)?;
+        let (cached, mut owners) = self.0.lock().clone();
+        if cached < revision {
+            let mut fresh = BucketsByOwner::new();
+            for (id, record) in queries::buckets_after(tables, None, usize::MAX)? {
+                fresh.entry(record.owner).or_default().push(id);
+            }
+            owners = Arc::new(fresh);
+            *self.0.lock() = (revision, Arc::clone(&owners));
+        }
+        owners
+            .get(owner)
+            .into_iter()
+            .flatten()
+            .map(|id| used_bytes(tables, *id))
+            .sum()
+    }
+}
+
+fn used_bytes(tables: &impl ReadTables, bucket: BucketId) -> Result<u64, Fault> {
+    let counters = queries::bucket_counters(tables, bucket)?;
+    Ok(counters.bytes + counters.part_bytes)
+}
+
 impl Gateway {
-    /// Checks that the bucket has room for `bytes` more, as a new part or as the new content of the key `replaces`.
+    /// Checks that the bucket and its owner have room for `bytes` more, as a new part or as the new content of the key `replaces`.
     /// Writes in flight are not counted, so together they can exceed the quota.
     pub(super) fn check_bucket_quota(
         &self,
@@ -24,22 +61,27 @@ impl Gateway {
         bytes: u64,
     ) -> Result<(), Error> {
         let policy = self.parts.backends.policy();
-        let Some(quota) = policy.buckets.get(&bucket.record.name).and_then(|own| own.quota) else {
+        let of_bucket = policy.buckets.get(&bucket.record.name).and_then(|own| own.quota);
+        let of_owner = self.policy().quota(bucket.record.owner.as_str());
+        let quotas = [
+            of_bucket.map(|quota| (quota, used_bytes(tables, bucket.id))),
+            of_owner.map(|quota| (quota, self.owners.used_bytes(tables, &bucket.record.owner))),
+        ];
+        if quotas.iter().all(Option::is_none) {
             return Ok(());
-        };
-        let counters = queries::bucket_counters(tables, bucket.id).map_err(state_fault)?;
+        }
         let freed = match replaces.filter(|_| bucket.record.versioning == Versioning::Off) {
             Some(key) => queries::current(tables, bucket.id, key)
                 .map_err(state_fault)?
                 .map_or(0, |old| old.size),
             None => 0,
         };
-        let after = (counters.bytes + counters.part_bytes + bytes).saturating_sub(freed);
-        if after > quota && bytes > freed {
-            Err(Error::QuotaExceeded)
-        } else {
-            Ok(())
+        for (quota, used) in quotas.into_iter().flatten() {
+            if (used.map_err(state_fault)? + bytes).saturating_sub(freed) > quota && bytes > freed {
+                return Err(Error::QuotaExceeded);
+            }
         }
+        Ok(())
     }
 
     /// Checks that the bucket has room for `more` multipart uploads.

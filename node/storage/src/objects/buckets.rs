@@ -5,6 +5,7 @@ use api::port::{
 };
 use raft_machine::queries;
 use raft_types::commands::{self, DeleteBucket};
+use raft_types::records::Action;
 use raft_types::{Command, Outcome, PrincipalName, Rejection};
 
 use super::access::{CreateBuckets, UsableBucket, may_use, owned_bucket};
@@ -60,6 +61,7 @@ impl Gateway {
             name.starts_with(&request.prefix)
                 && request.after.as_deref() < Some(name.as_str())
                 && may_use(&*policy, caller, name, None)
+                && !policy.is_managed(caller.access_key())
         });
         let created = translate::millis(raft_types::MillisUtc(0));
         buckets.extend(passed.filter_map(|name| {
@@ -85,7 +87,10 @@ impl Gateway {
         request: CreateBucket,
     ) -> Result<(), Error> {
         let policy = self.policy();
-        let denied = policy.create_buckets(caller.access_key()) == CreateBuckets::Denied;
+        let denied = policy.create_buckets(caller.access_key()) == CreateBuckets::Denied
+            || self
+                .check_scope(&caller, Action::Write, &request.name, "")
+                .is_err();
         let reserved = &self.parts.limits.reserved_buckets;
         let free = |name: &raft_types::BucketName| reserved.iter().all(|reserved| reserved != name.as_str());
         let Some(name) = translate::bucket_name(&request.name).filter(free) else {

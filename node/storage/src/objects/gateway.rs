@@ -1,4 +1,5 @@
-//! The node's `ObjectGateway`. Each method delegates to the module of its operation.
+//! The node's `ObjectGateway`. Each method checks the scope of the access key and delegates to the module of its
+//! operation.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -14,9 +15,11 @@ use api::port::{
 };
 use api::s3::body::BodyResources;
 use raft_types::IncarnationCounter;
+use raft_types::records::Action;
 
 use super::access::AccessPolicy;
 use super::body::ObjectBody;
+use super::bucket_limits::Owners;
 use super::granted::Access;
 use super::memory::BodyBudget;
 use super::read::ObjectHandle;
@@ -63,12 +66,14 @@ pub struct GatewayParts {
 #[derive(Debug, Clone)]
 pub struct Gateway {
     pub parts: Arc<GatewayParts>,
+    pub(super) owners: Arc<Owners>,
 }
 
 impl Gateway {
     pub fn new(parts: GatewayParts) -> Self {
         Self {
             parts: Arc::new(parts),
+            owners: Arc::default(),
         }
     }
 
@@ -124,6 +129,10 @@ impl ObjectGateway for Gateway {
         Ok((view, policy.credential(access_key)))
     }
 
+    fn admit(&self, caller: &Caller) -> Result<(), Error> {
+        self.policy().admit(caller.access_key())
+    }
+
     async fn list_buckets(
         &self,
         view: RequestView,
@@ -154,6 +163,7 @@ impl ObjectGateway for Gateway {
         bucket: BucketName,
     ) -> Result<(), Error> {
         self.check_writable(&view).await?;
+        self.check_scope(&caller, Action::Delete, &bucket, "")?;
         self.do_delete_bucket(view, caller, bucket).await
     }
 
@@ -183,6 +193,7 @@ impl ObjectGateway for Gateway {
         body: B,
     ) -> Result<StoredObject, Error> {
         self.check_writable(&view).await?;
+        self.check_scope(&caller, Action::Write, &request.bucket, request.key.as_str())?;
         Ok(self.do_put_object(view, caller, request, body, 0).await?.0)
     }
 
@@ -232,6 +243,7 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListObjects,
     ) -> Result<ListPage, Error> {
+        self.check_scope(&caller, Action::List, &request.bucket, &request.prefix)?;
         self.do_list_objects(view, caller, request).await
     }
 
@@ -242,6 +254,7 @@ impl ObjectGateway for Gateway {
         request: CreateUpload,
     ) -> Result<CreatedUpload, Error> {
         self.check_writable(&view).await?;
+        self.check_scope(&caller, Action::Write, &request.bucket, request.key.as_str())?;
         self.do_create_upload(view, caller, request).await
     }
 
@@ -253,6 +266,7 @@ impl ObjectGateway for Gateway {
         body: B,
     ) -> Result<StoredPart, Error> {
         self.check_writable(&view).await?;
+        self.check_upload_scope(&caller, &request.upload)?;
         self.do_upload_part(view, caller, request, body, 0).await
     }
 
@@ -262,6 +276,7 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListParts,
     ) -> Result<PartPage, Error> {
+        self.check_upload_scope(&caller, &request.upload)?;
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListParts)| {
             gateway.do_list_parts(view, caller, request)
@@ -275,6 +290,7 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListUploads,
     ) -> Result<UploadPage, Error> {
+        self.check_scope(&caller, Action::List, &request.bucket, &request.prefix)?;
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListUploads)| {
             gateway.do_list_uploads(view, caller, request)
@@ -289,11 +305,13 @@ impl ObjectGateway for Gateway {
         request: CompleteUpload,
     ) -> Result<CompletedObject, Error> {
         self.check_writable(&view).await?;
+        self.check_upload_scope(&caller, &request.upload)?;
         self.do_complete_upload(view, caller, request).await
     }
 
     async fn abort_upload(&self, view: RequestView, caller: Caller, request: UploadRef) -> Result<(), Error> {
         self.check_writable(&view).await?;
+        self.check_upload_scope(&caller, &request)?;
         self.do_abort_upload(view, caller, request).await
     }
 
@@ -304,6 +322,7 @@ impl ObjectGateway for Gateway {
         request: CopyObject,
     ) -> Result<Copied<StoredObject>, Error> {
         self.check_writable(&view).await?;
+        self.check_scope(&caller, Action::Write, &request.bucket, request.key.as_str())?;
         self.do_copy_object(view, caller, request).await
     }
 
@@ -314,6 +333,7 @@ impl ObjectGateway for Gateway {
         request: CopyPart,
     ) -> Result<Copied<StoredPart>, Error> {
         self.check_writable(&view).await?;
+        self.check_upload_scope(&caller, &request.part.upload)?;
         self.do_copy_part(view, caller, request).await
     }
 
@@ -334,6 +354,9 @@ impl ObjectGateway for Gateway {
         versioning: Versioning,
     ) -> Result<(), Error> {
         self.check_writable(&view).await?;
+        // Suspending it makes later writes destructive.
+        self.check_scope(&caller, Action::Write, &bucket, "")?;
+        self.check_scope(&caller, Action::Delete, &bucket, "")?;
         self.do_set_versioning(view, caller, bucket, versioning).await
     }
 
@@ -343,6 +366,7 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListVersions,
     ) -> Result<VersionPage, Error> {
+        self.check_scope(&caller, Action::List, &request.keys.bucket, &request.keys.prefix)?;
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListVersions)| {
             gateway.do_list_versions(view, caller, request)
@@ -382,6 +406,22 @@ impl ObjectGateway for Gateway {
         versions: Vec<DeleteVersion>,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
         self.check_writable(&view).await?;
-        self.do_delete_objects(view, caller, bucket, versions).await
+        let checks = versions
+            .iter()
+            .map(|target| self.check_scope(&caller, Action::Delete, &bucket, target.object.key.as_str()));
+        let checks: Vec<_> = checks.collect();
+        let allowed = versions
+            .into_iter()
+            .zip(&checks)
+            .filter(|(_, check)| check.is_ok());
+        let allowed = allowed.map(|(target, _)| target).collect();
+        let mut results = self
+            .do_delete_objects(view, caller, bucket, allowed)
+            .await?
+            .into_iter();
+        let merged = checks
+            .into_iter()
+            .map(|check| check.and_then(|()| results.next().unwrap_or(Err(Error::Internal))));
+        Ok(merged.collect())
     }
 }

@@ -21,10 +21,10 @@ use crate::metadata::RequestView;
 /// How long a request may wait until settings are read, which takes milliseconds.
 const LONGEST_READ: Duration = Duration::from_secs(10);
 
-/// What settings of one revision grant.
+/// What the settings and users of one revision grant.
 #[derive(Debug, Clone)]
 pub struct Granted {
-    /// Their revision. 0 is older than any.
+    /// See [`View::access_revision`]. 0 is older than any.
     pub revision: u64,
     /// Who may do what.
     pub policy: Arc<dyn AccessPolicy>,
@@ -82,7 +82,7 @@ impl Access {
     ///
     /// # Errors
     /// [`Error::Unavailable`] where this node cannot use them: what they have revoked is not known.
-    pub(crate) async fn as_of(&self, view: &RequestView) -> Result<Arc<dyn AccessPolicy>, Error> {
+    pub async fn as_of(&self, view: &RequestView) -> Result<Arc<dyn AccessPolicy>, Error> {
         match timeout(LONGEST_READ, self.look(view)).await {
             Ok(policy) => policy,
             Err(_) => {
@@ -93,7 +93,7 @@ impl Access {
     }
 
     async fn look(&self, view: &RequestView) -> Result<Arc<dyn AccessPolicy>, Error> {
-        let revision = view.tables().settings_revision().await.map_err(state_fault)?;
+        let revision = view.tables().access_revision().await.map_err(state_fault)?;
         match self.since(revision) {
             Some(policy) => Ok(policy),
             None => self.read(view, revision).await,

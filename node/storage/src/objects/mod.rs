@@ -38,9 +38,10 @@ mod translate;
 mod upload_id;
 mod versions;
 
-pub use access::{AccessPolicy, CreateBuckets, UsableBucket, owned_bucket, usable_bucket};
+pub use access::{AccessPolicy, CreateBuckets, UsableBucket, may_use, owned_bucket, usable_bucket};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use body::ObjectBody;
+pub use bucket_limits::Owners;
 pub(crate) use external::Source;
 pub use external::Stores;
 pub use gateway::{Gateway, GatewayParts, ObjectLimits};

@@ -162,6 +162,12 @@ impl Gateway {
         request: &FindObject,
         version: Option<&VersionId>,
     ) -> Result<Sought, Error> {
+        self.check_scope(
+            caller,
+            raft_types::records::Action::Read,
+            &request.bucket,
+            request.key.as_str(),
+        )?;
         let UsableBucket { id, record: bucket } =
             usable_bucket(&*self.policy(), view.tables(), caller, &request.bucket)?;
         let key = translate::object_key(&request.key).ok_or(Error::NoSuchKey { marker: None })?;

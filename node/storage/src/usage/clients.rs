@@ -24,6 +24,7 @@ const MAX_NAMES: usize = 100_000;
 pub struct ClientUsage {
     buckets: Mutex<HashMap<String, Counts>>,
     users: Mutex<HashMap<String, Counts>>,
+    pub(crate) activity: super::activity::RecentActivity,
 }
 
 struct Counting(Arc<ClientUsage>, Arc<dyn RequestObserver>);
@@ -47,6 +48,7 @@ impl ClientUsage {
     }
 
     fn count(&self, record: &RequestRecord) {
+        self.activity.count(record);
         let Some(user) = &record.user else { return };
         let resource = match (
             record.method.as_str(),

@@ -4,6 +4,7 @@
 //! the log has given it, so the nodes together cannot exceed the budget (ADR 40).
 
 mod account;
+mod activity;
 mod clients;
 #[cfg(test)]
 mod tests;

@@ -35,6 +35,7 @@ mod stop;
 mod transfer;
 mod upload;
 mod usage;
+mod user;
 mod versions;
 mod written;
 

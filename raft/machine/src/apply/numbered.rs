@@ -11,7 +11,7 @@ use super::stop::Stop;
 use super::{
     Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, convert, copy,
     delete, drain, job, keep_time, key, life, member, rebuild, release, reservation, rotation, session,
-    transfer, upload, usage,
+    transfer, upload, usage, user,
 };
 use crate::effect::Applied;
 use crate::fault::Fault;
@@ -176,6 +176,8 @@ fn dispatch<T: ReadTables>(
         Command::ReplaceBlobs(command) => convert::replace_blobs(context, *command),
         Command::ClearBucketKey(command) => convert::clear_key(context, &command),
         Command::ChangeTransfer(command) => transfer::change(context, *command),
+        Command::PutUser(command) => user::put(context, *command),
+        Command::LogOut(command) => user::log_out(context, &command),
         Command::CreateBucket(command) => bucket::create(context, command),
         Command::DeleteBucket(command) => bucket::delete(context, &command),
         Command::SetVersioning(command) => bucket::set_versioning(context, &command),

@@ -5,7 +5,7 @@
 
 use raft_types::commands::{AddUsage, ReportUsage};
 use raft_types::keys::{GrantKey, KeyRange, Table, UsageKey};
-use raft_types::records::{Counts, GrantRecord, Resource, Subject, UsageRecord};
+use raft_types::records::{Counts, GrantRecord, Resource, Subject, UsageRecord, UsageSample};
 use raft_types::{Feature, Outcome, Rejection, limits};
 
 use super::context::Context;
@@ -17,6 +17,9 @@ use crate::rows;
 /// Rows of each table that one command checks for expiry.
 const PRUNED: usize = 256;
 const AVERAGE_MONTH_MILLIS: u64 = 2_629_746_000;
+const DAY_MILLIS: u64 = 86_400_000;
+/// A billing month in any time zone touches no more days than this.
+const DAYS_SAMPLED: usize = 32;
 
 pub(super) fn report<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
@@ -53,6 +56,12 @@ pub(super) fn report<T: ReadTables>(
     usage.committed = usage.committed + extra;
     let counters = queries::backend_counters(&*context.tx, backend)?;
     usage.stored_bytes = counters.used();
+    let (at, used) = (context.now, usage.client + usage.housekeeping);
+    usage
+        .days
+        .pop_if(|last| last.at.0 / DAY_MILLIS == at.0 / DAY_MILLIS);
+    usage.days.truncate(DAYS_SAMPLED);
+    usage.days.push(UsageSample { at, used });
     context.put(&key, &usage);
     let granted = client + housekeeping + extra;
     context.put(

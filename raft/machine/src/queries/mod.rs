@@ -23,6 +23,7 @@ mod sessions;
 mod transfers;
 mod uploads;
 mod usage;
+mod users;
 mod versions_listing;
 
 pub use backends::{backend, backend_by_name, backend_counters, backends};
@@ -53,6 +54,7 @@ pub use uploads::{
 };
 pub(crate) use usage::usage_key;
 pub use usage::{backend_usage, grant, usage_page};
+pub use users::{is_logged_out, user, users};
 pub use versions_listing::{VersionListEntry, VersionPage, VersionStart, VersionsQuery, list_versions};
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod session;
 mod transfer;
 mod upload;
 mod usage;
+mod user;
 
 pub use backend::{
     AbandonReplicas, ActivateBackend, AttachBackend, CordonBackend, DrainBackend, SetBackendState,
@@ -57,6 +58,7 @@ pub use upload::{
     AbortUpload, CommitPart, CompleteUpload, CreateUpload, ExpireCompletions, PartsDigest, UploadTarget,
 };
 pub use usage::{AddUsage, ReportUsage, UsageEntry};
+pub use user::{LogOut, PutUser};
 
 use crate::address::BlobAttempt;
 use crate::codec::choice;
@@ -203,6 +205,11 @@ choice! {
 
         /// Starts, steers or advances an import, migration or export.
         160 => ChangeTransfer(Box<ChangeTransfer>),
+
+        /// Creates, changes or deletes a user.
+        170 => PutUser(Box<PutUser>),
+        /// Ends a console session.
+        171 => LogOut(LogOut),
     }
 }
 

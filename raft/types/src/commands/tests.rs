@@ -435,6 +435,22 @@ fn the_encoding_of_drains_and_job_controls_is_the_one_that_was_released() {
         job: "a".to_owned(),
         change: JobChange::Pause("b".to_owned()),
     };
+    let key = crate::records::AccessKeyRecord {
+        id: "K".to_owned(),
+        secret: vec![9].into(),
+        actions: vec![crate::records::Action::Read],
+        scopes: vec!["b/p".to_owned()],
+        ..Default::default()
+    };
+    let put_user = PutUser {
+        name: "a".parse().unwrap(),
+        revision: 2,
+        user: Some(crate::records::UserRecord {
+            role: Some(crate::records::AdminRole::Viewer),
+            keys: vec![key],
+            ..Default::default()
+        }),
+    };
     for (command, encoded) in [
         (Command::DrainBackend(drain), "f20606080110051802"),
         (
@@ -442,6 +458,17 @@ fn the_encoding_of_drains_and_job_controls_is_the_one_that_was_released() {
             "fa06140801121007070707070707070707070707070707",
         ),
         (Command::ControlJob(pause), "8207080a016112030a0162"),
+        (
+            Command::PutUser(Box::new(put_user)),
+            "d20a180a016110021a1120014a0d0a014b12010930013a03622f70",
+        ),
+        (
+            Command::LogOut(LogOut {
+                expires: MillisUtc(1),
+                id: 2,
+            }),
+            "da0a0408011002",
+        ),
     ] {
         assert_eq!(hex::encode(command.encode()), encoded);
         assert_eq!(Command::decode(command.encode()).unwrap(), command);

@@ -39,9 +39,10 @@
 //! | `keys` | bucket u64, key version u32 | [`KeyRecord`](crate::records::KeyRecord) |
 //! | `nodes` | node u64 | [`NodeRecord`](crate::records::NodeRecord) |
 //! | `node_names` | name | node id |
-//! | `principals` | name | with users |
+//! | `principals` | name | [`UserRecord`](crate::records::UserRecord) |
 //! | `settings` | nothing | [`SettingsRecord`](crate::records::SettingsRecord) |
 //! | `tokens` | token | [`TokenRecord`](crate::records::TokenRecord) |
+//! | `logouts` | expires u64, session u64 | nothing |
 //! | `jobs` | name | [`JobRecord`](crate::records::JobRecord) |
 //! | `incidents` | index u64, position u32, ordinal u32 | [`IncidentRecord`](crate::records::IncidentRecord) |
 //! | `findings` | kind u8, number u64 | [`FindingRecord`](crate::records::FindingRecord) |
@@ -63,10 +64,10 @@ pub use reader::{KeyError, KeyReader};
 pub use rows::{
     BackendCountersKey, BackendKey, BackendNameKey, BackupsKey, BlobKey, BucketCountersKey, BucketKey,
     BucketNameKey, ClockKey, CompletionDueKey, CompletionKey, CountersKey, EpochKey, FindingKey, GarbageKey,
-    GrantKey, IdentityKey, IncarnationKey, IncidentKey, JobKey, KeyVersionKey, KeyringKey, ManifestKey,
-    MasterKeysKey, NativeKey, NodeKey, NodeNameKey, OriginKey, OutcomeKey, PartKey, PrincipalKey, RebuildKey,
-    ReleaseKey, ReservationKey, RevisionKey, SessionKey, SettingsKey, SkippedKey, TokenKey, TransferKey,
-    UsageKey, WorkKey, WrapKey,
+    GrantKey, IdentityKey, IncarnationKey, IncidentKey, JobKey, KeyVersionKey, KeyringKey, LogoutKey,
+    ManifestKey, MasterKeysKey, NativeKey, NodeKey, NodeNameKey, OriginKey, OutcomeKey, PartKey,
+    PrincipalKey, RebuildKey, ReleaseKey, ReservationKey, RevisionKey, SessionKey, SettingsKey, SkippedKey,
+    TokenKey, TransferKey, UsageKey, WorkKey, WrapKey,
 };
 pub use table::Table;
 

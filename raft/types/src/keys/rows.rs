@@ -11,10 +11,10 @@ use crate::records::{
     BackendCounters, BackendNameRecord, BackendRecord, BackupsRecord, BlobRecord, BucketCounters,
     BucketNameRecord, BucketRecord, ClockRecord, CompletionDueRecord, CompletionRecord, CountersRecord,
     EpochRecord, FindingRecord, GarbageRecord, GrantRecord, Identity, IncarnationRecord, IncidentRecord,
-    JobRecord, KeyRecord, KeyringRecord, ManifestRecord, MasterKeysRecord, NodeNameRecord, NodeRecord,
-    OriginRecord, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord, RevisionRecord, SessionRecord,
-    SettingsRecord, SkippedRecord, TokenRecord, TransferRecord, UsageRecord, WorkKind, WorkRecord,
-    WrapRecord,
+    JobRecord, KeyRecord, KeyringRecord, LogoutRecord, ManifestRecord, MasterKeysRecord, NodeNameRecord,
+    NodeRecord, OriginRecord, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord, RevisionRecord,
+    SessionRecord, SettingsRecord, SkippedRecord, TokenRecord, TransferRecord, UsageRecord, UserRecord,
+    WorkKind, WorkRecord, WrapRecord,
 };
 use crate::time::MillisUtc;
 
@@ -366,6 +366,17 @@ row_key! {
         /// The name.
         name: PrincipalName,
     }
+    holds UserRecord
+}
+row_key! {
+    /// A console session that was logged out.
+    LogoutKey in Logouts {
+        /// When it would have expired; the row is deleted after that.
+        expires: MillisUtc,
+        /// The session.
+        id: u64,
+    }
+    holds LogoutRecord
 }
 row_key! {
     /// A token with which instances may join.

@@ -74,6 +74,8 @@ numbered! {
         0x4b => Settings,
         /// Tokens with which instances may join.
         0x4c => Tokens,
+        /// Console sessions that were logged out.
+        0x4d => Logouts,
         /// Cursors of walks.
         0x50 => Jobs,
         /// Broken invariants that were found.
@@ -128,6 +130,7 @@ impl Table {
             Table::Principals => "principals",
             Table::Settings => "settings",
             Table::Tokens => "tokens",
+            Table::Logouts => "logouts",
             Table::Jobs => "jobs",
             Table::Incidents => "incidents",
             Table::Findings => "findings",

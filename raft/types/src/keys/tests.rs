@@ -487,6 +487,14 @@ fn the_bytes_of_every_layout_are_those_that_were_released() {
             format!("4c{}", "07".repeat(16)),
         ),
         (
+            LogoutKey {
+                expires: MillisUtc(0x0102),
+                id: 0x0102,
+            }
+            .to_bytes(),
+            format!("4d{n64}{n64}"),
+        ),
+        (
             JobKey {
                 name: "abc".to_owned(),
             }

@@ -16,6 +16,7 @@ mod session;
 mod transfer;
 mod upload;
 mod usage;
+mod user;
 
 pub use backend::{BackendCounters, BackendNameRecord, BackendRecord, BackendState, Drain, DrainGoal};
 pub use blob::{
@@ -45,4 +46,5 @@ pub use transfer::{
     TransferSpec,
 };
 pub use upload::{CompletionDueRecord, CompletionRecord, PartRecord, UploadRecord};
-pub use usage::{Counts, GrantRecord, Limit, Resource, Subject, UsageRecord};
+pub use usage::{Counts, GrantRecord, Limit, Resource, Subject, UsageRecord, UsageSample};
+pub use user::{AccessKeyRecord, Action, AdminRole, LogoutRecord, UserRecord};

@@ -164,6 +164,18 @@ record! {
         5 => name: String,
         /// When the row was created.
         6 => since: MillisUtc,
+        /// The last report of each day (UTC), oldest first. Backends only.
+        7 => days: Vec<UsageSample>,
+    }
+}
+
+record! {
+    /// A backend's traffic from the start of its month until a point in time.
+    pub struct UsageSample {
+        /// That point.
+        1 => at: MillisUtc,
+        /// Client and housekeeping traffic.
+        2 => used: Counts,
     }
 }
 

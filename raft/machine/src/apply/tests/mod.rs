@@ -20,4 +20,5 @@ mod reservations;
 mod transfers;
 mod uploads;
 mod usage;
+mod users;
 mod versions;

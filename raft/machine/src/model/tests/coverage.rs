@@ -131,6 +131,7 @@ const UNREACHED: &[Table] = &[
     Table::Native,
     Table::Grants,
     Table::Principals,
+    Table::Logouts,
 ];
 
 /// The name of a variant: what stands before its fields.

@@ -1,0 +1,99 @@
+"""Starts Chromium for the console, and checks each page for console errors and accessibility."""
+
+import contextlib
+import shutil
+
+from axe_playwright_python.sync_playwright import Axe
+from playwright.sync_api import expect, sync_playwright
+
+FLAGS = ["--disable-background-networking", "--disable-component-update", "--disable-quic", "--no-proxy-server",
+         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+PATIENCE_MS = 60_000
+expect.set_options(timeout=PATIENCE_MS)
+
+
+@contextlib.contextmanager
+def chromium():
+    with sync_playwright() as playwright:
+        yield playwright.chromium.launch(executable_path=shutil.which("chromium"), args=FLAGS)
+
+
+class Console:
+    """One browser profile with one tab."""
+
+    def __init__(self, browser, url, **options):
+        self.url, self.errors = url, []
+        self.context = browser.new_context(**{"viewport": {"width": 1280, "height": 800}, **options})
+        self.context.set_default_timeout(PATIENCE_MS)
+        self.page = self.context.new_page()
+        self.page.on("console", lambda line: line.type == "error" and self.errors.append(line.text))
+        self.page.on("pageerror", lambda error: self.errors.append(str(error)))
+
+    def log_in(self, name, password):
+        self.page.goto(self.url)
+        self.page.get_by_label("Name or access key").fill(name)
+        self.page.get_by_label("Password or secret key").fill(password)
+        with self.page.expect_navigation():
+            self.page.keyboard.press("Enter")
+        return self
+
+    def open(self, path):
+        self.page.goto(self.url + path)
+
+    def follow(self, name, within="main"):
+        with self.page.expect_navigation():
+            self.page.locator(within).get_by_role("link", name=name, exact=True).first.click()
+
+    def sees(self, text):
+        expect(self.page.get_by_text(text).locator("visible=true").first).to_be_visible()
+
+    def row(self, text):
+        return self.page.get_by_role("row").filter(has_text=text)
+
+    def act(self, button, result, within=None, fields=None):
+        """Clicks a button, fills in and confirms its dialog if `fields` is given, and waits for `result`."""
+        self.page.evaluate("document.querySelector('#toast').replaceChildren()")
+        (within or self.page.locator("main")).get_by_role("button", name=button, exact=True).first.click()
+        if fields is not None:
+            dialog = self.page.locator("dialog[open]")
+            for name, value in fields.items():
+                field = dialog.locator(f"[name={name}]")
+                if isinstance(value, bool):
+                    field.set_checked(value)
+                elif field.evaluate("field => field.tagName") == "SELECT":
+                    field.select_option(value)
+                else:
+                    field.fill(value)
+            dialog.get_by_role("button", name=button, exact=True).click()
+        self.sees(result)
+        self.page.wait_for_load_state()
+
+    def shown_values(self):
+        """The values in the result dialog, which is then closed."""
+        values = [field.input_value() for field in self.page.locator("#result input").all()]
+        self.page.get_by_role("button", name="Done").click()
+        return values
+
+    def upload(self, files, label="Upload files"):
+        self.page.evaluate("document.querySelector('#toast').replaceChildren()")
+        self.page.get_by_label(label).set_input_files(files)
+
+    def download(self, link):
+        with self.page.expect_download() as download:
+            link.click()
+        return download.value.path()
+
+    @contextlib.contextmanager
+    def refused(self, status):
+        """Chromium logs each response with an error status."""
+        yield
+        self.page.wait_for_load_state()
+        self.errors[:] = [error for error in self.errors if f"status of {status}" not in error]
+
+    def check(self):
+        violations = Axe().run(self.page).response["violations"]
+        serious = [(each["id"], each["nodes"][0]["html"]) for each in violations
+                   if each["impact"] in ("serious", "critical")]
+        assert not serious, (self.page.url, serious)
+        assert not self.errors, (self.page.url, self.errors)
+        assert self.page.evaluate("document.documentElement.scrollWidth <= innerWidth"), self.page.url

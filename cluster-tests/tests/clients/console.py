@@ -1,0 +1,262 @@
+"""Walks through the web console in Chromium.
+
+usage: console.py smoke|all NAME PASSWORD URL [OTHER_NODE_URL LEADER_PID]
+"""
+
+import os
+import signal
+import sys
+import tempfile
+import zipfile
+from pathlib import Path
+from urllib.parse import urlencode
+
+import boto3
+from botocore.config import Config
+from browser import Console, chromium, expect
+
+SECTIONS = ["Overview", "Buckets", "Backends", "Users", "Encryption", "Jobs", "Settings", "Logs"]
+SCRIPT = b"<script>document.title = 'ran'</script><h1>page</h1>"
+IMAGE = b"<svg xmlns='http://www.w3.org/2000/svg' width='9' height='9'><script>alert(1)</script></svg>"
+HOSTILE = ["<img src=x onerror=alert(1)>", "\"'&amp;?#%2F+ ü", "line\r\nbreak", "..", "../../up", "a//b", "\u202egpj.exe"]
+
+
+def s3_client(url, key, secret):
+    return boto3.client("s3", endpoint_url=url.removesuffix("ui/"), aws_access_key_id=key, aws_secret_access_key=secret,
+                        config=Config(signature_version="s3v4"))
+
+
+def file(name, content, kind="text/plain"):
+    return {"name": name, "mimeType": kind, "buffer": content}
+
+
+def smoke(ui):
+    ui.sees("Quorum margin")
+    ui.check()
+    ui.follow("Buckets", "nav")
+    ui.act("Create bucket", "Nothing here yet", fields={"bucket": "files"})
+    ui.upload(file("page.html", SCRIPT, "text/html"))
+    ui.sees("Uploaded 1 of 1")
+    ui.follow("page.html")
+    ui.sees(SCRIPT.decode())
+    assert ui.download(ui.page.get_by_role("link", name="Download")).read_bytes() == SCRIPT
+    ui.check()
+    for section in SECTIONS:
+        ui.follow(section, "nav")
+        expect(ui.page.get_by_role("heading", level=1)).to_have_text(section)
+    assert not ui.errors, ui.errors
+
+
+def objects(ui, s3):
+    ui.open("browse?bucket=files")
+    large = os.urandom(17 << 20)
+    ui.upload([file("large", large), file("image.svg", IMAGE, "image/svg+xml")])
+    ui.sees("Uploaded 2 of 2")
+    stored = s3.get_object(Bucket="files", Key="large")
+    assert stored["Body"].read() == large and stored["ETag"].endswith('-2"') and stored["ContentType"] == "text/plain"
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory, "tree/sub").mkdir(parents=True)
+        Path(directory, "tree/sub/leaf").write_text("leaf")
+        ui.upload(f"{directory}/tree", "Upload folder")
+        ui.sees("Uploaded 1 of 1")
+    ui.act("Enable versioning", "Versioning enabled")
+    ui.upload(file("large", b"small"))
+    ui.page.get_by_role("button", name="Replace").click()
+    ui.sees("Uploaded 1 of 1")
+    ui.follow("large")
+    ui.sees("Present")
+    ui.act("Restore", "current again", ui.row("Old"))
+    assert s3.head_object(Bucket="files", Key="large")["ContentLength"] == len(large)
+    ui.act("Delete", "Deleted.", fields={})
+    ui.page.get_by_label("Versions and deleted").check()
+    ui.page.get_by_role("button", name="Go").click()
+    ui.check()
+    ui.act("Undelete", "Object restored")
+    s3.head_object(Bucket="files", Key="large")
+    ui.act("Suspend versioning", "Versioning suspended", fields={})
+
+    ui.open("object?bucket=files&key=image.svg")
+    assert ui.page.locator("img.preview").evaluate("async image => { await image.decode(); return image.naturalWidth }") == 9
+    with ui.refused(409):
+        ui.act("Move object", "exists already", fields={"to": "large"})
+    ui.check()
+    ui.page.keyboard.press("Escape")
+    ui.act("Move object", "Objects moved: 1", fields={"to": "tree/"})
+    ui.act("Copy folder", "Objects copied: 2", fields={"to": "copy"})
+    ui.act("Delete folder", "Objects deleted: 2", fields={})
+    keys = [entry["Key"] for entry in s3.list_objects_v2(Bucket="files")["Contents"]]
+    assert keys == ["large", "page.html", "tree/image.svg", "tree/sub/leaf"], keys
+    with ui.refused(409):
+        ui.act("Delete bucket", "not empty", fields={})
+
+
+def hostile_names(ui, s3):
+    s3.create_bucket(Bucket="names")
+    for key in HOSTILE:
+        s3.put_object(Bucket="names", Key=key, Body=key.encode(), Metadata={"note": "<b>bold</b>"})
+    ui.open("browse?bucket=names")
+    with zipfile.ZipFile(ui.download(ui.page.get_by_role("link", name="Download ZIP"))) as archive:
+        assert sorted(archive.read(name).decode() for name in archive.namelist()) == sorted(HOSTILE)
+        assert not any({"..", ""} & set(name.split("/")) for name in archive.namelist()), archive.namelist()
+    ui.sees(HOSTILE[0])
+    ui.check()
+    for key in HOSTILE:
+        ui.open("object?" + urlencode({"bucket": "names", "key": key}))
+        ui.sees("<b>bold</b>")
+        assert ui.download(ui.page.get_by_role("link", name="Download")).read_bytes() == key.encode()
+        ui.act("Delete", "Deleted.", fields={})
+    for number in range(101):
+        s3.put_object(Bucket="names", Key=f"many/{number:03}")
+    ui.open("browse?bucket=names&prefix=many/")
+    ui.follow("Next page")
+    expect(ui.page.locator("tbody tr")).to_have_count(1)
+    ui.page.get_by_label("Path or prefix").fill("many/09")
+    ui.page.keyboard.press("Enter")
+    expect(ui.page.locator("tbody tr")).to_have_count(10)
+    ui.act("Delete folder", "Objects deleted: 101", fields={})
+    ui.act("Delete bucket", "Bucket deleted", fields={})
+    ui.open("logs?kind=requests&text=onerror")
+    ui.sees(HOSTILE[0])
+    ui.check()
+
+
+def active_content(ui, s3, browser):
+    ui.open("object?bucket=files&key=page.html")
+    ui.act("Share", "Anyone with this link", fields={"lifetime": "15m"})
+    ui.check()
+    (link,) = ui.shown_values()
+    stranger = browser.new_context().request
+    shared = stranger.get(link)
+    assert shared.body() == SCRIPT and shared.headers["content-disposition"].startswith("attachment")
+    assert shared.headers["content-type"] == "application/octet-stream"
+    assert stranger.get(link + "&key=large").body() == SCRIPT and stranger.get(link[:-2]).status == 403
+    as_session = {"Cookie": "holdfast_session=" + link.split("token=")[1]}
+    assert stranger.get(ui.url, headers=as_session).url.endswith("/login")
+    assert stranger.put(link, data="other").status == 401
+    tab = ui.context.new_page()
+    tab.goto(s3.generate_presigned_url("get_object", {"Bucket": "files", "Key": "page.html"}))
+    assert tab.inner_text("h1") == "page" and tab.title() != "ran"
+    tab.close()
+    assert ui.context.request.post(ui.url + "delete?bucket=files&key=page.html").status == 403
+
+
+def create_key(ui, name, user, key):
+    ui.open("users")
+    ui.act("Create user", "No access keys", fields={"name": name, **user})
+    ui.act("Create access key", "not shown again", fields=key)
+    return ui.shown_values()
+
+
+def users(ui, browser):
+    scoped = create_key(ui, "app", {"buckets": "files"}, {"scopes": "files/tree/", "write": False, "delete": False})
+    app = Console(browser, ui.url).log_in(*scoped)
+    expect(app.page.locator("nav a")).to_have_text(["Buckets"])
+    app.follow("files")
+    expect(app.page.locator("tbody tr")).to_have_text(["tree/"])
+    app.follow("tree/")
+    app.follow("image.svg")
+    expect(app.page.get_by_role("button", name="Delete")).to_have_count(0)
+    app.act("Share", "Anyone with this link", fields={})
+    (link,) = app.shown_values()
+    app.check()
+    for path in ["users", "logs", "object?bucket=files&key=large", "data?bucket=files&key=large", "zip?bucket=files"]:
+        assert app.context.request.get(ui.url + path).status == 403, path
+
+    ui.act("Edit user", "User saved", fields={"quota": "1GiB"})
+    ui.sees("Quota 1.0 GiB")
+    ui.act("Disable", "Access key disabled", fields={})
+    assert app.context.request.get(link).status == 403
+    app.page.reload()
+    app.sees("Password or secret key")
+    ui.act("Enable", "Access key enabled")
+    ui.act("Rotate", "not shown again", fields={"grace": "1h"})
+    ui.shown_values()
+    expect(ui.page.locator("tbody tr")).to_have_count(2)
+    ui.check()
+    ui.act("Delete", "Access key deleted", fields={})
+    ui.act("Disable user", "User disabled", fields={})
+    ui.act("Enable user", "User enabled")
+    ui.act("Delete user", "User deleted", fields={})
+
+    viewer = Console(browser, ui.url).log_in(*create_key(ui, "watcher", {"role": "viewer"}, {}))
+    viewer.follow("Backends", "nav")
+    expect(viewer.page.locator("main button")).to_have_count(0)
+    token = {"X-CSRF-Token": viewer.page.locator("meta[name=csrf-token]").get_attribute("content")}
+    refusal = viewer.context.request.post(ui.url + "cordon?name=first&on=1", headers=token)
+    assert refusal.status == 403 and "role operator" in refusal.text()
+
+
+def maintenance(ui):
+    ui.open("backends")
+    first, third = (ui.page.get_by_role("region", name=name) for name in ["first", "third"])
+    ui.act("Probe", "Conditional PUT", third)
+    ui.shown_values()
+    ui.act("Cordon", "Cordoned", first)
+    ui.act("Uncordon", "takes new replicas again", first)
+    ui.act("Drain", "Drained", first, fields={})
+    ui.act("Cancel drain", "Drain cancelled", first)
+    ui.act("Start rebalance", "Last run")
+    ui.open("encryption")
+    ui.act("Rotate", "has a new key", ui.row("files"))
+    ui.open("jobs")
+    for button, result in [("Pause", "Job paused"), ("Resume", "Job resumed"), ("Run", "Job started")]:
+        ui.act(button, result, ui.row("Verifies stored replicas"))
+    ui.open("logs?kind=audit")
+    ui.act("Change log level", "level warn", fields={"level": "warn"})
+    ui.sees("admin changed a cordon")
+
+
+def sessions(ui, browser, login, other_node):
+    for options in [{"color_scheme": "dark"}, {"viewport": {"width": 375, "height": 700}}]:
+        other = Console(browser, ui.url, **options).log_in(*login)
+        for path in ["", *map(str.lower, SECTIONS[1:]), "browse?bucket=files", "object?bucket=files&key=large"]:
+            other.open(path)
+            other.check()
+    (cookie,) = other.context.cookies()
+    assert cookie["httpOnly"] and cookie["sameSite"] == "Strict" and cookie["path"] == "/ui"
+    replay, headers = browser.new_context().request, {"Cookie": f"{cookie['name']}={cookie['value']}"}
+    assert replay.get(other_node + "jobs", headers=headers).url.endswith("/jobs")
+    other.page.get_by_role("button", name="Log out").click()
+    other.sees("Password or secret key")
+    other.check()
+    assert replay.get(other_node + "jobs", headers=headers).url.endswith("/login")
+
+    def attempt(password, **headers):
+        form = {"access_key": login[0], "secret_key": password}
+        return replay.post(other_node + "login", form=form, headers=headers, max_redirects=0)
+
+    assert "; Secure" in attempt(login[1], **{"X-Forwarded-Proto": "https"}).headers["set-cookie"]
+    assert attempt(login[1], Origin="http://elsewhere.invalid").status == 403
+    assert [attempt("wrong").status for _ in range(6)] == [403] * 5 + [429]
+    assert attempt(login[1]).status == 429
+
+
+def leader_kill(ui, pid):
+    ui.open("")
+    ui.sees("3 of 3 voters reachable")
+    leader = ui.page.locator(".tile strong").first
+    before = leader.inner_text()
+    os.kill(pid, signal.SIGKILL)
+    ui.sees("2 of 3 voters reachable")
+    expect(leader).not_to_have_text(before)
+    expect(ui.row(before)).to_contain_text("Unreachable")
+    ui.check()
+
+
+def main(mode, name, password, url, other_node=None, leader_pid=None):
+    with chromium() as browser:
+        ui = Console(browser, url).log_in(name, password)
+        smoke(ui)
+        if mode == "all":
+            s3 = s3_client(url, os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
+            objects(ui, s3)
+            hostile_names(ui, s3)
+            active_content(ui, s3, browser)
+            users(ui, browser)
+            maintenance(ui)
+            sessions(ui, browser, (name, password), other_node)
+            leader_kill(ui, int(leader_pid))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

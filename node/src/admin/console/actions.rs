@@ -1,0 +1,312 @@
+//! The forms that pages post, other than those on objects.
+
+use api::admin::proto::keys_server::Keys;
+use api::admin::proto::logging_server::Logging;
+use api::admin::proto::placement_server::Placement;
+use api::admin::proto::users_server::Users;
+use api::admin::proto::{
+    BucketNames, CordonRequest, CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest, LogLevel,
+    NewAccessKey, RotateAccessKeyRequest, RotateBucketKeyRequest, UpdateAccessKeyRequest, UserChange,
+};
+use api::port::admin::{AdminGateway, BackendAction, ChangeBackend, ControlJob, JobAction, Probe};
+use http::StatusCode;
+use maud::{Markup, html};
+use raft_types::records::Action;
+use serde_json::json;
+
+use super::html::{copyable, facts, url};
+use super::visit::{Params, Problem, Visit};
+use super::{Reply, objects, reply};
+use crate::config::{parse_duration, parse_size};
+use crate::human::{bytes, parse_expiry};
+use crate::jobs::JobId;
+
+/// The result of an action, which `console.js` shows.
+#[derive(Default)]
+pub(super) struct Done {
+    message: String,
+    /// Shown in a dialog.
+    details: Option<Markup>,
+    /// The page to go to.
+    location: Option<String>,
+}
+
+impl Done {
+    pub(super) fn message(message: impl Into<String>) -> Self {
+        Self {
+            message: message.into(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn details(details: Markup) -> Self {
+        Self {
+            details: Some(details),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn then(self, location: String) -> Self {
+        Self {
+            location: Some(location),
+            ..self
+        }
+    }
+}
+
+impl From<Done> for Reply {
+    fn from(
+        Done {
+            message,
+            details,
+            location,
+        }: Done,
+    ) -> Self {
+        let done =
+            json!({"message": message, "details": details.map(Markup::into_string), "location": location});
+        reply(StatusCode::OK, "application/json", done.to_string())
+    }
+}
+
+pub(super) async fn run(visit: &Visit<'_>, action: &str) -> Result<Done, Problem> {
+    let form = &visit.params;
+    let (name, is_on) = (form.text("name"), form.has("on"));
+    let message = match action {
+        "probe" => {
+            let (node, admin) = visit.authorize("ProbeBackend")?;
+            return Ok(Done::details(show_probe(
+                &name,
+                &node.probe_backend(admin, name.clone()).await?,
+            )));
+        }
+        "cordon" => {
+            visit
+                .call(
+                    "Cordon",
+                    Placement::cordon,
+                    CordonRequest {
+                        backend: name,
+                        cordoned: is_on,
+                    },
+                )
+                .await?;
+            if is_on {
+                "The backend takes no new replicas."
+            } else {
+                "The backend takes new replicas again."
+            }
+        }
+        "drain" => {
+            let (node, admin) = visit.authorize("ChangeBackend")?;
+            let action = if is_on {
+                BackendAction::Drain
+            } else {
+                BackendAction::Cancel
+            };
+            node.change_backend(
+                admin,
+                ChangeBackend {
+                    backend: name,
+                    action,
+                },
+            )
+            .await?;
+            if is_on {
+                "Drain started."
+            } else {
+                "Drain cancelled."
+            }
+        }
+        "run-job" => control(visit, name, JobAction::Run)
+            .await
+            .map(|()| "Job started.")?,
+        "pause-job" => control(visit, name, JobAction::Pause)
+            .await
+            .map(|()| "Job paused.")?,
+        "resume-job" => control(visit, name, JobAction::Resume)
+            .await
+            .map(|()| "Job resumed.")?,
+        "rotate-bucket-key" => {
+            visit
+                .call(
+                    "RotateBucketKey",
+                    Keys::rotate_bucket_key,
+                    RotateBucketKeyRequest { bucket: name },
+                )
+                .await?;
+            control(visit, JobId::Rewrap.name().to_owned(), JobAction::Run).await?;
+            "The bucket has a new key. Its data keys are being rewrapped."
+        }
+        "log-level" => {
+            visit
+                .call(
+                    "SetLogLevel",
+                    Logging::set_log_level,
+                    LogLevel {
+                        level: form.text("level"),
+                    },
+                )
+                .await?;
+            "Log level changed."
+        }
+        "create-user" => {
+            visit
+                .call("CreateUser", Users::create_user, user_change(form)?)
+                .await?;
+            return Ok(Done::message("User created.").then(url("user", &[("name", &name)])));
+        }
+        "edit-user" => visit
+            .call("UpdateUser", Users::update_user, user_change(form)?)
+            .await
+            .map(|_| "User saved.")?,
+        "enable-user" => {
+            visit
+                .call(
+                    "UpdateUser",
+                    Users::update_user,
+                    UserChange {
+                        name,
+                        disabled: Some(!is_on),
+                        ..UserChange::default()
+                    },
+                )
+                .await?;
+            if is_on { "User enabled." } else { "User disabled." }
+        }
+        "delete-user" => {
+            visit
+                .call("DeleteUser", Users::delete_user, DeleteUserRequest { name })
+                .await?;
+            return Ok(Done::message("User deleted.").then("users".to_owned()));
+        }
+        "create-key" => {
+            return Ok(show_secret(
+                &visit
+                    .call("CreateAccessKey", Users::create_access_key, new_key(form)?)
+                    .await?,
+            ));
+        }
+        "rotate-key" => {
+            let grace_ms = form
+                .parsed("grace", parse_duration)?
+                .unwrap_or_default()
+                .as_millis() as u64;
+            let request = RotateAccessKeyRequest { id: name, grace_ms };
+            return Ok(show_secret(
+                &visit
+                    .call("RotateAccessKey", Users::rotate_access_key, request)
+                    .await?,
+            ));
+        }
+        "enable-key" => {
+            visit
+                .call(
+                    "UpdateAccessKey",
+                    Users::update_access_key,
+                    UpdateAccessKeyRequest {
+                        id: name,
+                        disabled: !is_on,
+                    },
+                )
+                .await?;
+            if is_on {
+                "Access key enabled."
+            } else {
+                "Access key disabled."
+            }
+        }
+        "delete-key" => {
+            visit
+                .call(
+                    "DeleteAccessKey",
+                    Users::delete_access_key,
+                    DeleteAccessKeyRequest { id: name },
+                )
+                .await?;
+            "Access key deleted."
+        }
+        _ => return Box::pin(objects::run(visit, action)).await,
+    };
+    Ok(Done::message(message))
+}
+
+async fn control(visit: &Visit<'_>, job: String, action: JobAction) -> Result<(), Problem> {
+    let (node, admin) = visit.authorize("ControlJob")?;
+    Ok(node.control_job(admin, ControlJob { job, action }).await?)
+}
+
+fn user_change(form: &Params) -> Result<UserChange, Problem> {
+    let names = form
+        .get("buckets")
+        .split([',', ' '])
+        .filter(|name| !name.is_empty())
+        .map(str::to_owned)
+        .collect();
+    let rate = |text: &str| {
+        text.parse()
+            .map_err(|_| "expected a whole number of requests per second")
+    };
+    Ok(UserChange {
+        name: form.text("name"),
+        disabled: None,
+        role: form.optional("role"),
+        buckets: Some(BucketNames { names }),
+        create_buckets: Some(form.has("create_buckets")),
+        request_rate: Some(form.parsed("rate", rate)?.unwrap_or(0)),
+        quota_bytes: Some(form.parsed("quota", parse_size)?.unwrap_or(0)),
+    })
+}
+
+fn new_key(form: &Params) -> Result<CreateAccessKeyRequest, Problem> {
+    let actions = Action::ALL
+        .iter()
+        .map(|action| action.name())
+        .filter(|name| form.has(name));
+    let actions: Vec<_> = actions.map(str::to_owned).collect();
+    if actions.is_empty() {
+        return Err(Problem::invalid("Allow at least one action."));
+    }
+    Ok(CreateAccessKeyRequest {
+        user: form.text("name"),
+        actions: if actions.len() == Action::ALL.len() {
+            Vec::new()
+        } else {
+            actions
+        },
+        scopes: form
+            .get("scopes")
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty())
+            .map(str::to_owned)
+            .collect(),
+        expires_ms: form.parsed("expiry", parse_expiry)?,
+        description: form.text("description"),
+    })
+}
+
+fn show_secret(key: &NewAccessKey) -> Done {
+    Done::details(html! {
+        h2 { "New access key" }
+        p { "Save the secret now. It is not shown again." }
+        (copyable("Access key", &key.access_key_id))
+        (copyable("Secret key", &key.secret_access_key))
+    })
+}
+
+fn show_probe(backend: &str, probe: &Probe) -> Markup {
+    let yes = |is: bool| if is { "yes" } else { "no" };
+    html! {
+        h2 { "Capabilities of " (backend) }
+        (facts(&[
+            ("Probed from", &probe.node),
+            ("Conditional PUT", &yes(probe.conditions)),
+            ("CRC64-NVME", &probe.checksums),
+            ("ETag is the MD5", &yes(probe.etag_is_md5)),
+            ("Server-side copy", &yes(probe.server_side_copy)),
+            ("Ordered listing", &yes(probe.ordered_listing)),
+            ("Largest PUT", &probe.largest_put.map_or_else(|| "unknown".to_owned(), bytes)),
+            ("Versioning", &probe.versioning),
+        ]))
+    }
+}

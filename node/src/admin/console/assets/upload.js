@@ -1,0 +1,153 @@
+// Uploads files with progress; large ones as multipart uploads.
+
+import { ask, csrfHeader, describe, post, refresh, toast } from "./console.js";
+
+const PART_SIZE = 16 << 20;
+const MAX_PARTS = 10000;
+const ATTEMPTS = 4;
+
+/** @typedef {{file: File, path: string}} Item */
+
+/**
+ * @param {string} xml
+ * @param {string} name
+ */
+function element(xml, name) {
+  if (!xml) return "";
+  return new DOMParser().parseFromString(xml, "text/xml").querySelector(name)?.textContent ?? "";
+}
+
+/**
+ * Sends one S3 request, and repeats it after a network or server error.
+ * @param {string} method
+ * @param {string} url
+ * @param {Blob} body
+ * @param {AbortSignal | null} signal
+ * @param {(sent: number) => void} [onProgress]
+ */
+async function send(method, url, body, signal, onProgress) {
+  for (let attempt = 1; ; attempt++) {
+    signal?.throwIfAborted();
+    const request = new XMLHttpRequest();
+    const abort = () => request.abort();
+    request.open(method, url);
+    for (const [name, value] of Object.entries(csrfHeader)) request.setRequestHeader(name, value);
+    request.upload.onprogress = (event) => onProgress?.(event.loaded);
+    signal?.addEventListener("abort", abort);
+    await new Promise((resolve) => {
+      request.onloadend = resolve;
+      request.send(body);
+    });
+    signal?.removeEventListener("abort", abort);
+    const isXml = request.getResponseHeader("Content-Type")?.includes("xml");
+    // A slow completion reports its error with the status 200.
+    const message = isXml ? element(request.responseText, "Error > Message") : request.responseText;
+    if (request.status >= 200 && request.status < 300 && !message) return request;
+    const isTransient = request.status === 0 || request.status === 429 || request.status >= 500;
+    if (!isTransient || attempt === ATTEMPTS) throw new Error(message || "The connection was lost.");
+    if (!signal?.aborted) await new Promise((resolve) => setTimeout(resolve, 1000 * attempt));
+  }
+}
+
+/**
+ * @param {string} url
+ * @param {File} file
+ * @param {AbortSignal} signal
+ * @param {(sent: number) => void} onProgress
+ */
+async function sendParts(url, file, signal, onProgress) {
+  const created = await send("POST", `${url}&uploads`, new Blob([], { type: file.type }), signal);
+  const upload = `${url}&upload=${encodeURIComponent(element(created.responseText, "UploadId"))}`;
+  const size = Math.max(PART_SIZE, Math.ceil(file.size / MAX_PARTS));
+  try {
+    let parts = "";
+    for (let number = 1, start = 0; start < file.size; number++, start += size) {
+      const body = file.slice(start, start + size);
+      const part = await send("PUT", `${upload}&part=${number}`, body, signal, (sent) => onProgress(start + sent));
+      parts += `<Part><PartNumber>${number}</PartNumber><ETag>${part.getResponseHeader("ETag")}</ETag></Part>`;
+    }
+    await send("POST", upload, new Blob([`<CompleteMultipartUpload>${parts}</CompleteMultipartUpload>`]), signal);
+  } catch (error) {
+    await send("DELETE", upload, new Blob(), null).catch(() => {});
+    throw error;
+  }
+}
+
+/**
+ * Shows a progress bar with a cancel button.
+ * @param {number} total
+ * @param {AbortController} controller
+ */
+function showProgress(total, controller) {
+  const panel = Object.assign(document.createElement("div"), { className: "card upload" });
+  const label = document.createElement("span");
+  const bar = Object.assign(document.createElement("progress"), { max: total || 1, value: 0, ariaLabel: "Upload progress" });
+  const cancel = Object.assign(document.createElement("button"), { textContent: "Cancel", onclick: () => controller.abort() });
+  panel.append(label, bar, cancel);
+  document.body.append(panel);
+  return { panel, label, bar };
+}
+
+/**
+ * Uploads files one after the other, and asks once before it replaces existing objects.
+ * @param {string} folder The query with the bucket and the prefix.
+ * @param {Item[]} items
+ */
+export async function upload(folder, items) {
+  const place = new URLSearchParams(folder);
+  const controller = new AbortController();
+  const { panel, label, bar } = showProgress(items.reduce((sum, { file }) => sum + file.size, 0), controller);
+  const holdPage = (/** @type {Event} */ event) => event.preventDefault();
+  addEventListener("beforeunload", holdPage);
+  let [uploaded, done, failure] = [0, 0, ""];
+  /** @type {boolean | undefined} */
+  let replaces;
+  try {
+    for (const [index, { file, path }] of items.entries()) {
+      label.textContent = `${index + 1} of ${items.length}: ${path}`;
+      const query = new URLSearchParams({ bucket: place.get("bucket") ?? "", key: (place.get("prefix") ?? "") + path });
+      const exists = !replaces && (await post(`exists?${query}`)).message !== "";
+      const consequence = `“${path}” exists already. Replace it and any others that exist? Without versioning, their content is lost. Cancel skips them.`;
+      if (exists) replaces ??= await ask("Replace", consequence);
+      if (!exists || replaces) {
+        const onProgress = (/** @type {number} */ sent) => (bar.value = done + sent);
+        if (file.size > PART_SIZE) await sendParts(`data?${query}`, file, controller.signal, onProgress);
+        else await send("PUT", `data?${query}`, file, controller.signal, onProgress);
+        uploaded++;
+      }
+      bar.value = done += file.size;
+    }
+  } catch (error) {
+    failure = controller.signal.aborted ? " Cancelled." : ` Failed at ${label.textContent}. ${describe(error)}`;
+  }
+  removeEventListener("beforeunload", holdPage);
+  panel.remove();
+  await refresh().catch(() => {});
+  toast(`Uploaded ${uploaded} of ${items.length}.${failure}`, failure !== "");
+}
+
+/**
+ * The files below a dropped file or folder.
+ * @param {FileSystemEntry} entry
+ * @returns {Promise<Item[]>}
+ */
+async function filesOf(entry) {
+  if (entry.isFile) {
+    const file = await new Promise((resolve, reject) => /** @type {FileSystemFileEntry} */ (entry).file(resolve, reject));
+    return [{ file, path: entry.fullPath.slice(1) }];
+  }
+  const reader = /** @type {FileSystemDirectoryEntry} */ (entry).createReader();
+  const items = [];
+  for (;;) {
+    /** @type {FileSystemEntry[]} */
+    const batch = await new Promise((resolve, reject) => reader.readEntries(resolve, reject));
+    if (batch.length === 0) return items.flat();
+    items.push(...(await Promise.all(batch.map(filesOf))));
+  }
+}
+
+/** @param {DataTransfer} dropped */
+export async function droppedFiles(dropped) {
+  const entries = [...dropped.items].flatMap((item) => item.webkitGetAsEntry() ?? []);
+  return (await Promise.all(entries.map(filesOf))).flat();
+}

@@ -1,0 +1,246 @@
+//! The page frame and the elements that pages share. maud escapes every value.
+
+use http::StatusCode;
+use maud::{DOCTYPE, Markup, Render, html};
+
+use super::pages::SECTIONS;
+use super::visit::{Problem, Visit};
+use super::{Reply, reply};
+use crate::human::printable;
+use crate::identity_access::CONSOLE_ADMIN;
+
+/// The content of a page.
+pub(super) struct Page {
+    pub(super) title: String,
+    /// Whether the browser fetches it again every few seconds.
+    pub(super) is_live: bool,
+    pub(super) content: Markup,
+}
+
+impl Page {
+    pub(super) fn new(title: impl Into<String>, content: Markup) -> Self {
+        Self {
+            title: title.into(),
+            is_live: false,
+            content,
+        }
+    }
+
+    pub(super) fn live(self) -> Self {
+        Self {
+            is_live: true,
+            ..self
+        }
+    }
+}
+
+/// A relative link. Fields with empty values are left out.
+pub(super) fn url(page: &str, fields: &[(&str, &str)]) -> String {
+    let fields: Vec<_> = fields.iter().filter(|(_, value)| !value.is_empty()).collect();
+    format!(
+        "{page}?{}",
+        serde_urlencoded::to_string(fields).unwrap_or_default()
+    )
+}
+
+fn document(status: StatusCode, title: &str, csrf: &str, body: &Markup) -> Reply {
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                meta name="csrf-token" content=(csrf);
+                title { (printable(title)) " · Holdfast" }
+                link rel="icon" href="icon.svg";
+                link rel="stylesheet" href="console.css";
+                script type="module" src="console.js" {}
+            }
+            body { (body) }
+        }
+    };
+    reply(status, "text/html; charset=utf-8", page.into_string())
+}
+
+fn brand() -> Markup {
+    html! { a.brand href="./" { img src="icon.svg" alt="" width="26" height="26"; "Holdfast" } }
+}
+
+/// A page with the navigation, in which `section` is highlighted.
+pub(super) fn frame(visit: &Visit<'_>, status: StatusCode, section: &str, page: &Page) -> Reply {
+    let is_admin_login = &**visit.caller.access_key() == CONSOLE_ADMIN;
+    let body = html! {
+        a.skip href="#main" { "Skip to content" }
+        header.side {
+            (brand())
+            nav aria-label="Sections" {
+                @for item in SECTIONS.iter().filter(|item| item.call.is_none_or(|call| visit.may(call))) {
+                    a href={ "./" (item.path) } aria-current=[(item.path == section).then_some("page")] {
+                        svg viewBox="0 0 24 24" aria-hidden="true" { path d=(item.icon) {} }
+                        (item.title)
+                    }
+                }
+            }
+            div.account {
+                span {
+                    strong { @if is_admin_login { "Administrator" } @else { (name(visit.caller.user())) } }
+                    small { (visit.admin.as_ref().map_or("no admin", |admin| admin.role().name())) " role" }
+                }
+                (action("Log out", "logout"))
+            }
+        }
+        main #main data-live[page.is_live] { (page.content) }
+        div #toast role="status" {}
+        dialog #confirm aria-labelledby="confirm-title" {
+            form method="dialog" {
+                h2 #confirm-title {}
+                p {}
+                footer { button value="" autofocus { "Cancel" } button.danger.solid value="yes" {} }
+            }
+        }
+        dialog #result aria-label="Result" { div {} form method="dialog" { footer { button.primary { "Done" } } } }
+    };
+    document(status, &page.title, &visit.csrf_token(), &body)
+}
+
+pub(super) fn login(status: StatusCode, problem: Option<&str>) -> Reply {
+    let body = html! {
+        main.alone {
+            form.card method="post" action="login" {
+                (brand())
+                h1 { "Log in" }
+                @if let Some(problem) = problem { p.error role="alert" { (prose(problem)) } }
+                label { "Name or access key" input name="access_key" required autofocus autocomplete="username" autocapitalize="none"; }
+                label { "Password or secret key" input name="secret_key" type="password" required autocomplete="current-password"; }
+                button.primary { "Log in" }
+            }
+        }
+    };
+    document(status, "Log in", "", &body)
+}
+
+pub(super) fn problem(visit: Option<(&Visit<'_>, &str)>, problem: &Problem) -> Reply {
+    let title = problem.status.canonical_reason().unwrap_or("Error");
+    let content = html! {
+        section.card.empty {
+            h1 { (title) }
+            p { (prose(&problem.message)) }
+            a.button href="./" { "Go to the start page" }
+        }
+    };
+    match visit {
+        Some((visit, section)) => frame(visit, problem.status, section, &Page::new(title, content)),
+        None => document(problem.status, title, "", &html! { main.alone { (content) } }),
+    }
+}
+
+/// A name that a user has chosen, with control characters and direction overrides spelled out.
+pub(super) fn name(text: &str) -> Markup {
+    html! { bdi.name { (printable(text).replace('\n', "\\n")) } }
+}
+
+/// A message in which backticks mark commands.
+pub(super) fn prose(text: &str) -> Markup {
+    html! { @for (index, part) in printable(text).split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
+}
+
+/// A number with thousands separators.
+pub(super) fn count(number: u64) -> String {
+    match number {
+        0..1000 => number.to_string(),
+        _ => format!("{},{:03}", count(number / 1000), number % 1000),
+    }
+}
+
+pub(super) fn heading(title: impl Render, subtitle: impl Render, controls: Markup) -> Markup {
+    html! { header.heading { div { h1 { (title) } p { (subtitle) } } div.controls { (controls) } } }
+}
+
+pub(super) fn card(title: impl Render, content: Markup) -> Markup {
+    html! { section.card { h2 { (title) } (content) } }
+}
+
+pub(super) fn tile(label: &str, value: impl Render, note: impl Render) -> Markup {
+    html! { div.card.tile { span { (label) } strong { (value) } small { (note) } } }
+}
+
+/// `tone` is `good`, `warn`, `bad`, `info` or empty.
+pub(super) fn badge(tone: &str, text: impl Render) -> Markup {
+    html! { span.badge.(tone) { (text) } }
+}
+
+pub(super) fn empty(title: &str, hint: impl Render) -> Markup {
+    html! { div.empty { strong { (title) } p { (hint) } } }
+}
+
+pub(super) fn bar(label: &str, used: u64, limit: u64) -> Markup {
+    let share = used as f64 / limit.max(1) as f64;
+    html! { progress.bad[share >= 0.9].warn[(0.7..0.9).contains(&share)] aria-label=(label) value=(used) max=(limit.max(1)) {} }
+}
+
+/// A title that starts with `>` marks a numeric column, and an empty one the column of controls.
+pub(super) fn table(label: &str, titles: &[&str], rows: Markup) -> Markup {
+    html! {
+        div.scroll tabindex="0" role="group" aria-label=(label) {
+            table {
+                thead { tr { @for title in titles {
+                    th.number[title.starts_with('>')] scope="col" {
+                        @if title.is_empty() { span.hidden { "Actions" } } @else { (title.trim_start_matches('>')) }
+                    }
+                } } }
+                tbody { (rows) }
+            }
+        }
+    }
+}
+
+pub(super) fn facts(rows: &[(&str, &dyn Render)]) -> Markup {
+    html! { dl { @for (term, value) in rows { dt { (term) } dd { (value) } } } }
+}
+
+/// A button that posts to an action.
+pub(super) fn action(label: &str, target: &str) -> Markup {
+    html! { form method="post" action=(target) { button { (label) } } }
+}
+
+/// Like [`action`], and asks first.
+pub(super) fn destructive(label: &str, target: &str, consequence: &str) -> Markup {
+    html! { form method="post" action=(target) data-confirm=(printable(consequence)) { button.danger { (label) } } }
+}
+
+/// A button that opens a form in a dialog.
+pub(super) fn dialog(label: &str, target: &str, fields: Markup) -> Markup {
+    html! {
+        button type="button" data-opens { (label) }
+        dialog aria-label=(label) {
+            form method="post" action=(target) {
+                h2 { (label) }
+                (fields)
+                p.error role="alert" {}
+                footer { button type="button" data-closes { "Cancel" } button.primary { (label) } }
+            }
+        }
+    }
+}
+
+pub(super) fn input(label: &str, name: &str, value: &str, hint: &str) -> Markup {
+    html! { label { (label) input name=(name) value=(value) autocomplete="off" autocapitalize="none" spellcheck="false"; small { (hint) } } }
+}
+
+pub(super) fn checkbox(label: &str, name: &str, checked: bool) -> Markup {
+    html! { label.check { input type="checkbox" name=(name) checked[checked]; (label) } }
+}
+
+/// `options` are pairs of a value and its text.
+pub(super) fn select(label: &str, name: &str, current: &str, options: &[(&str, &str)]) -> Markup {
+    html! { label { (label) select name=(name) { @for (value, text) in options { option value=(value) selected[*value == current] { (text) } } } } }
+}
+
+/// A value that the user is meant to copy.
+pub(super) fn copyable(label: &str, value: &str) -> Markup {
+    html! { div.copy { label { (label) input readonly value=(value); } button type="button" data-copies { "Copy" } } }
+}
+
+pub(super) fn next_page(link: Option<String>) -> Markup {
+    html! { @if let Some(link) = link { footer { a.button href=(link) rel="next" { "Next page" } } } }
+}

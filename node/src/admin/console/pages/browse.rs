@@ -1,0 +1,281 @@
+//! One page of a bucket's objects or versions.
+
+use api::port::{
+    BucketName, ListCursor, ListEntry, ListObjects, ListVersions, ListedVersion, ObjectGateway,
+    VersionContent, Versioning,
+};
+use maud::{Markup, html};
+use raft_types::records::Action;
+
+use crate::admin::console::html::{
+    Page, action, badge, checkbox, destructive, dialog, empty, input, name, next_page, table, url,
+};
+use crate::admin::console::objects::folder_of;
+use crate::admin::console::visit::{Problem, Visit};
+use crate::human::{bytes, moment};
+
+const PAGE: u32 = 100;
+
+/// A bucket as one user sees it.
+pub(super) struct Browser<'a> {
+    visit: &'a Visit<'a>,
+    pub(super) bucket: BucketName,
+    pub(super) versioning: Option<Versioning>,
+}
+
+pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
+    let (browser, params) = (Browser::open(visit).await?, &visit.params);
+    let (bucket, prefix) = (browser.bucket.as_str(), params.get("prefix"));
+    let (rows, next) = if browser.can(Action::List, prefix) {
+        browser.list(prefix).await?
+    } else {
+        (browser.scopes(), None)
+    };
+    let titles: &[&str] = if params.has("versions") {
+        &["Name", "Version", ">Size", "Modified", ""]
+    } else {
+        &["Name", ">Size", "Modified", ""]
+    };
+    let content = html! {
+        header.heading { (browser.breadcrumbs(folder_of(prefix))) div.controls { (browser.controls(folder_of(prefix))) } }
+        section.card data-upload=[browser.can(Action::Write, folder_of(prefix)).then(|| url("", &[("bucket", bucket), ("prefix", folder_of(prefix))]))] {
+            form.filters action="browse" role="search" {
+                input type="hidden" name="bucket" value=(bucket);
+                label.wide { "Path or prefix" input name="prefix" type="search" value=(prefix) autocomplete="off" autocapitalize="none"; }
+                (checkbox("Include subfolders", "flat", params.has("flat")))
+                @if browser.versioning.is_some() { (checkbox("Versions and deleted", "versions", params.has("versions"))) }
+                button { "Go" }
+            }
+            @if !rows.0.is_empty() { (table("Objects", titles, rows)) }
+            @else if !browser.can(Action::List, prefix) { (empty("No listing", "Your access key may not list these objects.")) }
+            @else if prefix == folder_of(prefix) { (empty("Nothing here yet", "Upload files, or drop them on this area.")) }
+            @else { (empty("No matches", "No name starts with this prefix. Letter case matters.")) }
+            (next_page(next))
+        }
+    };
+    Ok(Page::new(format!("{bucket}/{prefix}"), content))
+}
+
+impl<'a> Browser<'a> {
+    pub(super) async fn open(visit: &'a Visit<'a>) -> Result<Self, Problem> {
+        visit.gateway().admit(&visit.caller)?;
+        let bucket = visit.params.bucket()?;
+        let settings = visit
+            .gateway()
+            .bucket_settings(visit.view().await?, visit.caller.clone(), bucket.clone())
+            .await?;
+        Ok(Self {
+            visit,
+            bucket,
+            versioning: settings.versioning,
+        })
+    }
+
+    pub(super) fn can(&self, action: Action, prefix: &str) -> bool {
+        self.visit.can(action, &self.bucket, prefix)
+    }
+
+    /// A link with this bucket.
+    pub(super) fn url(&self, page: &str, fields: &[(&str, &str)]) -> String {
+        url(page, &[&[("bucket", self.bucket.as_str())], fields].concat())
+    }
+
+    /// The title: a key or folder with a link to each folder above it.
+    pub(super) fn breadcrumbs(&self, path: &str) -> Markup {
+        html! {
+            div {
+                p { a href="buckets" { "Buckets" } }
+                h1.path {
+                    a href=(self.url("browse", &[])) { (self.bucket.as_str()) } span { "/" }
+                    @for (end, _) in path.match_indices('/') {
+                        @let segment = &path[folder_of(&path[..end]).len()..end];
+                        a href=(self.url("browse", &[("prefix", &path[..=end])])) { (name(if segment.is_empty() { "(empty)" } else { segment })) } span { "/" }
+                    }
+                    (name(&path[folder_of(path).len()..]))
+                }
+            }
+        }
+    }
+
+    /// The rows of the requested page, and the link to the next.
+    async fn list(&self, prefix: &str) -> Result<(Markup, Option<String>), Problem> {
+        let (Visit { params, caller, .. }, gateway, view) =
+            (self.visit, self.visit.gateway(), self.visit.view().await?);
+        let keys = ListObjects {
+            bucket: self.bucket.clone(),
+            prefix: prefix.to_owned(),
+            delimiter: (!params.has("flat")).then(|| "/".to_owned()),
+            after: params.optional("after").map(ListCursor),
+            limit: PAGE,
+        };
+        let shown = |key: &str| {
+            name(
+                Some(&key[folder_of(prefix).len()..])
+                    .filter(|rest| !rest.is_empty())
+                    .unwrap_or("(folder marker)"),
+            )
+        };
+        let (folders, rows, next) = if params.has("versions") {
+            let page = gateway
+                .list_versions(
+                    view,
+                    caller.clone(),
+                    ListVersions {
+                        keys,
+                        after_version: params.version(),
+                    },
+                )
+                .await?;
+            (
+                page.common_prefixes,
+                html! { @for version in &page.versions { (self.version_row(version, &shown)) } },
+                page.next,
+            )
+        } else {
+            let page = gateway.list_objects(view, caller.clone(), keys).await?;
+            (
+                page.common_prefixes,
+                html! { @for entry in &page.entries { (self.row(entry, &shown)) } },
+                page.next.map(|next| (next.0, None)),
+            )
+        };
+        let next = next.map(|(after, version)| {
+            let version = version.as_ref().map_or("", |version| version.as_str());
+            self.url(
+                "browse",
+                &[
+                    ("prefix", prefix),
+                    ("flat", params.get("flat")),
+                    ("versions", params.get("versions")),
+                    ("after", &after),
+                    ("version", version),
+                ],
+            )
+        });
+        Ok((
+            html! { @for folder in &folders { (self.folder_row(folder, shown(folder))) } (rows) },
+            next,
+        ))
+    }
+
+    /// The prefixes that a confined key may list.
+    fn scopes(&self) -> Markup {
+        let prefixes = self
+            .visit
+            .policy
+            .prefixes(self.visit.caller.access_key(), self.bucket.as_str());
+        html! { @for prefix in prefixes.iter().filter(|prefix| self.can(Action::List, prefix)) { (self.folder_row(prefix, name(prefix))) } }
+    }
+
+    fn folder_row(&self, prefix: &str, label: Markup) -> Markup {
+        let link = self.url(
+            "browse",
+            &[
+                ("prefix", prefix),
+                ("versions", self.visit.params.get("versions")),
+            ],
+        );
+        html! { tr { th.folder scope="row" colspan=(if self.visit.params.has("versions") { 5 } else { 4 }) { a href=(link) { (label) } } } }
+    }
+
+    fn row(&self, entry: &ListEntry, shown: &dyn Fn(&str) -> Markup) -> Markup {
+        let key = entry.key.as_str();
+        html! {
+            tr {
+                th.file scope="row" { @if self.can(Action::Read, key) { a href=(self.url("object", &[("key", key)])) { (shown(key)) } } @else { (shown(key)) } }
+                td.number { (bytes(entry.size)) }
+                td { (moment(entry.last_modified.0)) }
+                td { div.controls { (self.download(key, "")) (self.delete(key, "", "")) } }
+            }
+        }
+    }
+
+    pub(super) fn version_row(&self, listed: &ListedVersion, shown: &dyn Fn(&str) -> Markup) -> Markup {
+        let (key, size, modified) = match &listed.content {
+            VersionContent::Object(entry) => (entry.key.as_str(), Some(entry.size), entry.last_modified),
+            VersionContent::DeleteMarker(key, at) => (key.as_str(), None, *at),
+        };
+        let version = listed.version.as_str();
+        let link = |page| self.url(page, &[("key", key), ("version", version)]);
+        html! {
+            tr {
+                th.file scope="row" { @if size.is_some() && self.can(Action::Read, key) { a href=(link("object")) { (shown(key)) } } @else { (shown(key)) } }
+                td { @if size.is_none() { (badge("warn", "Deleted")) } @else if listed.is_latest { (badge("good", "Current")) } @else { (badge("", "Old")) } }
+                td.number { (size.map(bytes).unwrap_or_default()) }
+                td { (moment(modified.0)) }
+                td { div.controls {
+                    @if size.is_some() { (self.download(key, version)) }
+                    @if size.is_some() && !listed.is_latest && self.can(Action::Write, key) {
+                        @if self.versioning == Some(Versioning::Enabled) { (action("Restore", &link("restore"))) }
+                        @else { (destructive("Restore", &link("restore"), "Versioning is suspended, so this permanently replaces what was written to the key since then.")) }
+                    }
+                    @if size.is_none() && listed.is_latest { @if self.can(Action::Delete, key) { (action("Undelete", &link("undelete"))) } }
+                    @else { (self.delete(key, version, "")) }
+                } }
+            }
+        }
+    }
+
+    pub(super) fn download(&self, key: &str, version: &str) -> Markup {
+        html! { @if self.can(Action::Read, key) { a.button href=(self.url("data", &[("key", key), ("version", version)])) { "Download" } } }
+    }
+
+    /// With a value for `leave`, the browser goes to the object's folder afterwards.
+    pub(super) fn delete(&self, key: &str, version: &str, leave: &str) -> Markup {
+        let consequence = match version {
+            "" => format!("“{key}” {}", self.fate()),
+            _ => format!("This version of “{key}” is deleted permanently."),
+        };
+        let target = self.url("delete", &[("key", key), ("version", version), ("leave", leave)]);
+        html! { @if self.can(Action::Delete, key) { (destructive("Delete", &target, &consequence)) } }
+    }
+
+    fn fate(&self) -> &'static str {
+        match self.versioning {
+            Some(Versioning::Enabled) => "gets a delete marker. Its versions are kept and can be restored.",
+            _ => "is deleted permanently. This cannot be undone.",
+        }
+    }
+
+    /// The dialogs that copy and move the object or folder named by `fields`.
+    pub(super) fn copy_and_move(&self, what: &str, path: &str, fields: &[(&str, &str)]) -> Markup {
+        let form = || {
+            html! {
+                (input("Destination bucket", "to_bucket", self.bucket.as_str(), ""))
+                (input("Destination path", "to", path, "Existing objects are never overwritten."))
+            }
+        };
+        let is_current = fields
+            .iter()
+            .all(|(name, value)| *name != "version" || value.is_empty());
+        html! {
+            @if self.can(Action::Read, path) && self.can(Action::Write, path) {
+                (dialog(&format!("Copy {what}"), &self.url("copy", fields), form()))
+                @if is_current && self.can(Action::Delete, path) { (dialog(&format!("Move {what}"), &self.url("move", fields), form())) }
+            }
+        }
+    }
+
+    fn controls(&self, folder: &str) -> Markup {
+        let (here, bucket) = ([("prefix", folder)], self.bucket.as_str());
+        html! {
+            @if self.can(Action::Write, folder) {
+                label.button.primary { "Upload files" input.hidden type="file" multiple; }
+                label.button { "Upload folder" input.hidden type="file" webkitdirectory; }
+            }
+            @if self.can(Action::List, folder) && self.can(Action::Read, folder) { a.button href=(self.url("zip", &here)) { "Download ZIP" } }
+            @if !folder.is_empty() && self.can(Action::List, folder) {
+                (self.copy_and_move("folder", folder, &here))
+                @if self.can(Action::Delete, folder) {
+                    (destructive("Delete folder", &self.url("delete-folder", &here), &format!("Every object in “{folder}” and its subfolders {}", self.fate())))
+                }
+            }
+            @if folder.is_empty() && self.can(Action::Write, "") && self.can(Action::Delete, "") {
+                @if self.versioning == Some(Versioning::Enabled) {
+                    (destructive("Suspend versioning", &self.url("versioning", &[]), "Objects written from now on are lost when they are overwritten or deleted. Existing versions are kept."))
+                } @else { (action("Enable versioning", &self.url("versioning", &[("on", "1")]))) }
+                (destructive("Delete bucket", &self.url("delete-bucket", &[]), &format!("The bucket “{bucket}” and its incomplete uploads are deleted. It must hold no objects or versions.")))
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! The list of buckets.
+
+use api::admin::proto::ListBucketsRequest;
+use api::admin::proto::buckets_server::Buckets;
+use api::port::{ListBuckets, ObjectGateway};
+use maud::html;
+
+use crate::admin::buckets::by_names;
+use crate::admin::console::html::{
+    Page, badge, count, dialog, empty, heading, input, name, next_page, table, url,
+};
+use crate::admin::console::visit::{Problem, Visit};
+use crate::human::{bytes, moment};
+use crate::objects::{CreateBuckets, may_use};
+
+const PAGE: u32 = 200;
+
+pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
+    let (after, key) = (visit.params.optional("after"), visit.caller.access_key());
+    let (buckets, next) = if visit.may("ListBuckets") {
+        let page = visit
+            .call(
+                "ListBuckets",
+                Buckets::list_buckets,
+                ListBucketsRequest { after, limit: PAGE },
+            )
+            .await?;
+        (page.buckets, page.next)
+    } else {
+        let request = ListBuckets {
+            prefix: String::new(),
+            after,
+            limit: PAGE,
+        };
+        let own = visit
+            .gateway()
+            .list_buckets(visit.view().await?, visit.caller.clone(), request)
+            .await?;
+        let names: Vec<_> = own.buckets.iter().map(|bucket| bucket.name.to_string()).collect();
+        let next = names.last().cloned().filter(|_| own.truncated);
+        (
+            visit
+                .console
+                .administrator
+                .service()?
+                .query(move |tables| by_names(tables, &names))
+                .await?,
+            next,
+        )
+    };
+    let create = html! {
+        @if visit.policy.create_buckets(key) == CreateBuckets::Allowed {
+            (dialog("Create bucket", "create-bucket", input("Name", "bucket", "", "3 to 63 lower-case letters, digits, dots and hyphens.")))
+        }
+    };
+    let rows = html! {
+        @for bucket in &buckets {
+            tr {
+                th scope="row" {
+                    @if may_use(&*visit.policy, &visit.caller, &bucket.name, Some(&bucket.owner)) {
+                        a href=(url("browse", &[("bucket", &bucket.name)])) { (bucket.name) }
+                    } @else { (bucket.name) }
+                }
+                @if visit.may("ListBuckets") || visit.policy.prefixes(key, &bucket.name).is_empty() {
+                    td.number { (count(bucket.objects)) } td.number { (count(bucket.versions)) } td.number { (bytes(bucket.bytes)) }
+                } @else {
+                    td.number colspan="3" { small { "Your key reaches a part of it" } }
+                }
+                td { (badge(if bucket.versioning == "enabled" { "good" } else { "" }, &bucket.versioning)) }
+                td { (name(&bucket.owner)) }
+                td { (moment(bucket.created_ms)) }
+            }
+        }
+    };
+    let content = html! {
+        (heading("Buckets", "Sizes include old versions, and count each object once however many replicas it has.", create))
+        section.card {
+            @if buckets.is_empty() { (empty("No buckets yet", "Buckets that you create or are granted appear here.")) } @else {
+                (table("Buckets", &["Bucket", ">Objects", ">Old versions", ">Size", "Versioning", "Owner", "Created"], rows))
+            }
+            (next_page(next.map(|next| url("buckets", &[("after", &next)]))))
+        }
+    };
+    Ok(Page::new("Buckets", content))
+}

@@ -1,0 +1,78 @@
+//! The pages, and the navigation between them.
+
+mod backends;
+mod browse;
+mod buckets;
+mod encryption;
+mod jobs;
+mod logs;
+mod object;
+mod overview;
+mod settings;
+mod users;
+
+use http::StatusCode;
+
+use super::Reply;
+use super::html::{frame, problem};
+use super::visit::{Problem, Visit};
+
+/// An entry of the navigation.
+pub(super) struct Section {
+    pub(super) path: &'static str,
+    pub(super) title: &'static str,
+    /// The admin call that its page needs.
+    pub(super) call: Option<&'static str>,
+    /// An SVG path.
+    pub(super) icon: &'static str,
+}
+
+const fn section(
+    path: &'static str,
+    title: &'static str,
+    call: Option<&'static str>,
+    icon: &'static str,
+) -> Section {
+    Section {
+        path,
+        title,
+        call,
+        icon,
+    }
+}
+
+#[rustfmt::skip]
+pub(super) const SECTIONS: [Section; 8] = [
+    section("", "Overview", Some("GetStatus"), "M3 12h4l3-8 4 16 3-8h4"),
+    section("buckets", "Buckets", None, "M4 7l2 13h12l2-13M4 7c0-4 16-4 16 0s-16 4-16 0"),
+    section("backends", "Backends", Some("ListBackends"), "M4 4h16v7H4zM4 13h16v7H4zM8 7.5h1M8 16.5h1"),
+    section("users", "Users", Some("ListUsers"), "M8 8a4 4 0 1 0 8 0 4 4 0 1 0-8 0M4 21c0-8 16-8 16 0"),
+    section("encryption", "Encryption", Some("ListKeys"), "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3"),
+    section("jobs", "Jobs", Some("ListJobs"), "M3 12a9 9 0 1 0 18 0 9 9 0 1 0-18 0M12 7v5l3 2"),
+    section("settings", "Settings", Some("GetSettings"), "M4 7h16M4 17h16M9 4v6M15 14v6"),
+    section("logs", "Logs", Some("ListLogLines"), "M5 6h14M5 10h10M5 14h14M5 18h7"),
+];
+
+pub(super) async fn render(visit: &Visit<'_>, path: &str) -> Reply {
+    let (section, page) = match path {
+        "" if visit.may("GetStatus") => (path, overview::page(visit).await),
+        "" | "buckets" => ("buckets", buckets::page(visit).await),
+        "browse" => ("buckets", browse::page(visit).await),
+        "object" => ("buckets", object::page(visit).await),
+        "backends" => (path, backends::page(visit).await),
+        "users" => (path, users::list(visit).await),
+        "user" => ("users", users::one(visit).await),
+        "encryption" => (path, encryption::page(visit).await),
+        "jobs" => (path, jobs::page(visit).await),
+        "settings" => (path, settings::page(visit).await),
+        "logs" => (path, logs::page(visit).await),
+        _ => (
+            path,
+            Err(Problem::new(StatusCode::NOT_FOUND, "There is no such page.")),
+        ),
+    };
+    match page {
+        Ok(page) => frame(visit, StatusCode::OK, section, &page),
+        Err(failure) => problem(Some((visit, section)), &failure),
+    }
+}

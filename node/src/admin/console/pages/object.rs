@@ -1,0 +1,163 @@
+//! One object: its preview, metadata, versions and replicas.
+
+use api::port::admin::{AdminGateway, ObjectStat, ReplicaState, StatObject};
+use api::port::{
+    ByteRange, Encryption, Error, Found, ListObjects, ListVersions, ObjectGateway, VersionContent,
+};
+use futures_util::TryStreamExt;
+use maud::{Markup, html};
+use raft_types::records::Action;
+
+use super::browse::Browser;
+use crate::admin::console::html::{Page, badge, card, count, dialog, empty, facts, name, select, table};
+use crate::admin::console::objects::{file_name, find, media_kind};
+use crate::admin::console::visit::{Problem, Visit};
+use crate::human::{bytes, moment, printable};
+
+const PREVIEW_BYTES: u64 = 64 << 10;
+const VERSIONS: u32 = 100;
+const BLOBS: usize = 20;
+
+pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
+    let (browser, Found { info, handle }) = (Browser::open(visit).await?, find(visit).await?);
+    let (key, version) = (visit.params.get("key"), visit.params.get("version"));
+    let (here, kind) = (
+        [("key", key), ("version", version)],
+        info.metadata.content_type.as_deref().unwrap_or_default(),
+    );
+    let source = browser.url("data", &here);
+    let preview = match media_kind(kind) {
+        _ if info.size == 0 => empty("Empty object", "It has no content."),
+        Some("image") => html! { img.preview src=(source) alt="The object's content"; },
+        Some("audio") => html! { audio src=(source) controls preload="none" {} },
+        Some(_) => html! { video.preview src=(source) controls preload="metadata" {} },
+        None => {
+            let range = ByteRange {
+                offset: 0,
+                length: info.size.min(PREVIEW_BYTES),
+            };
+            let read = async {
+                visit
+                    .gateway()
+                    .read_object(handle, range)
+                    .await?
+                    .try_collect::<Vec<_>>()
+                    .await
+            };
+            text_preview(
+                read.await.map(|pieces| pieces.concat()),
+                info.size > PREVIEW_BYTES,
+            )
+        }
+    };
+    let lifetimes = [
+        ("15m", "15 minutes"),
+        ("1h", "1 hour"),
+        ("1d", "1 day"),
+        ("7d", "7 days"),
+    ];
+    let content = html! {
+        header.heading {
+            (browser.breadcrumbs(key))
+            div.controls {
+                (browser.download(key, version))
+                (dialog("Share", &browser.url("share-link", &here), select("The link expires after", "lifetime", "1d", &lifetimes)))
+                (browser.copy_and_move("object", key, &here))
+                (browser.delete(key, version, "1"))
+            }
+        }
+        div.columns {
+            (card("Preview", preview))
+            (card("Details", html! {
+                (facts(&[
+                    ("Size", &format!("{} ({} bytes)", bytes(info.size), count(info.size))),
+                    ("Modified", &moment(info.last_modified.0)),
+                    ("Type", &name(if kind.is_empty() { "not set" } else { kind })),
+                    ("ETag", &html! { code { (info.etag.as_str()) } }),
+                    ("Version", &info.version.as_ref().map_or("not versioned", |version| version.as_str())),
+                    ("Encrypted", &if info.encryption == Encryption::None { "no" } else { "yes, AES-256-GCM" }),
+                ]))
+                @if !info.metadata.user.is_empty() {
+                    h3 { "User metadata" }
+                    dl { @for (field, value) in &info.metadata.user { dt { (name(field)) } dd { (name(value)) } } }
+                }
+            }))
+        }
+        @if browser.versioning.is_some() && browser.can(Action::List, key) { (card("Versions", versions(visit, &browser, key).await?)) }
+        @if visit.may("StatObject") {
+            @let request = StatObject { bucket: browser.bucket.to_string(), key: key.to_owned(), version: visit.params.optional("version"), from: 0 };
+            (card("Replicas", replicas(&visit.authorize("StatObject")?.0.stat_object(request).await?)))
+        }
+    };
+    Ok(Page::new(file_name(key), content))
+}
+
+fn text_preview(start: Result<Vec<u8>, Error>, is_cut: bool) -> Markup {
+    let start = match start {
+        Ok(start) => start,
+        Err(error) => return empty("Cannot read the object", Problem::from(error).message),
+    };
+    let text = start.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    // The cut may have split the last character.
+    if text.contains('\0') || start.len() - text.len() > if is_cut { 3 } else { 0 } {
+        return empty(
+            "No preview",
+            "This is neither text nor a media type. Download it instead.",
+        );
+    }
+    html! {
+        pre tabindex="0" { (printable(&text.replace("\r\n", "\n").replace('\t', "    "))) }
+        @if is_cut { small { "The first " (bytes(PREVIEW_BYTES)) " are shown." } }
+    }
+}
+
+async fn versions(visit: &Visit<'_>, browser: &Browser<'_>, key: &str) -> Result<Markup, Problem> {
+    let keys = ListObjects {
+        bucket: browser.bucket.clone(),
+        prefix: key.to_owned(),
+        delimiter: None,
+        after: None,
+        limit: VERSIONS,
+    };
+    let request = ListVersions {
+        keys,
+        after_version: None,
+    };
+    let mut page = visit
+        .gateway()
+        .list_versions(visit.view().await?, visit.caller.clone(), request)
+        .await?;
+    page.versions.retain(|version| match &version.content {
+        VersionContent::Object(entry) => entry.key.as_str() == key,
+        VersionContent::DeleteMarker(marked, _) => marked.as_str() == key,
+    });
+    Ok(html! {
+        (table("Versions", &["Version", "State", ">Size", "Modified", ""], html! {
+            @for version in &page.versions { (browser.version_row(version, &|_| name(version.version.as_str()))) }
+        }))
+        @if page.versions.len() == VERSIONS as usize { footer { a href=(browser.url("browse", &[("prefix", key), ("versions", "on")])) { "All versions" } } }
+    })
+}
+
+fn replicas(stat: &ObjectStat) -> Markup {
+    if stat.blobs.is_empty() {
+        return empty(
+            "No replicas",
+            "The object is empty, or is read from where it was imported.",
+        );
+    }
+    html! {
+        (table("Replicas", &["Backend", "State", ">Offset", ">Size", "Key on the backend"], html! {
+            @for blob in stat.blobs.iter().take(BLOBS) { @for replica in &blob.replicas {
+                tr {
+                    th scope="row" { (replica.backend) }
+                    td { (badge(if replica.state == ReplicaState::Present { "good" } else { "warn" }, format!("{:?}", replica.state))) }
+                    td.number { (bytes(blob.offset)) }
+                    td.number { (bytes(blob.stored)) }
+                    td.wrap { code.name { (replica.physical_key) } }
+                }
+            } }
+        }))
+        @if stat.blobs.len() > BLOBS { footer { small { "The first " (BLOBS) " parts. " code { "holdfast admin object stat" } " lists all." } } }
+    }
+}

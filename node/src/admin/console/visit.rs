@@ -1,0 +1,227 @@
+//! What a page or action knows of its request: the user, the parameters, and how to fail.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::port::admin::{self, Admin};
+use api::port::{BucketName, Caller, Error, ObjectGateway, ObjectKey, VersionId};
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use raft_types::records::Action;
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::Console;
+use super::session::Claims;
+use crate::admin::http_api::http_status;
+use crate::admin::{Administrator, roles};
+use crate::lifecycle::ConsoleClient;
+use crate::metadata::RequestView;
+use crate::objects::{AccessPolicy, Gateway};
+
+const MAX_FORM: usize = 64 << 10;
+const FORM_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// An authenticated request.
+pub(super) struct Visit<'a> {
+    pub(super) console: &'a Console,
+    pub(super) client: ConsoleClient,
+    pub(super) claims: Claims,
+    pub(super) caller: Caller,
+    /// `None` without a role.
+    pub(super) admin: Option<Admin>,
+    pub(super) policy: Arc<dyn AccessPolicy>,
+    pub(super) params: Params,
+}
+
+impl Visit<'_> {
+    /// Whether the user's role includes an admin call.
+    pub(super) fn may(&self, call: &str) -> bool {
+        self.admin
+            .as_ref()
+            .is_some_and(|admin| admin.role() >= roles::needed(call))
+    }
+
+    /// The admin services and the caller, if its role includes `call`.
+    pub(super) fn authorize(&self, call: &str) -> Result<(&Administrator, Admin), Problem> {
+        let missing = || {
+            Problem::new(
+                StatusCode::FORBIDDEN,
+                "This needs an admin role, which your access key does not have.",
+            )
+        };
+        let admin = self.admin.clone().ok_or_else(missing)?;
+        roles::authorize(&admin, call)?;
+        Ok((&self.console.administrator, admin))
+    }
+
+    /// Authorizes a call of a topic service and makes it.
+    pub(super) async fn call<'a, T, R, F>(
+        &'a self,
+        call: &str,
+        method: impl FnOnce(&'a Administrator, tonic::Request<T>) -> F,
+        message: T,
+    ) -> Result<R, Problem>
+    where
+        F: Future<Output = Result<tonic::Response<R>, Status>>,
+    {
+        let ((node, admin), mut request) = (self.authorize(call)?, tonic::Request::new(message));
+        request.extensions_mut().insert(admin);
+        Ok(method(node, request).await?.into_inner())
+    }
+
+    /// Whether the limits of the user's key allow an action. Used to hide controls; the gateway decides.
+    pub(super) fn can(&self, action: Action, bucket: &BucketName, prefix: &str) -> bool {
+        self.policy
+            .is_in_scope(self.caller.access_key(), bucket.as_str(), Some((action, prefix)))
+    }
+
+    pub(super) fn gateway(&self) -> &Gateway {
+        self.console.s3.gateway()
+    }
+
+    /// A view for one gateway call. Taking it also notices a revoked key.
+    pub(super) async fn view(&self) -> Result<RequestView, Error> {
+        view(self.gateway(), &self.caller).await
+    }
+}
+
+pub(super) async fn view(gateway: &Gateway, caller: &Caller) -> Result<RequestView, Error> {
+    Ok(gateway
+        .identify(gateway.parts.metadata.barrier(), caller.access_key())
+        .await?
+        .0)
+}
+
+/// The fields of a query and a form.
+#[derive(Default)]
+pub(super) struct Params(HashMap<String, String>);
+
+impl Params {
+    pub(super) fn parse(encoded: &[u8]) -> Result<Self, Problem> {
+        serde_urlencoded::from_bytes(encoded)
+            .map(Self)
+            .map_err(Problem::invalid)
+    }
+
+    pub(super) async fn of_form(request: Request<Incoming>) -> Result<Self, Problem> {
+        match timeout(
+            FORM_TIMEOUT,
+            Limited::new(request.into_body(), MAX_FORM).collect(),
+        )
+        .await
+        {
+            Ok(Ok(body)) => Self::parse(&body.to_bytes()),
+            _ => Err(Problem::invalid(
+                "A form must have at most 64 KiB and arrive within 30 s.",
+            )),
+        }
+    }
+
+    pub(super) fn extend(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
+    /// Empty if the field is missing.
+    pub(super) fn get(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    pub(super) fn text(&self, name: &str) -> String {
+        self.get(name).to_owned()
+    }
+
+    pub(super) fn optional(&self, name: &str) -> Option<String> {
+        Some(self.text(name)).filter(|text| !text.is_empty())
+    }
+
+    /// Parses a field unless it is empty.
+    pub(super) fn parsed<T, E: ToString>(
+        &self,
+        name: &str,
+        parse: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Result<Option<T>, Problem> {
+        let parsed = Some(self.get(name).trim())
+            .filter(|text| !text.is_empty())
+            .map(parse)
+            .transpose();
+        parsed.map_err(|error| Problem::invalid(format!("Invalid {name}: {}", error.to_string())))
+    }
+
+    pub(super) fn bucket(&self) -> Result<BucketName, Problem> {
+        BucketName::new(self.get("bucket")).map_err(Problem::invalid)
+    }
+
+    pub(super) fn key(&self) -> Result<ObjectKey, Problem> {
+        ObjectKey::new(self.get("key")).map_err(Problem::invalid)
+    }
+
+    pub(super) fn version(&self) -> Option<VersionId> {
+        self.optional("version").as_deref().map(VersionId::new)
+    }
+}
+
+/// A failure, worded for the user.
+#[derive(Debug)]
+pub(super) struct Problem {
+    pub(super) status: StatusCode,
+    pub(super) message: String,
+}
+
+impl Problem {
+    pub(super) fn new(status: StatusCode, message: impl ToString) -> Self {
+        let mut message = message.to_string();
+        if let Some(first) = message.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
+        Self { status, message }
+    }
+
+    pub(super) fn invalid(message: impl ToString) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub(super) fn internal(message: impl ToString) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
+    }
+}
+
+impl From<Status> for Problem {
+    fn from(status: Status) -> Self {
+        Self::new(http_status(&status), status.message())
+    }
+}
+
+impl From<admin::Error> for Problem {
+    fn from(error: admin::Error) -> Self {
+        Status::from(error).into()
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::AccessDenied => Self::new(StatusCode::FORBIDDEN, "Your access key does not allow this."),
+            Error::NoSuchBucket => Self::new(StatusCode::NOT_FOUND, "This bucket does not exist."),
+            Error::NoSuchKey { .. } | Error::NoSuchVersion => {
+                Self::new(StatusCode::NOT_FOUND, "This object does not exist.")
+            }
+            Error::SlowDown { .. } => Self::new(
+                StatusCode::TOO_MANY_REQUESTS,
+                "Your request rate is used up. Try again in a moment.",
+            ),
+            Error::Unavailable { .. } => Self::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "The cluster has no leader or no usable backend right now. Try again in a moment.",
+            ),
+            Error::Internal => Self::internal("Something went wrong. This node's log has the cause."),
+            other => Self::new(StatusCode::CONFLICT, other),
+        }
+    }
+}

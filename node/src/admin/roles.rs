@@ -1,0 +1,99 @@
+//! The role that each admin call needs, for gRPC, the HTTP API and the console alike.
+
+use api::port::admin::{Admin, AdminRole, Error};
+use axum::extract::Request;
+use axum::middleware::{Next, from_fn};
+use node_common::audit;
+use tonic::Status;
+use tonic::service::Routes;
+
+/// Calls that name objects or show logs need an operator, although they change nothing.
+#[rustfmt::skip]
+const ROLES: [(AdminRole, &[&str]); 3] = [
+    (AdminRole::Viewer, &[
+        "GetActivity", "GetBackendUsage", "GetConversion", "GetGarbage", "GetLogLevel", "GetRebalance", "GetRebuild",
+        "GetSettings", "GetStatus", "GetUpgrade", "ListBackends", "ListBuckets", "ListClientUsage", "ListDrains",
+        "ListIncidents", "ListJobs", "ListKeys", "ListQuarantines", "ListTransfers", "ListUsers",
+    ]),
+    (AdminRole::Operator, &[
+        "ChangeBackend", "CheckVault", "ControlJob", "Cordon", "DismissIncident", "ListFindings", "ListLogLines",
+        "ListLosses", "ListSkipped", "ListTokens", "ProbeBackend", "RotateBucketKey", "SetLogLevel", "StatObject",
+        "TransferLeadership", "VerifyObject",
+    ]),
+    (AdminRole::Admin, &[
+        "AcceptRebuild", "ApplySettings", "Backup", "CancelTransfer", "CommitImport", "ConfirmBackup",
+        "CreateAccessKey", "CreateUser", "DeleteAccessKey", "DeleteUser", "EndQuarantine", "EstimateTransfer",
+        "FinalizeUpgrade", "ForgetRebuild", "IssueToken", "RemoveNode", "ReplaceNode", "RevokeToken",
+        "RotateAccessKey", "SetVote", "StartTransfer", "UpdateAccessKey", "UpdateUser",
+    ]),
+];
+
+/// The least role that may make a call, named without its service.
+pub(super) fn needed(call: &str) -> AdminRole {
+    let row = ROLES.iter().find(|(_, calls)| calls.contains(&call));
+    row.map_or(AdminRole::Admin, |(role, _)| *role)
+}
+
+pub(super) fn authorize(admin: &Admin, call: &str) -> Result<(), Status> {
+    require(admin, needed(call), call).map_err(|error| Status::permission_denied(error.to_string()))
+}
+
+/// For calls whose arguments need more than their row in the table.
+pub(super) fn require(admin: &Admin, role: AdminRole, what: &str) -> Result<(), Error> {
+    if admin.role() >= role {
+        return Ok(());
+    }
+    audit!(WARN, "admin.denied", %admin, call = ?what, "admin call refused for its role");
+    let (has, needs) = (admin.role().name(), role.name());
+    Err(Error::Refused(format!(
+        "{what} requires the role {needs}, and you have the role {has}"
+    )))
+}
+
+/// Authorizes every call of these services.
+pub(super) fn guarded(services: Routes) -> Routes {
+    let guard = async |request: Request, next: Next| {
+        let call = request.uri().path().rsplit('/').next().unwrap_or_default();
+        let admin = request.extensions().get::<Admin>();
+        let admin =
+            admin.ok_or_else(|| Status::unauthenticated("the connection is not authenticated as an admin"));
+        match admin.and_then(|admin| authorize(admin, call)) {
+            Ok(()) => next.run(request).await,
+            Err(status) => status.into_http(),
+        }
+    };
+    services.into_axum_router().layer(from_fn(guard)).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::http_api::all_methods;
+
+    #[test]
+    fn every_call_has_exactly_one_row() {
+        let mut calls: Vec<_> = all_methods()
+            .unwrap()
+            .iter()
+            .map(|method| method.name().to_owned())
+            .collect();
+        let mut rows: Vec<_> = ROLES
+            .iter()
+            .flat_map(|(_, calls)| calls.iter().copied())
+            .collect();
+        calls.sort();
+        rows.sort_unstable();
+        assert_eq!(calls, rows);
+    }
+
+    #[test]
+    fn a_user_name_cannot_claim_a_role() {
+        let admin = Admin::with_role("x (admin)", AdminRole::Viewer);
+        assert!(authorize(&admin, "GetStatus").is_ok());
+        assert!(
+            ["Cordon", "CreateUser", "Unknown"]
+                .iter()
+                .all(|call| authorize(&admin, call).is_err())
+        );
+    }
+}

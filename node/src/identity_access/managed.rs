@@ -1,0 +1,129 @@
+//! The users of the Raft log, and the limits of their access keys.
+
+use std::num::NonZeroU32;
+use std::sync::Arc;
+
+use api::port::{Credential, Error, SecretKey};
+use governor::clock::Clock as _;
+use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
+use node_crypto::{ClusterSecret, Purpose};
+use raft::{Clock, SystemClock};
+use raft_types::records::{AccessKeyRecord, Action, AdminRole, UserRecord};
+use raft_types::{BucketName, MillisUtc, PrincipalName};
+
+use super::{Grant, Grants};
+use crate::config::{AllowedBuckets, BucketCreation};
+
+#[derive(Debug)]
+pub(super) struct KeyLimits {
+    expires: Option<MillisUtc>,
+    actions: Vec<Action>,
+    scopes: Vec<String>,
+    pub(super) role: Option<AdminRole>,
+    /// Shared by the user's keys.
+    rate: Option<Arc<DefaultDirectRateLimiter>>,
+}
+
+/// The bucket and prefix of a scope.
+pub(crate) fn split_scope(scope: &str) -> (&str, &str) {
+    scope.split_once('/').unwrap_or((scope, ""))
+}
+
+fn is_past(time: Option<MillisUtc>) -> bool {
+    time.is_some_and(|time| time <= SystemClock.now())
+}
+
+/// `active`, or why the key is rejected.
+pub(crate) fn key_status(user: &UserRecord, key: &AccessKeyRecord) -> &'static str {
+    if is_past(key.expires) {
+        "expired"
+    } else if key.disabled {
+        "disabled"
+    } else if user.disabled {
+        "user disabled"
+    } else {
+        "active"
+    }
+}
+
+impl Grants {
+    /// Adds the enabled keys of a managed user.
+    pub(crate) fn add_user(&mut self, name: &PrincipalName, user: UserRecord, secret: &ClusterSecret) {
+        if user.quota_bytes > 0 {
+            self.quotas.insert(name.to_string(), user.quota_bytes);
+        }
+        let buckets = if user.buckets.iter().any(|bucket| bucket == "*") {
+            AllowedBuckets::All
+        } else {
+            AllowedBuckets::Named(user.buckets.into_iter().flat_map(BucketName::new).collect())
+        };
+        let rate = NonZeroU32::new(user.request_rate)
+            .map(|rate| Arc::new(RateLimiter::direct(Quota::per_second(rate))));
+        for key in user
+            .keys
+            .into_iter()
+            .filter(|key| !key.disabled && !user.disabled)
+        {
+            let Ok(opened) = secret.open(Purpose::UserSecrets, key.id.as_bytes(), &key.secret) else {
+                tracing::error!(
+                    access_key = key.id,
+                    "access key was sealed with another cluster secret; rotate it"
+                );
+                continue;
+            };
+            let grant = Grant {
+                credential: Arc::new(Credential {
+                    access_key: key.id.as_str().into(),
+                    user: name.as_str().into(),
+                    secret: SecretKey::new(String::from_utf8_lossy(&opened).into_owned()),
+                }),
+                buckets: buckets.clone(),
+                creation: if user.create_buckets {
+                    BucketCreation::Allowed
+                } else {
+                    BucketCreation::Denied
+                },
+                limits: Some(KeyLimits {
+                    // With the role, a limited key could create an unlimited one.
+                    role: user
+                        .role
+                        .filter(|_| key.actions.is_empty() && key.scopes.is_empty()),
+                    expires: key.expires,
+                    actions: key.actions,
+                    scopes: key.scopes,
+                    rate: rate.clone(),
+                }),
+            };
+            self.by_key.entry(key.id).or_insert(grant);
+        }
+    }
+}
+
+impl KeyLimits {
+    pub(super) fn has_expired(&self) -> bool {
+        is_past(self.expires)
+    }
+
+    pub(super) fn prefixes(&self, bucket: &str) -> impl Iterator<Item = &str> {
+        let scopes = self.scopes.iter().map(|scope| split_scope(scope));
+        scopes
+            .filter(move |(name, _)| *name == bucket)
+            .map(|(_, prefix)| prefix)
+    }
+
+    pub(super) fn allow(&self, bucket: &str, access: Option<(Action, &str)>) -> bool {
+        let covers = |prefix: &str| access.is_none_or(|(_, key)| key.starts_with(prefix));
+        (self.scopes.is_empty() || self.prefixes(bucket).any(covers))
+            && (self.actions.is_empty() || access.is_none_or(|(action, _)| self.actions.contains(&action)))
+    }
+
+    pub(super) fn admit(&self) -> Result<(), Error> {
+        let Some(rate) = &self.rate else { return Ok(()) };
+        rate.check().map_err(|denied| {
+            metrics::counter!(node_common::names::RATE_LIMIT_REJECTIONS).increment(1);
+            Error::SlowDown {
+                retry_after: denied.wait_time_from(rate.clock().now()),
+            }
+        })
+    }
+}

@@ -1,0 +1,53 @@
+//! Managed users, and logouts of the console.
+
+use raft_types::commands::{LogOut, PutUser};
+use raft_types::keys::{KeyRange, LogoutKey, PrincipalKey, Table};
+use raft_types::records::{LogoutRecord, UserRecord};
+use raft_types::{Feature, Outcome, Record, Rejection, limits};
+
+use super::context::Context;
+use super::stop::Stop;
+use crate::port::ReadTables;
+use crate::rows;
+
+/// Expired logouts that each new one deletes.
+const PRUNED: usize = 16;
+
+pub(super) fn put<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    command: PutUser,
+) -> Result<Outcome, Stop> {
+    context.require(Feature::Users)?;
+    let key = PrincipalKey { name: command.name };
+    if context.get(&key)?.map_or(0, |user| user.revision) != command.revision {
+        return Err(Rejection::Changed.into());
+    }
+    match command.user {
+        Some(user) if user.encoded_len() > limits::USER_RECORD => {
+            return Err(Rejection::RecordTooLarge.into());
+        }
+        Some(user) => {
+            let revision = context.index;
+            context.put(&key, &UserRecord { revision, ..user });
+        }
+        None => context.delete(&key),
+    }
+    context.changed(Table::Principals);
+    Ok(Outcome::Done)
+}
+
+pub(super) fn log_out<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    command: &LogOut,
+) -> Result<Outcome, Stop> {
+    context.require(Feature::Users)?;
+    for (key, _) in rows::page::<LogoutKey>(&*context.tx, &KeyRange::of_table(Table::Logouts), None, PRUNED)?
+    {
+        if key.expires < context.now {
+            context.delete(&key);
+        }
+    }
+    let LogOut { expires, id } = *command;
+    context.put(&LogoutKey { expires, id }, &LogoutRecord {});
+    Ok(Outcome::Done)
+}

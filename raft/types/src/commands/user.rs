@@ -1,0 +1,26 @@
+use crate::codec::record;
+use crate::names::PrincipalName;
+use crate::records::UserRecord;
+use crate::time::MillisUtc;
+
+record! {
+    /// Creates, replaces or deletes a user with its access keys.
+    pub struct PutUser {
+        /// Its name.
+        1 => name: PrincipalName,
+        /// Rejected if the row has another revision; a missing row has 0.
+        2 => revision: u64,
+        /// At most [`limits::USER_RECORD`](crate::limits::USER_RECORD) bytes. `None` deletes the user.
+        3 => user: Option<UserRecord>,
+    }
+}
+
+record! {
+    /// Ends a console session.
+    pub struct LogOut {
+        /// When the session would have expired.
+        1 => expires: MillisUtc,
+        /// The session.
+        2 => id: u64,
+    }
+}
