@@ -82,8 +82,23 @@ fn manifest(path: &Path) -> io::Result<Option<PathBuf>> {
         return Ok(None);
     };
     let name = String::from_utf8_lossy(&name);
-    // Without one RocksDB refuses the database itself.
-    Ok(Some(path.join(name.trim_end())).filter(|manifest| manifest.is_file()))
+    let name = name.trim_end();
+    if path.join(name).is_file() {
+        return Ok(Some(path.join(name)));
+    }
+    // RocksDB creates a MANIFEST and renames CURRENT before it syncs the directory, so a power loss can keep only the
+    // rename. It deletes the previous MANIFEST after that sync. In any other case it refuses the database itself.
+    let number = |name: &str| name.strip_prefix("MANIFEST-")?.parse::<u64>().ok();
+    let mut manifests = files::names(path)?;
+    manifests.retain(|other| number(other).is_some());
+    match &manifests[..] {
+        [previous] if number(previous) < number(name) => {
+            files::replace_file(path, CURRENT, format!("{previous}\n").as_bytes())?;
+            tracing::info!(path = %path.display(), "rolled back an unfinished MANIFEST switch after a crash");
+            Ok(Some(path.join(previous)))
+        }
+        _ => Ok(None),
+    }
 }
 
 /// Write-ahead logs are named by ascending numbers. Only the newest has an end that is not synced: the

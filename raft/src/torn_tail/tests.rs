@@ -250,3 +250,15 @@ fn a_manifest_of_which_the_last_change_is_torn_is_cut_off_before_it() {
     }
     assert!(torn > 0, "RocksDB has forgiven all of them by itself");
 }
+
+#[test]
+fn a_current_that_outran_its_manifest_is_rolled_back() {
+    let mut writer = Writer::new();
+    writer.write(10);
+    let Writer { folder, db, .. } = writer;
+    drop(db);
+    std::fs::write(folder.path().join(CURRENT), "MANIFEST-000099\n").unwrap();
+    mend(folder.path(), Syncs::Marked).unwrap();
+    let db = DB::open(&options(Syncs::Marked), folder.path()).unwrap();
+    assert!(db.get(0_u64.to_be_bytes()).unwrap().is_some());
+}
