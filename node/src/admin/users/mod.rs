@@ -160,6 +160,11 @@ impl Users for Administrator {
                     "the key has expired, and so would its replacement; create a new key".to_owned(),
                 ));
             }
+            if old.disabled {
+                return Err(Error::Refused(
+                    "the key is disabled; enable it first, or create a new key".to_owned(),
+                ));
+            }
             user.keys[index].expires = Some(old.expires.map_or(end, |expires| expires.min(end)));
             if grace_ms == 0 {
                 user.keys.remove(index);

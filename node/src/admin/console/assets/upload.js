@@ -43,7 +43,7 @@ async function send(method, url, body, signal, onProgress) {
     // A slow completion reports its error with the status 200.
     const message = isXml ? element(request.responseText, "Error > Message") : request.responseText;
     if (request.status >= 200 && request.status < 300 && !message) return request;
-    const isTransient = request.status === 0 || request.status === 429 || request.status >= 500;
+    const isTransient = request.status === 0 || request.status === 429 || (request.status >= 500 && request.status !== 507);
     if (!isTransient || attempt === ATTEMPTS) throw new Error(message || "The connection was lost.");
     if (!signal?.aborted) await new Promise((resolve) => setTimeout(resolve, 1000 * attempt));
   }
