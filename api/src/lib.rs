@@ -16,5 +16,6 @@
 //! ```
 
 pub mod admin;
+pub mod documents;
 pub mod port;
 pub mod s3;

@@ -21,6 +21,8 @@ mod body;
 mod bucket;
 mod checksum;
 mod conditions;
+mod configuration;
+mod context;
 mod copy;
 mod error;
 mod identity;
@@ -36,11 +38,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::Stream;
+use raft_types::commands::ObjectChange;
+
+use crate::documents::BucketDocuments;
 
 pub use body::{BodyError, Digests, VerifiedBody};
 pub use bucket::{BucketInfo, BucketList, CreateBucket, ListBuckets};
 pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumType, ObjectChecksum};
 pub use conditions::{ETagMatch, ReadConditions, ReadVerdict, WriteConditions};
+pub use configuration::{BucketChange, ObjectDescription, ObjectDetails, Resource, StorageClasses};
+pub use context::{Connection, CustomerKey, RequestContext};
 pub use copy::{Copied, CopyObject, CopyPart, CopySource};
 pub use error::{Condition, Error};
 pub use identity::{Caller, Credential, Owner, RequestId, RequestInfo, SecretKey};
@@ -103,6 +110,24 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         barrier: Self::Barrier,
         access_key: &str,
     ) -> impl Future<Output = Result<(Self::View, Option<Arc<Credential>>), Error>> + Send;
+
+    /// Like [`identify`](Self::identify), for a request without a signature. A gateway that implements it gets
+    /// [anonymous callers](Caller::anonymous).
+    fn identify_anonymous(
+        &self,
+        _barrier: Self::Barrier,
+    ) -> impl Future<Output = Result<Self::View, Error>> + Send {
+        async { Err(Error::AccessDenied) }
+    }
+
+    /// The documents of a bucket, without authorization; none if it does not exist.
+    fn bucket_documents(
+        &self,
+        _view: &Self::View,
+        _bucket: &BucketName,
+    ) -> impl Future<Output = Result<Arc<BucketDocuments>, Error>> + Send {
+        ready(Ok(Arc::default()))
+    }
 
     /// Charges an authenticated request to its user's rate limit.
     ///
@@ -279,12 +304,12 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         ready(Err(Error::NotImplemented))
     }
 
-    /// The owner and versioning state of a bucket.
+    /// Authorizes a request, and returns the settings of its bucket.
     fn bucket_settings(
         &self,
         _view: Self::View,
         _caller: Caller,
-        _bucket: BucketName,
+        _resource: Resource,
     ) -> impl Future<Output = Result<BucketSettings, Error>> + Send {
         ready(Err(Error::NotImplemented))
     }
@@ -310,15 +335,56 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         ready(Err(Error::NotImplemented))
     }
 
-    /// The owner of an object or of one of its versions, which must exist.
-    fn object_owner(
+    /// Changes the documents, ACL or Object Lock of a bucket.
+    fn configure_bucket(
         &self,
         _view: Self::View,
         _caller: Caller,
-        _request: FindObject,
-        _version: Option<VersionId>,
-    ) -> impl Future<Output = Result<Owner, Error>> + Send {
+        _resource: Resource,
+        _change: BucketChange,
+    ) -> impl Future<Output = Result<(), Error>> + Send {
         ready(Err(Error::NotImplemented))
+    }
+
+    /// A version, which must exist, without its content.
+    fn describe_object(
+        &self,
+        _view: Self::View,
+        _caller: Caller,
+        _resource: Resource,
+    ) -> impl Future<Output = Result<ObjectDescription, Error>> + Send {
+        ready(Err(Error::NotImplemented))
+    }
+
+    /// Changes an attribute of a version. Returns its id in a versioned bucket.
+    fn change_object(
+        &self,
+        _view: Self::View,
+        _caller: Caller,
+        _resource: Resource,
+        _change: ObjectChange,
+    ) -> impl Future<Output = Result<Option<VersionId>, Error>> + Send {
+        ready(Err(Error::NotImplemented))
+    }
+
+    /// The details of a version that was found.
+    fn object_details(&self, _handle: &Self::Handle) -> ObjectDetails {
+        ObjectDetails::default()
+    }
+
+    /// Like [`list_objects`](Self::list_objects), with the storage classes.
+    fn list_objects_with_classes(
+        &self,
+        view: Self::View,
+        caller: Caller,
+        request: ListObjects,
+    ) -> impl Future<Output = Result<(ListPage, StorageClasses), Error>> + Send {
+        async {
+            Ok((
+                self.list_objects(view, caller, request).await?,
+                StorageClasses::new(),
+            ))
+        }
     }
 
     /// Like [`find_object`](Self::find_object), for one version.

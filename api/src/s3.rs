@@ -20,6 +20,7 @@ pub mod proxy;
 mod checksum;
 mod code;
 mod config;
+mod cors;
 mod error;
 mod incoming;
 mod observe;
@@ -31,6 +32,9 @@ mod service;
 mod time;
 mod token;
 mod xml;
+
+pub(crate) use time::iso8601;
+pub(crate) use xml::NAMESPACE;
 
 pub use code::ErrorCode;
 pub use config::{Limits, S3Config, S3Options, ServerSideEncryption};

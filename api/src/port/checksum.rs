@@ -13,6 +13,16 @@ pub enum ChecksumAlgorithm {
     Sha1,
     /// SHA-256.
     Sha256,
+    /// SHA-512.
+    Sha512,
+    /// MD5.
+    Md5,
+    /// XXH64.
+    XxHash64,
+    /// XXH3 with 64 bits.
+    XxHash3,
+    /// XXH3 with 128 bits.
+    XxHash128,
 }
 
 /// Whether the checksum of a multipart object covers its bytes or the checksums of its parts.
@@ -28,7 +38,7 @@ pub enum ChecksumType {
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Checksum {
     algorithm: ChecksumAlgorithm,
-    bytes: [u8; 32],
+    bytes: [u8; 64],
 }
 
 /// The checksum of an object: its value and what it covers.
@@ -44,12 +54,17 @@ pub struct ObjectChecksum {
 
 impl ChecksumAlgorithm {
     /// All of them.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 10] = [
         Self::Crc32,
         Self::Crc32c,
         Self::Crc64Nvme,
         Self::Sha1,
         Self::Sha256,
+        Self::Sha512,
+        Self::Md5,
+        Self::XxHash64,
+        Self::XxHash3,
+        Self::XxHash128,
     ];
 
     /// The name in `x-amz-checksum-algorithm` and in XML.
@@ -61,6 +76,11 @@ impl ChecksumAlgorithm {
             Self::Crc64Nvme => "CRC64NVME",
             Self::Sha1 => "SHA1",
             Self::Sha256 => "SHA256",
+            Self::Sha512 => "SHA512",
+            Self::Md5 => "MD5",
+            Self::XxHash64 => "XXHASH64",
+            Self::XxHash3 => "XXHASH3",
+            Self::XxHash128 => "XXHASH128",
         }
     }
 
@@ -73,6 +93,11 @@ impl ChecksumAlgorithm {
             Self::Crc64Nvme => "x-amz-checksum-crc64nvme",
             Self::Sha1 => "x-amz-checksum-sha1",
             Self::Sha256 => "x-amz-checksum-sha256",
+            Self::Sha512 => "x-amz-checksum-sha512",
+            Self::Md5 => "x-amz-checksum-md5",
+            Self::XxHash64 => "x-amz-checksum-xxhash64",
+            Self::XxHash3 => "x-amz-checksum-xxhash3",
+            Self::XxHash128 => "x-amz-checksum-xxhash128",
         }
     }
 
@@ -81,7 +106,9 @@ impl ChecksumAlgorithm {
     pub const fn length(self) -> usize {
         match self {
             Self::Crc32 | Self::Crc32c => 4,
-            Self::Crc64Nvme => 8,
+            Self::Crc64Nvme | Self::XxHash64 | Self::XxHash3 => 8,
+            Self::Md5 | Self::XxHash128 => 16,
+            Self::Sha512 => 64,
             Self::Sha1 => 20,
             Self::Sha256 => 32,
         }
@@ -122,7 +149,7 @@ impl Checksum {
         if value.len() != algorithm.length() {
             return None;
         }
-        let mut bytes = [0; 32];
+        let mut bytes = [0; 64];
         bytes.iter_mut().zip(value).for_each(|(to, from)| *to = *from);
         Some(Self { algorithm, bytes })
     }

@@ -133,6 +133,9 @@ pub enum Error {
     /// Every backend that holds the object has spent its monthly budget.
     #[error("the monthly budget is spent")]
     BudgetSpent,
+    /// The request conflicts with the settings of the bucket, the object or the cluster.
+    #[error(transparent)]
+    Refused(#[from] crate::documents::Invalid),
 }
 
 /// A condition of a request.
@@ -158,5 +161,15 @@ impl Condition {
             Self::IfModifiedSince => "If-Modified-Since",
             Self::IfUnmodifiedSince => "If-Unmodified-Since",
         }
+    }
+}
+
+impl Error {
+    /// An [`Error::Refused`].
+    pub fn refused(code: crate::s3::ErrorCode, message: impl Into<String>) -> Self {
+        Self::Refused(crate::documents::Invalid {
+            code,
+            message: message.into(),
+        })
     }
 }

@@ -1,11 +1,12 @@
 //! Credentials, the authenticated caller and request ids.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
+use super::context::RequestContext;
 use super::operation::Operation;
 
 /// What an access key stands for.
@@ -26,7 +27,18 @@ pub struct SecretKey(Zeroizing<String>);
 #[derive(Debug, Clone)]
 pub struct Caller {
     credential: Arc<Credential>,
+    context: Arc<RequestContext>,
 }
+
+/// No access key is empty, so this credential matches no grant.
+static ANONYMOUS: LazyLock<Arc<Credential>> = LazyLock::new(|| {
+    Arc::new(Credential {
+        access_key: "".into(),
+        user: "(anonymous)".into(),
+        secret: SecretKey::new(String::new()),
+    })
+});
+static NO_CONTEXT: LazyLock<Arc<RequestContext>> = LazyLock::new(Arc::default);
 
 /// An owner as S3 shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,7 +93,37 @@ impl Caller {
     /// Surfaces call this once the proof was checked; nobody else has a reason to.
     #[must_use]
     pub fn verified(credential: Arc<Credential>) -> Self {
-        Self { credential }
+        Self {
+            credential,
+            context: Arc::clone(&NO_CONTEXT),
+        }
+    }
+
+    /// The sender of a request without a signature.
+    #[must_use]
+    pub fn anonymous() -> Self {
+        Self::verified(Arc::clone(&ANONYMOUS))
+    }
+
+    /// Whether the request has no signature.
+    #[must_use]
+    pub fn is_anonymous(&self) -> bool {
+        Arc::ptr_eq(&self.credential, &ANONYMOUS)
+    }
+
+    /// The same caller in the context of a request.
+    #[must_use]
+    pub fn with_context(self, context: RequestContext) -> Self {
+        Self {
+            context: Arc::new(context),
+            ..self
+        }
+    }
+
+    /// The context of its request.
+    #[must_use]
+    pub fn context(&self) -> &RequestContext {
+        &self.context
     }
 
     /// The access key that signed.

@@ -34,4 +34,8 @@ operations! {
     GetObjectLockConfiguration, GetPublicAccessBlock,
     DeleteBucketCors, DeleteBucketLifecycle, DeleteBucketPolicy, DeleteBucketTagging,
     GetObjectLegalHold, GetObjectRetention, GetObjectTagging, DeleteObjectTagging,
+    PutObjectLegalHold, PutObjectRetention, PutObjectTagging, GetObjectAttributes, PostObject, Preflight,
+    PutBucketCors, PutBucketEncryption, PutBucketLifecycleConfiguration, PutBucketOwnershipControls, PutBucketPolicy,
+    PutBucketTagging, PutObjectLockConfiguration, PutPublicAccessBlock,
+    DeleteBucketEncryption, DeleteBucketOwnershipControls, DeletePublicAccessBlock,
 }

@@ -1,9 +1,14 @@
 //! Requests and results of bucket versioning.
 
+use std::sync::Arc;
+
+use raft_types::records::BucketLock;
+
 use super::identity::Owner;
 use super::list::{ListEntry, ListObjects};
 use super::name::{ObjectKey, VersionId};
 use super::object::{DeleteObject, UnixMillis};
+use crate::documents::BucketDocuments;
 
 /// The versioning state of a bucket on which versioning was ever enabled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,12 +20,16 @@ pub enum Versioning {
 }
 
 /// The stored settings of a bucket.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct BucketSettings {
     /// The owner of the bucket and of every object in it.
     pub owner: Owner,
     /// `None` if versioning was never enabled.
     pub versioning: Option<Versioning>,
+    /// Its Object Lock configuration.
+    pub lock: Option<BucketLock>,
+    /// Its documents.
+    pub documents: Arc<BucketDocuments>,
 }
 
 /// A key, or one version of it, to delete.
@@ -63,6 +72,8 @@ pub struct ListedVersion {
     pub is_latest: bool,
     /// The object or delete marker.
     pub content: VersionContent,
+    /// The object's storage class, unless that is `STANDARD`.
+    pub storage_class: Option<String>,
 }
 
 /// What a version holds.

@@ -22,8 +22,8 @@ pub(crate) fn encode_object(checksum: &ObjectChecksum) -> String {
 
 /// The checksum that `text` says; `None` when it says none of this algorithm.
 pub(crate) fn decode(algorithm: ChecksumAlgorithm, text: &str) -> Option<Checksum> {
-    // The longest is the Base64 of 32 bytes.
-    if text.len() > 44 {
+    // The longest is the Base64 of 64 bytes.
+    if text.len() > 88 {
         return None;
     }
     Checksum::new(algorithm, &STANDARD.decode(text).ok()?)

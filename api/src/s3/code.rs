@@ -38,7 +38,7 @@ macro_rules! codes {
 
 codes! {
     AccessDenied "AccessDenied" FORBIDDEN "Access Denied";
-    AccessForbidden "AccessForbidden" FORBIDDEN "CORSResponse: CORS is not enabled for this bucket.";
+    AccessForbidden "AccessForbidden" FORBIDDEN "CORSResponse: No CORS rule of the bucket allows this request.";
     AuthorizationHeaderMalformed "AuthorizationHeaderMalformed" BAD_REQUEST
         "The authorization header you provided is invalid.";
     AuthorizationQueryParametersError "AuthorizationQueryParametersError" BAD_REQUEST
@@ -134,6 +134,21 @@ codes! {
         "Object Lock configuration does not exist for this bucket.";
     NoReplicationConfiguration "ReplicationConfigurationNotFoundError" NOT_FOUND
         "The replication configuration was not found.";
+    AclNotSupported "AccessControlListNotSupported" BAD_REQUEST "The bucket does not allow ACLs.";
+    InvalidBucketAcl "InvalidBucketAclWithObjectOwnership" BAD_REQUEST
+        "A bucket cannot have an ACL while its ownership is BucketOwnerEnforced.";
+    InvalidBucketState "InvalidBucketState" CONFLICT "The request is not valid for the current state of the bucket.";
+    InvalidEncryptionAlgorithm "InvalidEncryptionAlgorithmError" BAD_REQUEST "The encryption algorithm must be AES256.";
+    InvalidPolicyDocument "InvalidPolicyDocument" BAD_REQUEST "The policy of the form is not valid.";
+    InvalidRetentionPeriod "InvalidRetentionPeriod" BAD_REQUEST "The default retention period is not valid.";
+    InvalidTag "InvalidTag" BAD_REQUEST "A tag is not valid.";
+    MalformedPolicy "MalformedPolicy" BAD_REQUEST "The policy is not valid.";
+    MalformedPost "MalformedPOSTRequest" BAD_REQUEST "The body of the POST request is not well-formed multipart/form-data.";
+    MaxPostPreDataLengthExceeded "MaxPostPreDataLengthExceededError" BAD_REQUEST
+        "The fields before the file may have at most 20 KiB.";
+    NoObjectRetention "NoSuchObjectLockConfiguration" NOT_FOUND "The version has no retention.";
+    NoOwnershipControls "OwnershipControlsNotFoundError" NOT_FOUND "The bucket has no ownership controls.";
+    UnresolvableGrant "UnresolvableGrantByEmailAddress" BAD_REQUEST "No user has this email address.";
     TooManyRequests "SlowDown" TOO_MANY_REQUESTS "Please reduce your request rate.";
 }
 

@@ -8,6 +8,7 @@ use super::auth::AuthError;
 use super::body::SpecError;
 use super::code::ErrorCode;
 use super::time::http_date;
+use crate::documents::Invalid;
 use crate::port::{self, BodyError, Condition};
 
 /// A refused or failed request: what the error document says and which headers go with it.
@@ -214,8 +215,15 @@ impl From<port::Error> for S3Error {
                 format!("The range is not valid for a source object of {size} bytes."),
             ),
             E::CopySource(error) => (*error).into(),
+            E::Refused(invalid) => invalid.into(),
             E::NotImplemented => ErrorCode::NotImplemented.into(),
         }
+    }
+}
+
+impl From<Invalid> for S3Error {
+    fn from(Invalid { code, message }: Invalid) -> Self {
+        Self::with_message(code, message)
     }
 }
 

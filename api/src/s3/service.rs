@@ -6,13 +6,13 @@ use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use http::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, EXPECT};
+use http::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, EXPECT, ORIGIN};
 use http::request::Parts;
-use http::{HeaderName, HeaderValue, Method, Request, Response, Version};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Version};
 use http_body::Body;
 use raft_trace::Instrument as _;
 
@@ -22,14 +22,18 @@ use super::auth::{
 use super::body::BodyResources;
 use super::code::ErrorCode;
 use super::config::{S3Config, S3Options};
+use super::cors;
 use super::error::{Framing, S3Error};
 use super::incoming::{Payload, Tracked};
 use super::observe::{RequestObserver, RequestRecord, Watch};
-use super::ops::{COPY_SOURCE, Call, DocumentMemory, dispatch};
+use super::ops::{COPY_SOURCE, Call, DocumentMemory, FORM_MEMORY, dispatch, post_object};
 use super::reply::{Content, Reply, ReplyBody};
-use super::request::{Headers, Query, Target, bucket_of_host, check_amz_headers, guard, host, route};
+use super::request::{
+    Headers, Query, Target, bucket_of_host, check_amz_headers, echo_customer_key, guard, host,
+    request_context, route,
+};
 use super::xml::{DECLARATION, ErrorContext, error as error_document};
-use crate::port::{Caller, ObjectGateway, RequestId, RequestInfo};
+use crate::port::{BucketName, Caller, Connection, ObjectGateway, Operation, RequestId, RequestInfo};
 
 /// The S3 front end of one node. Cheap to clone; every connection has one.
 ///
@@ -42,10 +46,11 @@ pub struct S3Service<G> {
 pub(crate) struct Inner<G> {
     pub(crate) gateway: G,
     pub(crate) config: S3Config,
-    options: S3Options,
-    auth: AuthConfig,
+    pub(crate) options: S3Options,
+    pub(crate) auth: AuthConfig,
     pub(crate) bodies: BodyResources,
     pub(crate) documents: DocumentMemory,
+    pub(crate) forms: DocumentMemory,
     signing_keys: SigningKeys,
     observer: Arc<dyn RequestObserver>,
     ids: RequestIds,
@@ -100,6 +105,7 @@ impl<G: ObjectGateway> S3Service<G> {
             options,
             auth: config.auth(),
             documents: DocumentMemory::new(config.limits.document_memory),
+            forms: DocumentMemory::new(FORM_MEMORY),
             config,
             bodies,
             signing_keys: SigningKeys::new(),
@@ -144,19 +150,15 @@ impl<G: ObjectGateway> S3Service<G> {
         let id = named.unwrap_or_else(|| self.inner.ids.next());
         let mut watch = Watch::new(Arc::clone(&self.inner.observer), id, &parts, progress);
         // A panic fails only this request. Its state is discarded and its connection closed.
-        let mut staleness = None;
+        let mut extra = HeaderMap::new();
         let answering =
-            AssertUnwindSafe(self.inner.answer(&parts, body, watch.record(), &mut staleness)).catch_unwind();
+            AssertUnwindSafe(self.inner.answer(&parts, body, watch.record(), &mut extra)).catch_unwind();
         let outcome = match answering.await {
             Ok(outcome) => outcome,
             Err(_) => Err(S3Error::new(ErrorCode::InternalError).close()),
         };
         let mut response = finish(&parts, outcome, watch, &self.inner.config.host_id);
-        if let Some(staleness) = staleness {
-            response
-                .headers_mut()
-                .insert(STALE, (staleness.as_secs() + 1).into());
-        }
+        response.headers_mut().extend(extra);
         response
     }
 }
@@ -178,12 +180,13 @@ where
 }
 
 impl<G: ObjectGateway> Inner<G> {
+    /// `extra` gets the headers that a success and an error both carry.
     async fn answer<B>(
         self: &Arc<Self>,
         parts: &Parts,
         body: Tracked<B>,
         record: &mut RequestRecord,
-        staleness: &mut Option<Duration>,
+        extra: &mut HeaderMap,
     ) -> Result<Reply<G::ReadBody>, S3Error>
     where
         B: Body<Data = Bytes> + Send + Unpin + 'static,
@@ -206,6 +209,17 @@ impl<G: ObjectGateway> Inner<G> {
             id: record.id,
             operation,
         };
+        // A browser needs the CORS headers to read an authentication error too.
+        if let Some(bucket) = target.bucket().filter(|_| parts.headers.contains_key(ORIGIN)) {
+            Box::pin(self.add_cors_headers(parts, &info, bucket, extra)).await;
+        }
+        match (operation, target.bucket()) {
+            (Operation::Preflight, _) => return cors::preflight(parts, extra),
+            (Operation::PostObject, Some(bucket)) => {
+                return Box::pin(post_object(self, parts, body, (info, bucket), record)).await;
+            }
+            _ => {}
+        }
         let (view, caller, mode) = if let Some(Authenticated(caller)) = parts.extensions.get() {
             let (view, _) = self
                 .gateway
@@ -228,14 +242,26 @@ impl<G: ObjectGateway> Inner<G> {
                 .await?;
             (view, caller, verified.payload)
         };
-        record.access_key = Some(Arc::clone(caller.access_key()));
-        record.user = Some(Arc::clone(caller.user()));
+        let is_anonymous = caller.is_anonymous();
+        if !is_anonymous {
+            record.access_key = Some(Arc::clone(caller.access_key()));
+            record.user = Some(Arc::clone(caller.user()));
+        }
         self.gateway.admit(&caller)?;
-        *staleness = self.gateway.staleness(&view);
+        extra.extend(
+            self.gateway
+                .staleness(&view)
+                .map(|staleness| (STALE, (staleness.as_secs() + 1).into())),
+        );
+        let documents = match target.bucket() {
+            Some(bucket) => self.gateway.bucket_documents(&view, bucket).await?,
+            None => Arc::default(),
+        };
+        cors::add_headers(&documents, parts, operation, extra);
 
-        // Authenticate before validating headers, so anonymous callers cannot probe for supported features.
         let headers = Headers::new(&parts.headers, &query)?;
         check_amz_headers(&headers, &parts.method, operation, self.config.encryption)?;
+        let caller = caller.with_context(request_context(operation, &headers, &query, connection(parts))?);
         let call = Call {
             service: self,
             parts,
@@ -246,8 +272,32 @@ impl<G: ObjectGateway> Inner<G> {
             view,
             caller,
             id: record.id,
+            documents: &documents,
         };
-        dispatch(operation, call, Payload { body, mode }).await
+        let mut reply = dispatch(operation, call, Payload { body, mode })
+            .await
+            .inspect_err(|error| {
+                if is_anonymous && error.code() == ErrorCode::AccessDenied {
+                    record.unauthenticated = Some(MISSING_CREDENTIALS);
+                }
+            })?;
+        echo_customer_key(&headers, &mut reply.headers);
+        Ok(reply)
+    }
+
+    /// Without a view there are no headers, and the request itself reports why.
+    async fn add_cors_headers(
+        &self,
+        parts: &Parts,
+        info: &RequestInfo,
+        bucket: &BucketName,
+        extra: &mut HeaderMap,
+    ) {
+        let Ok(view) = self.gateway.identify_anonymous(self.gateway.begin(info)).await else {
+            return;
+        };
+        let documents = self.gateway.bucket_documents(&view, bucket).await;
+        cors::add_headers(&documents.unwrap_or_default(), parts, info.operation, extra);
     }
 
     /// Verifies the signature while the barrier runs, and decides on the snapshot after it.
@@ -257,10 +307,19 @@ impl<G: ObjectGateway> Inner<G> {
         info: &RequestInfo,
         record: &mut RequestRecord,
     ) -> Result<(G::View, Caller, VerifiedAuth), S3Error> {
-        // Anonymous access is never allowed, so reject it without a read barrier.
         let Some(access_key) = auth.access_key() else {
-            record.unauthenticated = Some("missing_credentials");
-            return Err(ErrorCode::AccessDenied.into());
+            if !may_be_anonymous(info.operation) {
+                record.unauthenticated = Some(MISSING_CREDENTIALS);
+                return Err(ErrorCode::AccessDenied.into());
+            }
+            let verified = auth
+                .verify(None, &self.signing_keys)
+                .map_err(|error| refused(&error, record))?;
+            return Ok((
+                self.gateway.identify_anonymous(self.gateway.begin(info)).await?,
+                Caller::anonymous(),
+                verified,
+            ));
         };
         let barrier = self.gateway.begin(info);
         let early = self.gateway.candidate(access_key).map(|candidate| {
@@ -282,6 +341,24 @@ impl<G: ObjectGateway> Inner<G> {
         let verified = verified.map_err(|error| refused(&error, record))?;
         Ok((view, Caller::verified(credential), verified))
     }
+}
+
+/// The operations that a policy or ACL can open to unsigned requests. Others are denied without a read barrier.
+fn may_be_anonymous(operation: Operation) -> bool {
+    use Operation as Op;
+    let reads_object = matches!(
+        operation,
+        Op::GetObject | Op::HeadObject | Op::GetObjectAttributes | Op::GetObjectTagging
+    );
+    let reads_bucket = matches!(
+        operation,
+        Op::HeadBucket | Op::GetBucketLocation | Op::ListObjects | Op::ListObjectsV2 | Op::ListObjectVersions
+    );
+    reads_object || reads_bucket || matches!(operation, Op::PutObject | Op::DeleteObject)
+}
+
+pub(super) fn connection(parts: &Parts) -> Connection {
+    parts.extensions.get().copied().unwrap_or_default()
 }
 
 /// Parses the signature of a request, in version 2 too if that is allowed.
@@ -362,6 +439,7 @@ fn refusal<R>(parts: &Parts, error: &S3Error, record: &RequestRecord, host_id: &
     reply
 }
 
+const MISSING_CREDENTIALS: &str = "missing_credentials";
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 const STALE: HeaderName = HeaderName::from_static("x-holdfast-stale-seconds");

@@ -8,6 +8,7 @@
 )]
 
 mod admin_api;
+mod automation;
 mod budgets;
 mod console;
 mod conversion;

@@ -2,6 +2,7 @@
 //! other two: metric names, fatal errors and the settings that storage applies.
 
 pub mod audit;
+mod automation;
 mod budget;
 mod cipher_time;
 mod failure;
@@ -11,6 +12,7 @@ pub mod names;
 mod orchestrator_names;
 mod replication;
 
+pub use automation::{AutomationSettings, Webhook, event_type, selects_event};
 pub use budget::{Billing, Budget, BudgetSettings, Price, UsageFlush};
 pub use cipher_time::CipherTime;
 pub use failure::{Failure, chain};

@@ -110,6 +110,14 @@ pub const USAGE_EGRESS: &str = "s3o_usage_egress_bytes";
 pub const USAGE_INGRESS: &str = "s3o_usage_ingress_bytes";
 pub const BUDGET_USED: &str = "s3o_usage_budget_ratio";
 pub const USAGE_REJECTIONS: &str = "s3o_usage_limit_rejections_total";
+pub const LIFECYCLE_DELETED: &str = "s3o_lifecycle_deleted_total";
+pub const LIFECYCLE_FAILED: &str = "s3o_lifecycle_failed_total";
+pub const LIFECYCLE_RUNS: &str = "s3o_lifecycle_runs_total";
+pub const NOTIFICATIONS_SENT: &str = "s3o_notification_sent_total";
+pub const NOTIFICATIONS_FAILED: &str = "s3o_notification_failed_total";
+pub const NOTIFICATIONS_DROPPED: &str = "s3o_notification_dropped_total";
+pub const NOTIFICATION_QUEUE: &str = "s3o_notification_queue_depth";
+pub const NOTIFICATION_DURATION: &str = "s3o_notification_duration_seconds";
 pub const RATE_LIMIT_REJECTIONS: &str = "s3o_rate_limit_rejections_total";
 pub const ADMISSION_REJECTIONS: &str = "s3o_admission_rejections_total";
 pub const LOAD_SHED: &str = "s3o_load_shed_total";
@@ -484,6 +492,43 @@ pub const CATALOGUE: &[Metric] = &[
         USAGE_REJECTIONS,
         &["operation", "limit_type"],
         "Client requests rejected because monthly budgets are spent; limit_type is read or write.",
+    ),
+    counter(
+        LIFECYCLE_DELETED,
+        &[],
+        "Versions, delete markers and uploads that lifecycle rules have expired.",
+    ),
+    counter(
+        LIFECYCLE_FAILED,
+        &[],
+        "Expired items that were left for the next run, because they are locked or have changed.",
+    ),
+    counter(LIFECYCLE_RUNS, &["status"], "Finished runs of the lifecycle job."),
+    counter(
+        NOTIFICATIONS_SENT,
+        &["endpoint", "event_type"],
+        "Events that an endpoint has accepted.",
+    ),
+    counter(
+        NOTIFICATIONS_FAILED,
+        &["endpoint", "event_type"],
+        "Failed attempts to deliver an event.",
+    ),
+    counter(
+        NOTIFICATIONS_DROPPED,
+        &[],
+        "Events dropped from a full queue or after `max_retries`.",
+    ),
+    gauge(
+        NOTIFICATION_QUEUE,
+        &[],
+        "Events that some endpoint has not received yet. Reported by the leader.",
+    ),
+    histogram(
+        NOTIFICATION_DURATION,
+        &["endpoint"],
+        BACKEND_SECONDS,
+        "Duration of requests to an endpoint.",
     ),
     counter(
         RATE_LIMIT_REJECTIONS,

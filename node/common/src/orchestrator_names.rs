@@ -136,9 +136,9 @@ const ORCHESTRATOR: &[(&str, &[&str], MetricMapping)] = &[
     ),
     ("cleanup_queue_processed_total", &["status"], Same),
     ("cleanup_queue_depth", &[], Same),
-    ("lifecycle_deleted_total", &[], Later("lifecycle rules")),
-    ("lifecycle_failed_total", &[], Later("lifecycle rules")),
-    ("lifecycle_runs_total", &["status"], Later("lifecycle rules")),
+    ("lifecycle_deleted_total", &[], Same),
+    ("lifecycle_failed_total", &[], Same),
+    ("lifecycle_runs_total", &["status"], Same),
     ("audit_events_total", &["event"], Same),
     ("drain_objects_moved_total", &[], Same),
     ("drain_bytes_moved_total", &[], Same),
@@ -162,23 +162,11 @@ const ORCHESTRATOR: &[(&str, &[&str], MetricMapping)] = &[
         Without("there is no Redis"),
     ),
     ("redis_fallback_active", &[], Without("there is no Redis")),
-    (
-        "notification_sent_total",
-        &["endpoint", "event_type"],
-        Later("notifications"),
-    ),
-    (
-        "notification_failed_total",
-        &["endpoint", "event_type"],
-        Later("notifications"),
-    ),
-    ("notification_dropped_total", &[], Later("notifications")),
-    ("notification_queue_depth", &[], Later("notifications")),
-    (
-        "notification_duration_seconds",
-        &["endpoint"],
-        Later("notifications"),
-    ),
+    ("notification_sent_total", &["endpoint", "event_type"], Same),
+    ("notification_failed_total", &["endpoint", "event_type"], Same),
+    ("notification_dropped_total", &[], Same),
+    ("notification_queue_depth", &[], Same),
+    ("notification_duration_seconds", &["endpoint"], Same),
 ];
 
 #[test]

@@ -9,7 +9,9 @@ use std::time::Duration;
 use node_backend::KeyPrefix;
 use node_backend::breaker::BreakerSettings;
 use node_backend::s3::S3Options;
-use node_common::{BucketPolicy, BudgetSettings, MaintenanceSettings, ReplicationSettings, Shortage};
+use node_common::{
+    AutomationSettings, BucketPolicy, BudgetSettings, MaintenanceSettings, ReplicationSettings, Shortage,
+};
 use node_planner::RoutingStrategy;
 use raft_types::{BackendName, BucketName, Feature};
 use zeroize::Zeroizing;
@@ -61,6 +63,10 @@ pub struct ClusterSettings {
     pub bucket_policies: BTreeMap<BucketName, BucketPolicy>,
     /// Rebalancing, scrubbing and expiry of uploads.
     pub maintenance: MaintenanceSettings,
+    /// Lifecycle rules and notifications.
+    pub automation: AutomationSettings,
+    /// Whether public access is blocked for every bucket.
+    pub blocks_public_access: bool,
     /// Features that are needed because a key is present, whatever its value.
     pub(super) features: Vec<Feature>,
     pub(super) statement: Statement,

@@ -42,6 +42,8 @@ pub(crate) fn nearest(name: &str, siblings: &[Key]) -> Option<String> {
         }
     });
     match (sibling, elsewhere) {
+        // A key is rarely meant for an entry of another list.
+        (Some((_, known)), Some((_, path))) if path.contains("[]") => Some(known),
         (_, Some((Similarity::Edits(_), path))) => Some(path),
         (Some((_, known)), _) => Some(known),
         (None, elsewhere) => elsewhere.map(|(_, path)| path),

@@ -1,8 +1,11 @@
 //! The `Buckets` service of `api/proto/buckets.proto`.
 
 use api::admin::proto::buckets_server::Buckets;
-use api::admin::proto::{Bucket, ListBucketsRequest, ListBucketsResponse};
+use api::admin::proto::{
+    self, Bucket, LifecyclePreview, ListBucketsRequest, ListBucketsResponse, PreviewLifecycleRequest,
+};
 use api::port::admin::Error;
+use node_common::AutomationSettings;
 use raft_machine::{ReadTables, queries};
 use raft_types::records::{BucketRecord, Versioning};
 use raft_types::{BucketId, BucketName};
@@ -10,6 +13,8 @@ use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;
 use super::service::fault;
+use crate::jobs::{Expired, ExpiredItem, ExpiryScan};
+use raft::{Clock, SystemClock};
 
 /// Default and maximum page size; far below the message size limit.
 const MAX_PAGE: usize = 1_000;
@@ -27,6 +32,67 @@ impl Buckets for Administrator {
             .await?;
         Ok(Response::new(page))
     }
+
+    async fn preview_lifecycle(
+        &self,
+        request: Request<PreviewLifecycleRequest>,
+    ) -> Result<Response<LifecyclePreview>, Status> {
+        let (service, request) = (self.service()?, request.into_inner());
+        let policy = service.backends.policy();
+        Ok(Response::new(
+            service
+                .query(move |tables| preview(&policy.automation, tables, &request))
+                .await?,
+        ))
+    }
+}
+
+fn preview(
+    settings: &AutomationSettings,
+    tables: &impl ReadTables,
+    request: &PreviewLifecycleRequest,
+) -> Result<LifecyclePreview, Error> {
+    let name = BucketName::new(&*request.bucket).map_err(|error| Error::Invalid(error.to_string()))?;
+    let (id, record) = queries::bucket_by_name(tables, &name)
+        .map_err(fault)?
+        .ok_or_else(|| Error::NotFound(format!("there is no bucket {name}")))?;
+    let time = SystemClock.now().0.saturating_add(request.ahead_ms);
+    let Some(mut scan) =
+        ExpiryScan::new(settings, tables, (id, &record), Default::default(), time).map_err(fault)?
+    else {
+        return Ok(LifecyclePreview::default());
+    };
+    let mut preview = LifecyclePreview {
+        has_rules: true,
+        ..LifecyclePreview::default()
+    };
+    while let Some(page) = scan.next_page(tables).map_err(fault)? {
+        for Expired {
+            key,
+            rule,
+            size,
+            what,
+        } in page
+        {
+            let (kind, id) = match what {
+                ExpiredItem::Current(version, _) => ("current", version.to_string()),
+                ExpiredItem::Noncurrent(version, _) => ("noncurrent", version.to_string()),
+                ExpiredItem::Marker(version, _) => ("delete marker", version.to_string()),
+                ExpiredItem::Upload(upload) => ("upload", upload.to_string()),
+            };
+            (preview.count, preview.bytes) = (preview.count + 1, preview.bytes.saturating_add(size));
+            if preview.items.len() < MAX_PAGE {
+                preview.items.push(proto::ExpiredItem {
+                    key: key.as_str().to_owned(),
+                    kind: kind.to_owned(),
+                    id,
+                    size,
+                    rule,
+                });
+            }
+        }
+    }
+    Ok(preview)
 }
 
 fn list(tables: &impl ReadTables, request: &ListBucketsRequest) -> Result<ListBucketsResponse, Error> {

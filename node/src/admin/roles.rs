@@ -17,8 +17,8 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
     ]),
     (AdminRole::Operator, &[
         "ChangeBackend", "CheckVault", "ControlJob", "Cordon", "DismissIncident", "ListFindings", "ListLogLines",
-        "ListLosses", "ListSkipped", "ListTokens", "ProbeBackend", "RotateBucketKey", "SetLogLevel", "StatObject",
-        "TransferLeadership", "VerifyObject",
+        "ListLosses", "ListSkipped", "ListTokens", "PreviewLifecycle", "ProbeBackend", "RotateBucketKey", "SetLogLevel",
+        "StatObject", "TransferLeadership", "VerifyObject",
     ]),
     (AdminRole::Admin, &[
         "AcceptRebuild", "ApplySettings", "Backup", "CancelTransfer", "CommitImport", "ConfirmBackup",

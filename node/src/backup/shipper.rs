@@ -468,6 +468,8 @@ fn is_change(proposal: &Proposal) -> bool {
             | TrimReservation(_)
             | ExpireCompletions(_)
             | ProveKey(_)
+            | Command::AdvanceEvents(_)
+            | Command::AdvanceLockClock(_)
             | Command::ControlJob(ControlJob {
                 change: JobChange::MoveCursor(_),
                 ..

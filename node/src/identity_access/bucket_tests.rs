@@ -45,6 +45,8 @@ fn tables(buckets: &[(&str, &str)]) -> MemoryTables {
             key_version: None,
             deleted_key_version: None,
             transfers: 0,
+            documents_revision: 0,
+            lock: None,
         };
         let row = |key: Bytes, value: Bytes| (key, Some(value));
         tables.write([

@@ -27,6 +27,7 @@ pub struct Grants {
     configured: HashSet<String>,
     /// Byte quotas by user name.
     quotas: HashMap<String, u64>,
+    blocks_public_access: bool,
 }
 
 #[derive(Debug)]
@@ -71,6 +72,7 @@ impl Grants {
             by_key,
             configured: configured.collect(),
             quotas: HashMap::new(),
+            blocks_public_access: settings.blocks_public_access,
         }
     }
 
@@ -146,6 +148,18 @@ impl AccessPolicy for Grants {
 
     fn is_managed(&self, access_key: &str) -> bool {
         access_key == CONSOLE_ADMIN || self.limits(access_key).is_some()
+    }
+
+    fn is_operator(&self, access_key: &str) -> bool {
+        access_key == CONSOLE_ADMIN
+    }
+
+    fn has_user(&self, name: &str) -> bool {
+        self.by_key.values().any(|grant| &*grant.credential.user == name)
+    }
+
+    fn blocks_public_access(&self) -> bool {
+        self.blocks_public_access
     }
 
     fn role(&self, access_key: &str) -> Option<AdminRole> {

@@ -22,6 +22,7 @@ pub(crate) fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeN
         replication: settings.replication,
         breaker: settings.breaker,
         maintenance: settings.maintenance,
+        automation: settings.automation.clone(),
         budgets: settings.budgets.clone(),
         buckets: settings.bucket_policies.clone(),
         backends: backends.collect(),

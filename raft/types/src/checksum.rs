@@ -47,6 +47,16 @@ numbered! {
         4 => Sha1,
         /// SHA-256, 32 bytes.
         5 => Sha256,
+        /// SHA-512, 64 bytes. This and the following need feature level 5.
+        6 => Sha512,
+        /// MD5, 16 bytes.
+        7 => Md5,
+        /// XXH64, 8 bytes.
+        8 => XxHash64,
+        /// XXH3 with 64 bits, 8 bytes.
+        9 => XxHash3,
+        /// XXH3 with 128 bits, 16 bytes.
+        10 => XxHash128,
     }
 }
 
@@ -55,7 +65,9 @@ impl ChecksumAlgorithm {
     pub const fn length(self) -> usize {
         match self {
             ChecksumAlgorithm::Crc32 | ChecksumAlgorithm::Crc32c => 4,
-            ChecksumAlgorithm::Crc64Nvme => 8,
+            ChecksumAlgorithm::Crc64Nvme | ChecksumAlgorithm::XxHash64 | ChecksumAlgorithm::XxHash3 => 8,
+            ChecksumAlgorithm::Md5 | ChecksumAlgorithm::XxHash128 => 16,
+            ChecksumAlgorithm::Sha512 => 64,
             ChecksumAlgorithm::Sha1 => 20,
             ChecksumAlgorithm::Sha256 => 32,
         }

@@ -11,7 +11,7 @@
 //! | 2 | [`Feature::NodeAddresses`] |
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
-//! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`], [`Feature::NodeDisks`], [`Feature::Users`] |
+//! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`], [`Feature::NodeDisks`], [`Feature::Users`], [`Feature::BucketConfiguration`] |
 //!
 //! To add a level, add a [`Feature`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
 //! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
@@ -56,6 +56,8 @@ pub enum Feature {
     NodeDisks,
     /// Users, access keys and console logouts are stored in the state.
     Users,
+    /// Buckets have documents and Object Lock, objects have attributes and newer checksums, and events are queued.
+    BucketConfiguration,
 }
 
 /// This release does not support the cluster's feature level.
@@ -121,6 +123,7 @@ impl Feature {
         Self::Transfers,
         Self::NodeDisks,
         Self::Users,
+        Self::BucketConfiguration,
     ];
 
     /// The first level that enables the feature.
@@ -140,7 +143,8 @@ impl Feature {
             | Self::KeyRotation
             | Self::Transfers
             | Self::NodeDisks
-            | Self::Users => FeatureLevel(5),
+            | Self::Users
+            | Self::BucketConfiguration => FeatureLevel(5),
         }
     }
 
@@ -163,6 +167,9 @@ impl Feature {
             Self::Transfers => "import, migration and export",
             Self::NodeDisks => "backends of type node",
             Self::Users => "managed users and access keys, and the web console",
+            Self::BucketConfiguration => {
+                "tags, policies, ACLs, CORS, lifecycle rules, Object Lock, SSE-C and notifications"
+            }
             Self::Placement => {
                 "cordons, rebalancing, scrubbing, per-bucket policies and expiry of stale uploads"
             }

@@ -109,3 +109,12 @@ pub const SKIPPED_LISTED: u64 = 10_000;
 
 /// Length of the record of a user with its access keys, in bytes.
 pub const USER_RECORD: usize = 32 * 1024;
+
+/// Length of one document of a bucket, in bytes.
+pub const BUCKET_DOCUMENT: usize = 256 * 1024;
+
+/// Size of the event queue in bytes, beyond which the oldest events are dropped.
+pub const EVENT_QUEUE: u64 = 64 << 20;
+
+/// Endpoints that have a cursor in the event queue.
+pub const EVENT_ENDPOINTS: usize = 16;

@@ -112,6 +112,15 @@ choice! {
 
         /// The cluster was rebuilt, and no operator has accepted that yet.
         130 => RebuildPending,
+
+        /// A retention or legal hold protects the version.
+        180 => Locked,
+        /// The bucket has no Object Lock.
+        181 => NoObjectLock,
+        /// Object Lock needs versioning to be enabled, and to stay so.
+        182 => LockNeedsVersioning,
+        /// The version's bytes are still at the store of an import or migration, where no lock protects them.
+        183 => ExternalContent,
     }
 }
 

@@ -45,6 +45,51 @@ pub struct Bucket {
     #[prost(uint64, tag = "7")]
     pub created_ms: u64,
 }
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreviewLifecycleRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// Evaluate the rules this many milliseconds from now.
+    #[prost(uint64, tag = "2")]
+    pub ahead_ms: u64,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LifecyclePreview {
+    /// Whether any enabled rule applies to the bucket.
+    #[prost(bool, tag = "1")]
+    pub has_rules: bool,
+    /// Number of expired items, including those that Object Lock still protects.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// Their logical size, without incomplete uploads.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// The first 1000 of them.
+    #[prost(message, repeated, tag = "4")]
+    pub items: ::prost::alloc::vec::Vec<ExpiredItem>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpiredItem {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// "current", "noncurrent", "delete marker" or "upload".
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    /// The version id or upload id.
+    #[prost(string, tag = "3")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub size: u64,
+    /// The id of the rule.
+    #[prost(string, tag = "5")]
+    pub rule: ::prost::alloc::string::String,
+}
 /// Generated client implementations.
 pub mod buckets_client {
     #![allow(
@@ -151,6 +196,33 @@ pub mod buckets_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Buckets", "ListBuckets"));
             self.inner.unary(req, path, codec).await
         }
+        /// Shows what the lifecycle rules would delete in a bucket, and deletes nothing.
+        pub async fn preview_lifecycle(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PreviewLifecycleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LifecyclePreview>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Buckets/PreviewLifecycle",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.admin.v1.Buckets", "PreviewLifecycle"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -173,6 +245,14 @@ pub mod buckets_server {
             request: tonic::Request<super::ListBucketsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListBucketsResponse>,
+            tonic::Status,
+        >;
+        /// Shows what the lifecycle rules would delete in a bucket, and deletes nothing.
+        async fn preview_lifecycle(
+            &self,
+            request: tonic::Request<super::PreviewLifecycleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LifecyclePreview>,
             tonic::Status,
         >;
     }
@@ -282,6 +362,51 @@ pub mod buckets_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListBucketsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Buckets/PreviewLifecycle" => {
+                    #[allow(non_camel_case_types)]
+                    struct PreviewLifecycleSvc<T: Buckets>(pub Arc<T>);
+                    impl<
+                        T: Buckets,
+                    > tonic::server::UnaryService<super::PreviewLifecycleRequest>
+                    for PreviewLifecycleSvc<T> {
+                        type Response = super::LifecyclePreview;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PreviewLifecycleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Buckets>::preview_lifecycle(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreviewLifecycleSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

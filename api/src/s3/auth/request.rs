@@ -324,7 +324,7 @@ fn whole_payload(parts: &Parts) -> Result<WholePayload, AuthError> {
     }
 }
 
-fn check_region(
+pub(super) fn check_region(
     credential: &CredentialScope<'_>,
     config: &AuthConfig,
     mechanism: Mechanism,

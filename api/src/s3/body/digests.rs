@@ -35,14 +35,10 @@ enum Hashing {
 
 /// How the checksum is computed.
 #[derive(Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "a box would cost every small body an allocation"
-)]
 enum Summing {
     /// At tens of gigabytes per second, on the spot.
     Crc(ChecksumAlgorithm, crc_fast::Digest),
-    Sha1(Hashing),
+    Hash(ChecksumAlgorithm, Hashing),
     /// It is the payload's SHA-256.
     Sha256,
 }
@@ -58,13 +54,10 @@ impl Digesting {
             0..=INLINE => Hashing::Inline(Some(engine)),
             _ => Hashing::Beside(Lane::new(engine)),
         };
-        let crc = |algorithm, crc| Summing::Crc(algorithm, crc_fast::Digest::new(crc));
-        let checksum = checksum.map(|algorithm| match algorithm {
-            ChecksumAlgorithm::Crc32 => crc(algorithm, CrcAlgorithm::Crc32IsoHdlc),
-            ChecksumAlgorithm::Crc32c => crc(algorithm, CrcAlgorithm::Crc32Iscsi),
-            ChecksumAlgorithm::Crc64Nvme => crc(algorithm, CrcAlgorithm::Crc64Nvme),
-            ChecksumAlgorithm::Sha1 => Summing::Sha1(hashing(Engine::sha1())),
-            ChecksumAlgorithm::Sha256 => Summing::Sha256,
+        let checksum = checksum.map(|algorithm| match Checksummer::new(algorithm) {
+            _ if algorithm == ChecksumAlgorithm::Sha256 => Summing::Sha256,
+            Checksummer(_, Sum::Crc(crc)) => Summing::Crc(algorithm, crc),
+            Checksummer(_, Sum::Hash(engine)) => Summing::Hash(algorithm, hashing(engine)),
         });
         let sha256 = match (sha256, &checksum) {
             (Needed::Yes, _) | (_, Some(Summing::Sha256)) => Some(hashing(Engine::sha256())),
@@ -109,9 +102,9 @@ impl Digesting {
         let checksum = match &mut self.checksum {
             None => None,
             Some(Summing::Crc(algorithm, crc)) => crc_value(*algorithm, crc.finalize()),
-            Some(Summing::Sha1(hashing)) => {
+            Some(Summing::Hash(algorithm, hashing)) => {
                 let hash = ready!(hashing.poll_finish(pool, cx))?;
-                Checksum::new(ChecksumAlgorithm::Sha1, hash.bytes())
+                Checksum::new(*algorithm, hash.bytes())
             }
             Some(Summing::Sha256) => {
                 sha256.and_then(|hash| Checksum::new(ChecksumAlgorithm::Sha256, hash.bytes()))
@@ -126,13 +119,13 @@ impl Digesting {
     }
 
     fn hashings(&mut self) -> impl Iterator<Item = &mut Hashing> {
-        let sha1 = match &mut self.checksum {
-            Some(Summing::Sha1(hashing)) => Some(hashing),
+        let other = match &mut self.checksum {
+            Some(Summing::Hash(_, hashing)) => Some(hashing),
             Some(Summing::Crc(..) | Summing::Sha256) | None => None,
         };
         std::iter::once(&mut self.md5)
             .chain(self.sha256.as_mut())
-            .chain(sha1)
+            .chain(other)
     }
 }
 
@@ -175,4 +168,40 @@ pub(super) fn crc_value(algorithm: ChecksumAlgorithm, crc: u64) -> Option<Checks
     let bytes = crc.to_be_bytes();
     let from = bytes.len().saturating_sub(algorithm.length());
     Checksum::new(algorithm, bytes.get(from..).unwrap_or_default())
+}
+
+/// Computes one checksum on the calling thread.
+pub(crate) struct Checksummer(ChecksumAlgorithm, Sum);
+
+enum Sum {
+    Crc(crc_fast::Digest),
+    Hash(Engine),
+}
+
+impl Checksummer {
+    pub(crate) fn new(algorithm: ChecksumAlgorithm) -> Self {
+        let crc = match algorithm {
+            ChecksumAlgorithm::Crc32 => CrcAlgorithm::Crc32IsoHdlc,
+            ChecksumAlgorithm::Crc32c => CrcAlgorithm::Crc32Iscsi,
+            _ => CrcAlgorithm::Crc64Nvme,
+        };
+        Self(
+            algorithm,
+            Engine::of(algorithm).map_or_else(|| Sum::Crc(crc_fast::Digest::new(crc)), Sum::Hash),
+        )
+    }
+
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
+        match &mut self.1 {
+            Sum::Crc(crc) => crc.update(bytes),
+            Sum::Hash(engine) => engine.update(bytes),
+        }
+    }
+
+    pub(crate) fn finish(self) -> Option<Checksum> {
+        match self.1 {
+            Sum::Crc(crc) => crc_value(self.0, crc.finalize()),
+            Sum::Hash(engine) => Checksum::new(self.0, engine.finish().bytes()),
+        }
+    }
 }

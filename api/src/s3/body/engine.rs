@@ -4,6 +4,10 @@ use std::fmt;
 
 use aws_lc_rs::digest;
 use md5::{Digest as _, Md5};
+use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh64::Xxh64;
+
+use crate::port::ChecksumAlgorithm;
 
 /// A hash being computed. MD5 comes from the only implementation at hand that needs no `unsafe` here;
 /// it is bound by the latency of its own steps, so no implementation for one message is much faster.
@@ -11,12 +15,15 @@ use md5::{Digest as _, Md5};
 pub(super) enum Engine {
     Md5(Md5),
     Sha(digest::Context),
+    Xxh64(Xxh64),
+    Xxh3(Box<Xxh3>),
+    Xxh128(Box<Xxh3>),
 }
 
-/// A hash that was computed: 16, 20 or 32 bytes.
+/// A hash that was computed: at most 64 bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Hash {
-    bytes: [u8; 32],
+    bytes: [u8; 64],
     length: usize,
 }
 
@@ -25,8 +32,19 @@ impl Engine {
         Self::Md5(Md5::new())
     }
 
-    pub(super) fn sha1() -> Self {
-        Self::Sha(digest::Context::new(&digest::SHA1_FOR_LEGACY_USE_ONLY))
+    /// The engine of a checksum; `None` for a CRC.
+    pub(super) fn of(algorithm: ChecksumAlgorithm) -> Option<Self> {
+        use ChecksumAlgorithm as A;
+        Some(match algorithm {
+            A::Crc32 | A::Crc32c | A::Crc64Nvme => return None,
+            A::Sha1 => Self::Sha(digest::Context::new(&digest::SHA1_FOR_LEGACY_USE_ONLY)),
+            A::Sha256 => Self::sha256(),
+            A::Sha512 => Self::Sha(digest::Context::new(&digest::SHA512)),
+            A::Md5 => Self::md5(),
+            A::XxHash64 => Self::Xxh64(Xxh64::new(0)),
+            A::XxHash3 => Self::Xxh3(Box::default()),
+            A::XxHash128 => Self::Xxh128(Box::default()),
+        })
     }
 
     pub(super) fn sha256() -> Self {
@@ -37,6 +55,8 @@ impl Engine {
         match self {
             Self::Md5(hasher) => hasher.update(bytes),
             Self::Sha(context) => context.update(bytes),
+            Self::Xxh64(hasher) => hasher.update(bytes),
+            Self::Xxh3(hasher) | Self::Xxh128(hasher) => hasher.update(bytes),
         }
     }
 
@@ -44,17 +64,20 @@ impl Engine {
         match self {
             Self::Md5(hasher) => Hash::new(&hasher.finalize()),
             Self::Sha(context) => Hash::new(context.finish().as_ref()),
+            Self::Xxh64(hasher) => Hash::new(&hasher.digest().to_be_bytes()),
+            Self::Xxh3(hasher) => Hash::new(&hasher.digest().to_be_bytes()),
+            Self::Xxh128(hasher) => Hash::new(&hasher.digest128().to_be_bytes()),
         }
     }
 }
 
 impl Hash {
     fn new(value: &[u8]) -> Self {
-        let mut bytes = [0; 32];
+        let mut bytes = [0; 64];
         bytes.iter_mut().zip(value).for_each(|(to, from)| *to = *from);
         Self {
             bytes,
-            length: value.len().min(32),
+            length: value.len().min(64),
         }
     }
 
@@ -74,6 +97,7 @@ impl fmt::Debug for Engine {
         f.write_str(match self {
             Self::Md5(_) => "Engine::Md5",
             Self::Sha(_) => "Engine::Sha",
+            Self::Xxh64(_) | Self::Xxh3(_) | Self::Xxh128(_) => "Engine::Xxh",
         })
     }
 }

@@ -149,12 +149,9 @@ fn checksum_of(name: &str, value: &[u8]) -> Result<Option<Checksum>, SpecError> 
 }
 
 fn is_of_empty_body(checksum: &Checksum) -> bool {
-    match checksum.algorithm() {
-        ChecksumAlgorithm::Sha1 => checksum.bytes() == Engine::sha1().finish().bytes(),
-        ChecksumAlgorithm::Sha256 => checksum.bytes() == Engine::sha256().finish().bytes(),
-        ChecksumAlgorithm::Crc32 | ChecksumAlgorithm::Crc32c | ChecksumAlgorithm::Crc64Nvme => {
-            checksum.bytes().iter().all(|byte| *byte == 0)
-        }
+    match Engine::of(checksum.algorithm()) {
+        Some(engine) => checksum.bytes() == engine.finish().bytes(),
+        None => checksum.bytes().iter().all(|byte| *byte == 0),
     }
 }
 

@@ -39,6 +39,7 @@ mod trailer;
 pub use chunked::MAX_SIGNED_CHUNK;
 pub use copied::CopiedBody;
 pub use declared::{BodyKind, BodySpec};
+pub(crate) use digests::Checksummer;
 pub use error::SpecError;
 pub use headers::stored_content_encoding;
 pub use multipart::{MultipartChecksum, MultipartMd5};

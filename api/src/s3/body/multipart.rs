@@ -61,14 +61,13 @@ impl MultipartChecksum {
             ChecksumAlgorithm::Crc32 => Some(CrcAlgorithm::Crc32IsoHdlc),
             ChecksumAlgorithm::Crc32c => Some(CrcAlgorithm::Crc32Iscsi),
             ChecksumAlgorithm::Crc64Nvme => Some(CrcAlgorithm::Crc64Nvme),
-            ChecksumAlgorithm::Sha1 | ChecksumAlgorithm::Sha256 => None,
+            _ => None,
         };
         let sum = match (kind, algorithm, crc) {
             (ChecksumType::FullObject, _, crc) => Sum::Combined(crc?, 0),
             (ChecksumType::Composite, ChecksumAlgorithm::Crc64Nvme, _) => return None,
             (ChecksumType::Composite, _, Some(crc)) => Sum::Crc(crc_fast::Digest::new(crc)),
-            (ChecksumType::Composite, ChecksumAlgorithm::Sha1, None) => Sum::Hash(Engine::sha1()),
-            (ChecksumType::Composite, _, None) => Sum::Hash(Engine::sha256()),
+            (ChecksumType::Composite, _, None) => Sum::Hash(Engine::of(algorithm)?),
         };
         Some(Self {
             algorithm,

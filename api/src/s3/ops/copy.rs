@@ -143,7 +143,10 @@ fn refuse_pointless_copy(headers: &Headers<'_>, request: &CopyObject) -> Result<
     let changes = request.metadata.is_some()
         || request.checksum.is_some()
         || headers.amz("x-amz-storage-class")?.is_some()
-        || headers.amz("x-amz-server-side-encryption")?.is_some();
+        || headers
+            .all_amz()
+            .flatten()
+            .any(|(name, _)| name.as_str().contains("server-side-encryption"));
     if onto_itself && !changes {
         let message = "This copy request is illegal because it is trying to copy an object to itself without changing \
                        the object's metadata, storage class, checksum or encryption attributes.";

@@ -63,7 +63,7 @@ impl DocumentMemory {
     }
 
     /// Reserves memory for a document, in FIFO order.
-    async fn reserve(&self, bytes: u64) -> Result<Option<SemaphorePermit<'_>>, S3Error> {
+    pub(super) async fn reserve(&self, bytes: u64) -> Result<Option<SemaphorePermit<'_>>, S3Error> {
         if bytes <= UNCOUNTED {
             return Ok(None);
         }

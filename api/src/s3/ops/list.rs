@@ -11,12 +11,12 @@ pub(super) async fn list_objects<G: ObjectGateway>(call: Call<'_, G>) -> Result<
     let (echo, request) = parse(&call)?;
     let marker = call.query.get("marker").unwrap_or_default();
     let after = (!marker.is_empty()).then(|| ListCursor(marker.to_owned()));
-    let page = call
+    let (page, classes) = call
         .service
         .gateway
-        .list_objects(call.view, call.caller, ListObjects { after, ..request })
+        .list_objects_with_classes(call.view, call.caller, ListObjects { after, ..request })
         .await?;
-    Ok(Reply::xml(list_v1(&ListV1 { echo, marker }, &page)))
+    Ok(Reply::xml(list_v1(&ListV1 { echo, marker }, &page, &classes)))
 }
 
 pub(super) async fn list_objects_v2<G: ObjectGateway>(
@@ -58,10 +58,10 @@ pub(super) async fn list_objects_v2<G: ObjectGateway>(
         after: after.map(ListCursor),
         ..request
     };
-    let page = call
+    let (page, classes) = call
         .service
         .gateway
-        .list_objects(call.view, call.caller, request)
+        .list_objects_with_classes(call.view, call.caller, request)
         .await?;
     let next = page.next.as_ref().map(|next| tokens.seal(&scope, &next.0));
     let list = ListV2 {
@@ -71,7 +71,7 @@ pub(super) async fn list_objects_v2<G: ObjectGateway>(
         next_token: next.as_deref(),
         owners,
     };
-    Ok(Reply::xml(list_v2(&list, &page)))
+    Ok(Reply::xml(list_v2(&list, &page, &classes)))
 }
 
 /// The parameters that all listings of keys share.

@@ -1,12 +1,13 @@
 //! S3 operations: each turns a request into a gateway call, and the result into a response.
 
-mod acl;
+mod attributes;
 mod bucket;
 mod complete;
+mod configuration;
 mod copy;
-mod defaults;
 mod delete;
 mod document;
+mod form;
 mod list;
 mod multipart;
 mod parameter;
@@ -25,7 +26,9 @@ use http_body::Body;
 
 pub(crate) use copy::{COPY_SOURCE, copy_source_target};
 pub(crate) use document::DocumentMemory;
+pub(crate) use form::{FORM_MEMORY, post_object};
 
+use super::body::BodyKind;
 use super::checksum::encode_object;
 use super::code::ErrorCode;
 use super::error::S3Error;
@@ -33,9 +36,10 @@ use super::incoming::Payload;
 use super::reply::Reply;
 use super::request::{Headers, Query, Target};
 use super::service::Inner;
+use crate::documents::{BucketDocuments, Permission};
 use crate::port::{
-    BucketName, Caller, ETag, Encryption, FindObject, ObjectChecksum, ObjectGateway, ObjectKey, Operation,
-    Owner, RequestId, VersionId,
+    BucketName, Caller, ETag, Encryption, ObjectChecksum, ObjectGateway, ObjectKey, Operation, RequestId,
+    Resource, VersionId,
 };
 
 const VERSION_ID: HeaderName = HeaderName::from_static("x-amz-version-id");
@@ -54,6 +58,8 @@ pub(crate) struct Call<'r, G: ObjectGateway> {
     pub(crate) view: G::View,
     pub(crate) caller: Caller,
     pub(crate) id: RequestId,
+    /// Those of the bucket, which the caller may not be allowed to see.
+    pub(crate) documents: &'r BucketDocuments,
 }
 
 /// Carries out `operation`.
@@ -76,10 +82,20 @@ where
         Op::CreateMultipartUpload => return multipart::create_upload(call, payload).await,
         Op::CompleteMultipartUpload => return complete::complete_upload(call, payload).await,
         Op::PutBucketVersioning => return versions::put_versioning(call, payload).await,
-        Op::PutBucketAcl | Op::PutObjectAcl => return acl::put_acl(call, payload).await,
         // Some SDKs frame the empty body of a copy in chunks.
         Op::CopyObject | Op::UploadPartCopy => {
             document::read_empty(call.service, call.parts, payload).await?;
+        }
+        _ if call.parts.method == http::Method::PUT => {
+            let limit = configuration::size_limit(operation);
+            let document =
+                document::read(call.service, call.parts, payload, BodyKind::Document, limit).await?;
+            let text = String::from_utf8(document.bytes)
+                .map_err(|_| S3Error::with_message(ErrorCode::MalformedXml, "The document is not UTF-8."))?;
+            return match call.target.key() {
+                Some(_) => Box::pin(attributes::change(operation, call, &text)).await,
+                None => Box::pin(configuration::change(operation, call, &text)).await,
+            };
         }
         _ => payload.expect_none()?,
     }
@@ -98,10 +114,13 @@ where
         Op::AbortMultipartUpload => multipart::abort_upload(call).await,
         Op::CopyObject => copy::copy_object(call).await,
         Op::UploadPartCopy => copy::copy_part(call).await,
-        Op::GetBucketVersioning => versions::get_versioning(call).await,
         Op::ListObjectVersions => versions::list_versions(call).await,
-        Op::GetBucketAcl | Op::GetObjectAcl => acl::get_acl(call).await,
-        _ => defaults::respond(operation, call).await,
+        Op::DeleteObjectTagging => Box::pin(attributes::change(operation, call, "")).await,
+        _ if call.target.key().is_some() => Box::pin(attributes::get(operation, call)).await,
+        _ if call.parts.method == http::Method::DELETE => {
+            Box::pin(configuration::change(operation, call, "")).await
+        }
+        _ => Box::pin(configuration::get(operation, call)).await,
     }
 }
 
@@ -121,26 +140,15 @@ impl<'r, G: ObjectGateway> Call<'r, G> {
         }
     }
 
-    /// The owner of the addressed bucket or object version, after checking that it exists and may be accessed.
-    async fn owner(self) -> Result<Owner, S3Error> {
-        let (gateway, bucket) = (&self.service.gateway, self.bucket()?.clone());
-        let Some(key) = self.target.key().cloned() else {
-            return Ok(gateway
-                .bucket_settings(self.view, self.caller, bucket)
-                .await?
-                .owner);
-        };
-        let (request, version) = (
-            FindObject {
-                bucket,
-                key,
-                part: None,
-            },
-            parameter::version_id(self.query)?,
-        );
-        Ok(gateway
-            .object_owner(self.view, self.caller, request, version)
-            .await?)
+    /// The addressed bucket, key or version.
+    fn resource(&self, permission: Permission) -> Result<Resource, S3Error> {
+        let version = parameter::version_id(self.query)?;
+        Ok(Resource {
+            bucket: self.bucket()?.clone(),
+            key: self.target.key().cloned(),
+            permission: permission.of_version(version.is_some()),
+            version,
+        })
     }
 }
 

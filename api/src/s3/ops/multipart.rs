@@ -57,7 +57,7 @@ where
     Ok(reply)
 }
 
-/// Which checksum an upload is begun with. CRCs can cover a whole object made of parts, the SHA family
+/// Which checksum an upload is begun with. CRCs can cover a whole object made of parts, the hashes
 /// only the list of its parts' checksums.
 fn checksum_kind(headers: &Headers<'_>) -> Result<Option<(ChecksumAlgorithm, ChecksumType)>, S3Error> {
     use {ChecksumAlgorithm as A, ChecksumType as T};
@@ -80,15 +80,13 @@ fn checksum_kind(headers: &Headers<'_>) -> Result<Option<(ChecksumAlgorithm, Che
     match (algorithm, kind) {
         (A::Crc64Nvme, None | Some(T::FullObject)) => Ok(Some((algorithm, T::FullObject))),
         (A::Crc32 | A::Crc32c, Some(T::FullObject)) => Ok(Some((algorithm, T::FullObject))),
-        (A::Crc32 | A::Crc32c | A::Sha1 | A::Sha256, None | Some(T::Composite)) => {
-            Ok(Some((algorithm, T::Composite)))
-        }
         (A::Crc64Nvme, Some(T::Composite)) => {
             refuse("The COMPOSITE checksum type cannot be used with the crc64nvme checksum algorithm.")
         }
-        (A::Sha1 | A::Sha256, Some(T::FullObject)) => refuse(
-            "The FULL_OBJECT checksum type cannot be used with the sha1 and sha256 checksum algorithms.",
-        ),
+        (_, None | Some(T::Composite)) => Ok(Some((algorithm, T::Composite))),
+        (_, Some(T::FullObject)) => {
+            refuse("The FULL_OBJECT checksum type can only be used with the CRC algorithms.")
+        }
     }
 }
 
@@ -101,7 +99,7 @@ pub(super) fn checksum_algorithm(headers: &Headers<'_>) -> Result<Option<Checksu
         return Ok(None);
     };
     let message = "Checksum algorithm provided is unsupported. Please try again with any of the valid types: \
-                   [CRC32, CRC32C, CRC64NVME, SHA1, SHA256]";
+                   [CRC32, CRC32C, CRC64NVME, SHA1, SHA256, SHA512, MD5, XXHASH64, XXHASH3, XXHASH128]";
     let algorithm = ChecksumAlgorithm::from_name(name);
     algorithm
         .map(Some)

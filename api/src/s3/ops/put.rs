@@ -6,7 +6,7 @@ use http::header::{CONTENT_RANGE, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MAT
 use http_body::Body;
 
 use super::{Call, parameter, write_checksum, write_etag, write_stored};
-use crate::port::{ObjectGateway, PutObject, UploadPart, UploadRef};
+use crate::port::{ObjectDetails, ObjectGateway, PutObject, UnixMillis, UploadPart, UploadRef};
 use crate::s3::body::{BodyKind, BodySpec};
 use crate::s3::checksum::encode;
 use crate::s3::error::S3Error;
@@ -38,6 +38,16 @@ where
         BodyKind::Object,
         service.config.limits.max_put,
     )?;
+    let expiration = call.documents.lifecycle.as_ref().and_then(|rules| {
+        let now = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+        let (time, rule) = rules.expiry(
+            key.as_str(),
+            spec.length(),
+            &call.caller.context().attributes.tags,
+            now,
+        )?;
+        Some((UnixMillis(time), rule.to_owned()))
+    });
     let body = service.bodies.open(spec, payload.body);
     let stored = service
         .gateway
@@ -46,6 +56,13 @@ where
     let mut reply = Reply::empty(StatusCode::OK);
     write_etag(&mut reply.headers, &stored.etag)?;
     write_stored(&mut reply.headers, stored.version.as_ref(), stored.encryption);
+    super::attributes::write_details(
+        &mut reply.headers,
+        ObjectDetails {
+            expiration,
+            ..ObjectDetails::default()
+        },
+    );
     if let Some(checksum) = &stored.checksum {
         write_checksum(&mut reply.headers, checksum);
     }

@@ -6,6 +6,7 @@ use http::header::{
 };
 use http::{HeaderMap, StatusCode};
 
+use super::attributes::write_details;
 use super::{Call, parameter, write_checksum, write_encryption, write_etag, write_version};
 use crate::port::{
     ByteRange, ChecksumType, FindObject, ObjectChecksum, ObjectGateway, ObjectInfo, ReadVerdict,
@@ -103,23 +104,28 @@ async fn open<G: ObjectGateway>(call: Call<'_, G>) -> Result<(Reply<G::ReadBody>
         },
         Extent::Partial(range) => range,
     };
-    Ok((
-        answer(info, extent, range, selection)?,
-        Some((found.handle, range)),
-    ))
+    let mut reply = answer(info, extent, range, selection)?;
+    write_details(&mut reply.headers, gateway.object_details(&found.handle));
+    Ok((reply, Some((found.handle, range))))
 }
 
 impl Selection {
     fn parse<G: ObjectGateway>(call: &Call<'_, G>) -> Result<Self, S3Error> {
-        let range = call.headers.get(&RANGE)?;
+        let (range, overrides) = (call.headers.get(&RANGE)?, Overrides::parse(call.query)?);
+        // Otherwise a link could serve any public object as HTML.
+        if call.caller.is_anonymous() && overrides != Overrides::default() {
+            return Err(S3Error::with_message(
+                ErrorCode::InvalidRequest,
+                "The response-* parameters need a signed request.",
+            ));
+        }
         Ok(Self {
             range: range.and_then(|value| Some((RangeSpec::parse(value)?, value.to_owned()))),
             checksums: match call.headers.amz("x-amz-checksum-mode")? {
                 Some(mode) if mode.eq_ignore_ascii_case("ENABLED") => ShowChecksums::Yes,
                 _ => ShowChecksums::No,
             },
-            // Anonymous requests never get here, so the overrides are always signed.
-            overrides: Overrides::parse(call.query)?,
+            overrides,
         })
     }
 

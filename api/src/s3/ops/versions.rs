@@ -1,4 +1,4 @@
-//! GetBucketVersioning, PutBucketVersioning and ListObjectVersions.
+//! PutBucketVersioning and ListObjectVersions.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -12,18 +12,6 @@ use crate::s3::error::S3Error;
 use crate::s3::incoming::Payload;
 use crate::s3::reply::Reply;
 use crate::s3::xml;
-
-pub(super) async fn get_versioning<G: ObjectGateway>(
-    call: Call<'_, G>,
-) -> Result<Reply<G::ReadBody>, S3Error> {
-    let bucket = call.bucket()?.clone();
-    let settings = call
-        .service
-        .gateway
-        .bucket_settings(call.view, call.caller, bucket)
-        .await?;
-    Ok(Reply::xml(xml::versioning(settings.versioning)))
-}
 
 pub(super) async fn put_versioning<G, B>(
     call: Call<'_, G>,

@@ -89,10 +89,12 @@ fn duplicates(headers: &HeaderMap) -> Result<(), S3Error> {
     }
 }
 
-/// User metadata may come in several lines, which are joined; every other header of S3 may not.
+/// User metadata may come in several lines, which are joined; so may a list of attributes.
 fn is_single(name: &HeaderName) -> bool {
     let text = name.as_str();
-    SINGLE.contains(name) || text == "content-md5" || (is_amz(text) && !text.starts_with("x-amz-meta-"))
+    SINGLE.contains(name)
+        || text == "content-md5"
+        || (is_amz(text) && !text.starts_with("x-amz-meta-") && text != "x-amz-object-attributes")
 }
 
 fn too_large() -> S3Error {

@@ -7,53 +7,19 @@ use http::{HeaderName, Method};
 
 use super::headers::Headers;
 use crate::port::{ChecksumAlgorithm, Operation};
-use crate::s3::code::ErrorCode;
 use crate::s3::config::ServerSideEncryption;
 use crate::s3::error::S3Error;
 
-/// The requests on which a header asks for something. On others AWS ignores it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Scope {
-    All,
-    Writes,
-}
-
-/// Headers that ask for a missing feature, with the values that ask for nothing. A trailing `*` matches any suffix;
-/// the first match wins.
-#[rustfmt::skip]
-const FEATURES: &[(&str, Scope, &[&str])] = &[
-    ("x-amz-acl", Scope::Writes, &["private", "bucket-owner-full-control", "bucket-owner-read"]),
-    ("x-amz-bucket-object-lock-enabled", Scope::Writes, &["false"]),
-    ("x-amz-copy-source-server-side-encryption-*", Scope::Writes, &[]),
-    ("x-amz-expected-bucket-owner", Scope::All, &[]),
-    ("x-amz-grant-*", Scope::Writes, &[]),
-    ("x-amz-if-match-*", Scope::Writes, &[]),
-    ("x-amz-object-lock-legal-hold", Scope::Writes, &["OFF"]),
-    ("x-amz-object-lock-*", Scope::Writes, &[]),
-    ("x-amz-object-ownership", Scope::Writes, &["BucketOwnerEnforced"]),
-    ("x-amz-rename-source*", Scope::Writes, &[]),
-    ("x-amz-server-side-encryption-bucket-key-enabled", Scope::Writes, &["false"]),
-    ("x-amz-server-side-encryption-customer-*", Scope::All, &[]),
-    ("x-amz-server-side-encryption-*", Scope::Writes, &[]),
-    ("x-amz-source-expected-bucket-owner", Scope::Writes, &[]),
-    ("x-amz-tagging", Scope::Writes, &[]),
-    ("x-amz-website-redirect-location", Scope::Writes, &[]),
-    ("x-amz-write-offset-bytes", Scope::Writes, &[]),
-];
-
-/// The storage classes of AWS besides `STANDARD`.
-const OTHER_CLASSES: [&str; 11] = [
-    "REDUCED_REDUNDANCY",
-    "STANDARD_IA",
-    "ONEZONE_IA",
-    "INTELLIGENT_TIERING",
-    "GLACIER",
-    "DEEP_ARCHIVE",
-    "OUTPOSTS",
-    "GLACIER_IR",
-    "SNOW",
-    "EXPRESS_ONEZONE",
-    "FSX_OPENZFS",
+/// Headers of writes that ask for a missing feature, with the values that ask for nothing. A trailing `*` matches any
+/// suffix.
+const FEATURES: &[(&str, &[&str])] = &[
+    ("x-amz-if-match-*", &[]),
+    ("x-amz-rename-source*", &[]),
+    ("x-amz-server-side-encryption-aws-kms-key-id", &[]),
+    ("x-amz-server-side-encryption-bucket-key-enabled", &["false"]),
+    ("x-amz-server-side-encryption-context", &[]),
+    ("x-amz-website-redirect-location", &[]),
+    ("x-amz-write-offset-bytes", &[]),
 ];
 
 /// Makes MinIO delete everything under a key. On a bucket it is harmless: a non-empty bucket is never deleted.
@@ -79,17 +45,10 @@ pub(crate) fn check_amz_headers(
         let name = name.as_str();
         let refused = match name {
             _ if value.is_empty() => false,
-            "x-amz-storage-class" if writes && value != "STANDARD" => {
-                if !OTHER_CLASSES.contains(&value) {
-                    let error = S3Error::new(ErrorCode::InvalidStorageClass);
-                    return Err(error.detail("StorageClassRequested", value));
-                }
-                true
-            }
             "x-amz-server-side-encryption" => {
                 writes && (value != "AES256" || encryption != ServerSideEncryption::Always)
             }
-            _ => writes && is_unknown_checksum(name) || asks_for_feature(name, value, writes),
+            _ => writes && (is_unknown_checksum(name) || asks_for_feature(name, value)),
         };
         if refused {
             return Err(S3Error::header_not_implemented(name));
@@ -104,7 +63,7 @@ fn is_unknown_checksum(name: &str) -> bool {
     })
 }
 
-fn asks_for_feature(name: &str, value: &str, writes: bool) -> bool {
+fn asks_for_feature(name: &str, value: &str) -> bool {
     let matches = |pattern: &str| {
         pattern
             .strip_suffix('*')
@@ -113,10 +72,7 @@ fn asks_for_feature(name: &str, value: &str, writes: bool) -> bool {
     FEATURES
         .iter()
         .find(|(pattern, ..)| matches(pattern))
-        .is_some_and(|(_, scope, harmless)| {
-            (writes || *scope == Scope::All)
-                && !harmless.iter().any(|known| known.eq_ignore_ascii_case(value))
-        })
+        .is_some_and(|(_, harmless)| !harmless.iter().any(|known| known.eq_ignore_ascii_case(value)))
 }
 
 #[cfg(test)]
@@ -124,6 +80,7 @@ mod tests {
     use http::{HeaderMap, HeaderValue};
 
     use super::*;
+    use crate::s3::code::ErrorCode;
     use crate::s3::request::Query;
 
     fn check(
@@ -150,14 +107,9 @@ mod tests {
     #[test]
     fn the_reference_shows_the_table() {
         let page = include_str!("../../../../docs/reference/s3-api.md");
-        for (name, scope, harmless) in FEATURES {
-            let on = if *scope == Scope::All {
-                "any request"
-            } else {
-                "writes"
-            };
+        for (name, harmless) in FEATURES {
             let values: Vec<_> = harmless.iter().map(|value| format!(" `{value}`")).collect();
-            let row = format!("| `{name}` | {on} |{} |", values.join(","));
+            let row = format!("| `{name}` |{} |", values.join(","));
             assert!(page.contains(&row), "{row}");
         }
     }
@@ -194,45 +146,28 @@ mod tests {
 
     #[test]
     fn missing_features_are_refused_where_they_apply() {
-        for (name, value, on_reads) in [
-            ("x-amz-rename-source", "/b/k", false),
-            ("x-amz-write-offset-bytes", "0", false),
-            ("x-amz-acl", "public-read", false),
-            ("x-amz-grant-read", "id=x", false),
-            ("x-amz-tagging", "a=b", false),
-            ("x-amz-website-redirect-location", "/", false),
-            ("x-amz-storage-class", "GLACIER", false),
-            ("x-amz-server-side-encryption", "aws:kms", false),
-            ("x-amz-server-side-encryption", "AES256", false),
-            ("x-amz-server-side-encryption-aws-kms-key-id", "k", false),
-            ("x-amz-server-side-encryption-customer-algorithm", "AES256", true),
-            ("x-amz-server-side-encryption-customer-key", "k", true),
-            (
-                "x-amz-copy-source-server-side-encryption-customer-key",
-                "k",
-                false,
-            ),
-            ("x-amz-object-lock-mode", "GOVERNANCE", false),
-            ("x-amz-object-lock-legal-hold", "ON", false),
-            ("x-amz-bucket-object-lock-enabled", "true", false),
-            ("x-amz-expected-bucket-owner", "x", true),
-            ("x-amz-object-ownership", "ObjectWriter", false),
-            ("x-amz-if-match-size", "1", false),
-            ("x-amz-if-match-last-modified-time", "x", false),
-            ("x-amz-checksum-sha512", "x", false),
+        for (name, value) in [
+            ("x-amz-rename-source", "/b/k"),
+            ("x-amz-write-offset-bytes", "0"),
+            ("x-amz-website-redirect-location", "/"),
+            ("x-amz-server-side-encryption", "aws:kms"),
+            ("x-amz-server-side-encryption", "AES256"),
+            ("x-amz-server-side-encryption-aws-kms-key-id", "k"),
+            ("x-amz-if-match-size", "1"),
+            ("x-amz-if-match-last-modified-time", "x"),
+            ("x-amz-checksum-sha3", "x"),
         ] {
             assert_eq!(
                 put(name, value),
                 Some(ErrorCode::NotImplemented),
                 "{name}: {value}"
             );
-            let read = check(name, value, &Method::GET, ServerSideEncryption::NotAlways);
-            assert_eq!(read.is_some(), on_reads, "{name}: {value}");
+            assert_eq!(
+                check(name, value, &Method::GET, ServerSideEncryption::NotAlways),
+                None,
+                "{name}: {value}"
+            );
         }
-        assert_eq!(
-            put("x-amz-storage-class", "FAST"),
-            Some(ErrorCode::InvalidStorageClass)
-        );
     }
 
     #[test]

@@ -85,15 +85,28 @@ const TABLE: &[Row] = rows! {
     HEAD Bucket [] HeadBucket &[];
     PUT Bucket ["versioning"] PutBucketVersioning &[];
     PUT Bucket ["acl"] PutBucketAcl &[];
+    PUT Bucket ["cors"] PutBucketCors &[];
+    PUT Bucket ["encryption"] PutBucketEncryption &[];
+    PUT Bucket ["lifecycle"] PutBucketLifecycleConfiguration &[];
+    PUT Bucket ["object-lock"] PutObjectLockConfiguration &[];
+    PUT Bucket ["ownershipControls"] PutBucketOwnershipControls &[];
+    PUT Bucket ["policy"] PutBucketPolicy &[];
+    PUT Bucket ["publicAccessBlock"] PutPublicAccessBlock &[];
+    PUT Bucket ["tagging"] PutBucketTagging &[];
     PUT Bucket [] CreateBucket &[];
+    DELETE Bucket ["encryption"] DeleteBucketEncryption &[];
+    DELETE Bucket ["ownershipControls"] DeleteBucketOwnershipControls &[];
+    DELETE Bucket ["publicAccessBlock"] DeletePublicAccessBlock &[];
     DELETE Bucket ["cors"] DeleteBucketCors &[];
     DELETE Bucket ["lifecycle"] DeleteBucketLifecycle &[];
     DELETE Bucket ["policy"] DeleteBucketPolicy &[];
     DELETE Bucket ["tagging"] DeleteBucketTagging &[];
     DELETE Bucket [] DeleteBucket &[];
     POST Bucket ["delete"] DeleteObjects &[];
+    POST Bucket [] PostObject &[];
     GET Object ["uploadId"] ListParts &["encoding-type", "max-parts", "part-number-marker"];
     GET Object ["acl"] GetObjectAcl &["versionId"];
+    GET Object ["attributes"] GetObjectAttributes &["versionId"];
     GET Object ["legal-hold"] GetObjectLegalHold &["versionId"];
     GET Object ["retention"] GetObjectRetention &["versionId"];
     GET Object ["tagging"] GetObjectTagging &["versionId"];
@@ -101,6 +114,9 @@ const TABLE: &[Row] = rows! {
     HEAD Object [] HeadObject READ;
     PUT Object ["partNumber", "uploadId"] UploadPart &[];
     PUT Object ["acl"] PutObjectAcl &["versionId"];
+    PUT Object ["legal-hold"] PutObjectLegalHold &["versionId"];
+    PUT Object ["retention"] PutObjectRetention &["versionId"];
+    PUT Object ["tagging"] PutObjectTagging &["versionId"];
     PUT Object [] PutObject &[];
     POST Object ["uploads"] CreateMultipartUpload &[];
     POST Object ["uploadId"] CompleteMultipartUpload &[];
@@ -113,7 +129,6 @@ const TABLE: &[Row] = rows! {
 const FEATURES: &[&str] = &[
     "abac",
     "analytics",
-    "attributes",
     "bucket-region",
     "events",
     "intelligent-tiering",
@@ -153,7 +168,7 @@ pub(crate) fn route(
         Target::Object(..) => Level::Object,
     };
     if *method == Method::OPTIONS {
-        return Err(ErrorCode::AccessForbidden.into());
+        return Ok(Operation::Preflight);
     }
     let mut rows = TABLE
         .iter()
@@ -188,10 +203,6 @@ impl Row {
 fn no_operation(method: &Method, level: Level, query: &Query<'_>) -> S3Error {
     if let Some((name, _)) = query.asked().find(|(name, _)| !name.starts_with("x-")) {
         return S3Error::query_not_implemented(name);
-    }
-    if (method, level) == (&Method::POST, Level::Bucket) {
-        // An HTML form upload.
-        return ErrorCode::NotImplemented.into();
     }
     let allowed = match level {
         Level::Service => "GET",
@@ -232,7 +243,7 @@ mod tests {
     fn every_operation_has_a_row() {
         let target = Target::parse("/b-b/k", "h", None).unwrap();
         let copy = |query| route(&Method::PUT, &target, &Query::parse(Some(query)).unwrap(), true).unwrap();
-        let copies = [copy(""), copy("partNumber=1&uploadId=u")];
+        let copies = [copy(""), copy("partNumber=1&uploadId=u"), Operation::Preflight];
         for operation in Operation::ALL {
             let has_row = TABLE.iter().any(|row| row.operation == operation);
             assert!(has_row != copies.contains(&operation), "{}", operation.name());
@@ -403,16 +414,6 @@ mod tests {
                 "{method} {path}"
             );
         }
-        assert_eq!(
-            ask(&Method::POST, "/b-b", ""),
-            Err(ErrorCode::NotImplemented),
-            "a form upload"
-        );
-        assert_eq!(
-            ask(&Method::OPTIONS, "/b-b/k", ""),
-            Err(ErrorCode::AccessForbidden),
-            "no CORS"
-        );
     }
 
     proptest! {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::bucket::owner;
 use super::write::XmlWriter;
-use crate::port::{ListEntry, ListPage, Owner};
+use crate::port::{ListEntry, ListPage, Owner, StorageClasses};
 use crate::s3::percent::encode_for_listing;
 use crate::s3::time::iso8601;
 
@@ -69,7 +69,7 @@ impl KeyEncoding {
 }
 
 /// The first version.
-pub(crate) fn list_v1(list: &ListV1<'_>, page: &ListPage) -> String {
+pub(crate) fn list_v1(list: &ListV1<'_>, page: &ListPage, classes: &StorageClasses) -> String {
     let ListEcho {
         encoding, delimiter, ..
     } = list.echo;
@@ -81,12 +81,12 @@ pub(crate) fn list_v1(list: &ListV1<'_>, page: &ListPage) -> String {
         if let Some(next) = page.next.as_ref().filter(|_| delimiter.is_some()) {
             xml.text("NextMarker", &encoding.key(&next.0));
         }
-        common(xml, &list.echo, page, ShowOwner::Yes);
+        common(xml, &list.echo, page, classes, ShowOwner::Yes);
     })
 }
 
 /// The second version.
-pub(crate) fn list_v2(list: &ListV2<'_>, page: &ListPage) -> String {
+pub(crate) fn list_v2(list: &ListV2<'_>, page: &ListPage, classes: &StorageClasses) -> String {
     let encoding = list.echo.encoding;
     XmlWriter::document(capacity(page), "ListBucketResult", |xml| {
         xml.text("Name", list.echo.bucket);
@@ -97,11 +97,17 @@ pub(crate) fn list_v2(list: &ListV2<'_>, page: &ListPage) -> String {
         xml.optional("ContinuationToken", list.token);
         xml.optional("NextContinuationToken", list.next_token);
         xml.number("KeyCount", page.entries.len() + page.common_prefixes.len());
-        common(xml, &list.echo, page, list.owners);
+        common(xml, &list.echo, page, classes, list.owners);
     })
 }
 
-fn common(xml: &mut XmlWriter, echo: &ListEcho<'_>, page: &ListPage, owners: ShowOwner) {
+fn common(
+    xml: &mut XmlWriter,
+    echo: &ListEcho<'_>,
+    page: &ListPage,
+    classes: &StorageClasses,
+    owners: ShowOwner,
+) {
     let encoding = echo.encoding;
     xml.number("MaxKeys", echo.max_keys);
     if let Some(delimiter) = echo.delimiter {
@@ -116,6 +122,7 @@ fn common(xml: &mut XmlWriter, echo: &ListEcho<'_>, page: &ListPage, owners: Sho
                 entry,
                 encoding,
                 (owners == ShowOwner::Yes).then_some(&page.owner),
+                classes.get(entry.key.as_str()).map(|class| &**class),
             );
         });
     }
@@ -124,7 +131,13 @@ fn common(xml: &mut XmlWriter, echo: &ListEcho<'_>, page: &ListPage, owners: Sho
     }
 }
 
-pub(super) fn contents(xml: &mut XmlWriter, entry: &ListEntry, encoding: KeyEncoding, shown: Option<&Owner>) {
+pub(super) fn contents(
+    xml: &mut XmlWriter,
+    entry: &ListEntry,
+    encoding: KeyEncoding,
+    shown: Option<&Owner>,
+    class: Option<&str>,
+) {
     xml.text("Key", &encoding.key(entry.key.as_str()));
     xml.text("LastModified", &iso8601(entry.last_modified));
     xml.etag(&entry.etag);
@@ -136,7 +149,7 @@ pub(super) fn contents(xml: &mut XmlWriter, entry: &ListEntry, encoding: KeyEnco
     if let Some(shown) = shown {
         owner(xml, "Owner", shown);
     }
-    xml.text("StorageClass", "STANDARD");
+    xml.text("StorageClass", class.unwrap_or("STANDARD"));
 }
 
 /// About as many bytes as a page of ordinary keys needs.
@@ -182,7 +195,7 @@ mod tests {
             encoding: KeyEncoding::Plain,
         };
         assert_eq!(
-            list_v1(&ListV1 { echo, marker: "a" }, &page()),
+            list_v1(&ListV1 { echo, marker: "a" }, &page(), &Default::default()),
             format!(
                 "{HEAD}<Name>books</Name><Prefix/><Marker>a</Marker><NextMarker>p q/</NextMarker>\
                  <MaxKeys>2</MaxKeys><Delimiter>/</Delimiter><IsTruncated>true</IsTruncated>\
@@ -204,7 +217,8 @@ mod tests {
                     echo: ungrouped,
                     marker: ""
                 },
-                &page()
+                &page(),
+                &Default::default()
             )
             .contains("NextMarker")
         );
@@ -227,7 +241,7 @@ mod tests {
             owners: ShowOwner::No,
         };
         assert_eq!(
-            list_v2(&list, &page()),
+            list_v2(&list, &page(), &Default::default()),
             format!(
                 "{HEAD}<Name>books</Name><Prefix>a%20</Prefix><StartAfter>a/</StartAfter>\
                  <ContinuationToken>t0</ContinuationToken><NextContinuationToken>t1</NextContinuationToken>\
@@ -244,6 +258,6 @@ mod tests {
             owners: ShowOwner::Yes,
             ..list
         };
-        assert!(list_v2(&with_owners, &page()).contains("<Owner><ID>alice</ID>"));
+        assert!(list_v2(&with_owners, &page(), &Default::default()).contains("<Owner><ID>alice</ID>"));
     }
 }

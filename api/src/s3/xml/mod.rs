@@ -3,7 +3,7 @@
 //! Parsing is strict and bounded. It rejects document types, entities other than the five that XML predefines, and
 //! elements that the operation does not know.
 
-mod acl;
+mod attributes;
 mod bucket;
 mod complete;
 mod copy;
@@ -17,7 +17,7 @@ mod write;
 
 use crate::port::ChecksumAlgorithm;
 
-pub(crate) use acl::{is_private_acl, private_acl};
+pub(crate) use attributes::{object_attributes, post_response};
 pub(crate) use bucket::{bucket_list, constant, create_bucket_configuration, location};
 pub(crate) use complete::{CompleteError, complete_result, complete_upload};
 pub(crate) use copy::{copy_object_result, copy_part_result};
@@ -26,7 +26,7 @@ pub(crate) use error::{ErrorContext, error};
 pub(crate) use list::{KeyEncoding, ListEcho, ListV1, ListV2, ShowOwner, list_v1, list_v2};
 pub(crate) use multipart::{PartListEcho, UploadListEcho, initiate_result, part_list, upload_list};
 pub(crate) use versions::{read_versioning, version_list, versioning};
-pub(crate) use write::DECLARATION;
+pub(crate) use write::{DECLARATION, NAMESPACE};
 
 /// The element that carries a checksum of this algorithm.
 const fn checksum_element(algorithm: ChecksumAlgorithm) -> &'static str {
@@ -36,6 +36,11 @@ const fn checksum_element(algorithm: ChecksumAlgorithm) -> &'static str {
         ChecksumAlgorithm::Crc64Nvme => "ChecksumCRC64NVME",
         ChecksumAlgorithm::Sha1 => "ChecksumSHA1",
         ChecksumAlgorithm::Sha256 => "ChecksumSHA256",
+        ChecksumAlgorithm::Sha512 => "ChecksumSHA512",
+        ChecksumAlgorithm::Md5 => "ChecksumMD5",
+        ChecksumAlgorithm::XxHash64 => "ChecksumXXHASH64",
+        ChecksumAlgorithm::XxHash3 => "ChecksumXXHASH3",
+        ChecksumAlgorithm::XxHash128 => "ChecksumXXHASH128",
     }
 }
 

@@ -63,7 +63,13 @@ pub(crate) fn version_list(
             };
             match &listed.content {
                 VersionContent::Object(entry) => xml.element("Version", |xml| {
-                    contents(xml, entry, encoding, Some(&page.owner));
+                    contents(
+                        xml,
+                        entry,
+                        encoding,
+                        Some(&page.owner),
+                        listed.storage_class.as_deref(),
+                    );
                     version(xml);
                 }),
                 VersionContent::DeleteMarker(key, modified) => xml.element("DeleteMarker", |xml| {

@@ -198,10 +198,10 @@ fn there_is_one_checksum_and_it_is_known() {
         several
     );
     assert_eq!(object(&[length, crc32, crc32]), several);
-    let unknown = object(&[length, ("x-amz-checksum-xxhash64", "AAAAAAAAAAA=")]).expect_err("unknown");
+    let unknown = object(&[length, ("x-amz-checksum-blake3", "AAAAAAAAAAA=")]).expect_err("unknown");
     assert_eq!(
         unknown,
-        SpecError::UnknownChecksum("x-amz-checksum-xxhash64".into())
+        SpecError::UnknownChecksum("x-amz-checksum-blake3".into())
     );
     assert_eq!(unknown.code(), ErrorCode::NotImplemented);
     for harmless in [
@@ -278,8 +278,8 @@ fn sec_6_a_trailer_is_announced_where_one_can_be() {
             trailer(payload, "x-amz-checksum-mode"),
             Some(SpecError::InvalidTrailer)
         );
-        let unknown = SpecError::UnknownChecksum("x-amz-checksum-sha512".into());
-        assert_eq!(trailer(payload, "x-amz-checksum-sha512"), Some(unknown));
+        let unknown = SpecError::UnknownChecksum("x-amz-checksum-sha3".into());
+        assert_eq!(trailer(payload, "x-amz-checksum-sha3"), Some(unknown));
         let two = "x-amz-checksum-crc32,x-amz-checksum-sha1";
         assert_eq!(trailer(payload, two), Some(SpecError::SeveralChecksums));
     }
@@ -296,7 +296,7 @@ fn checksums_of_a_completion_are_about_the_object() {
     let headers = [
         ("content-length", "5"),
         ("x-amz-checksum-crc32", "AAAAAA=="),
-        ("x-amz-checksum-xxhash64", "AAAAAAAAAAA="),
+        ("x-amz-checksum-blake3", "AAAAAAAAAAA="),
     ];
     let spec = spec(&headers, BodyKind::Completion).unwrap();
     assert!(!spec.has_integrity());

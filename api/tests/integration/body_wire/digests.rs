@@ -37,6 +37,11 @@ fn checksum(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> Vec<u8> {
         ChecksumAlgorithm::Crc64Nvme => crc(bytes, 64, 0x9a6c_9329_ac4b_c9b5),
         ChecksumAlgorithm::Sha1 => Sha1::digest(bytes).to_vec(),
         ChecksumAlgorithm::Sha256 => Sha256::digest(bytes).to_vec(),
+        ChecksumAlgorithm::Sha512 => sha2::Sha512::digest(bytes).to_vec(),
+        ChecksumAlgorithm::Md5 => md5::Md5::digest(bytes).to_vec(),
+        ChecksumAlgorithm::XxHash64 => xxhash_rust::xxh64::xxh64(bytes, 0).to_be_bytes().to_vec(),
+        ChecksumAlgorithm::XxHash3 => xxhash_rust::xxh3::xxh3_64(bytes).to_be_bytes().to_vec(),
+        ChecksumAlgorithm::XxHash128 => xxhash_rust::xxh3::xxh3_128(bytes).to_be_bytes().to_vec(),
     }
 }
 

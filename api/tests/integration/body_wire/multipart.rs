@@ -38,7 +38,7 @@ fn the_etag_is_the_md5_of_the_md5s_and_their_number() {
 fn s3_knows_no_hash_of_a_whole_from_its_parts_and_no_composite_crc64() {
     let known = |algorithm, kind| MultipartChecksum::new(algorithm, kind).is_some();
     for algorithm in ChecksumAlgorithm::ALL {
-        let crc = !matches!(algorithm, ChecksumAlgorithm::Sha1 | ChecksumAlgorithm::Sha256);
+        let crc = algorithm.name().starts_with("CRC");
         assert_eq!(known(algorithm, ChecksumType::FullObject), crc);
         assert_eq!(
             known(algorithm, ChecksumType::Composite),

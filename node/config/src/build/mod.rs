@@ -4,6 +4,7 @@
 //! are replaced by placeholders; the caller of [`build`] discards the result if there are problems.
 
 mod access;
+mod automation;
 mod budgets;
 mod copies;
 mod maintenance;
@@ -118,6 +119,7 @@ fn cluster(
     let features = [
         (Feature::Budgets, needs_budgets),
         (Feature::Placement, maintenance::needs_feature(root)),
+        (Feature::BucketConfiguration, automation::needs_feature(root)),
     ];
     ClusterSettings {
         region,
@@ -125,6 +127,8 @@ fn cluster(
         budgets: budgets::build(root, findings),
         bucket_policies: maintenance::bucket_policies(root, &backends, findings),
         maintenance: maintenance::build(root),
+        automation: automation::build(root, findings),
+        blocks_public_access: *root.block_public_access,
         features: features
             .into_iter()
             .filter_map(|(feature, is_used)| is_used.then_some(feature))

@@ -10,6 +10,7 @@
 mod declare;
 
 pub(super) mod access;
+mod automation;
 pub(super) mod backup;
 pub(super) mod budgets;
 pub(super) mod cluster;
@@ -30,6 +31,7 @@ use std::time::Duration;
 use node_planner::RoutingStrategy;
 
 use self::access::{BucketKeys, UserKeys};
+use self::automation::{LifecycleKeys, NotificationKeys};
 use self::backup::BackupKeys;
 use self::budgets::UsageFlushKeys;
 use self::cluster::ClusterKeys;
@@ -341,6 +343,8 @@ section! {
         buckets: List<BucketKeys> = key(Form::Sections(BucketKeys::KEYS)).live();
         /// Users and the buckets they can access.
         users: List<UserKeys> = key(Form::Sections(UserKeys::KEYS)).live();
+        /// Deny all anonymous requests, refuse new public policies and ACLs, and ignore existing ones.
+        block_public_access: bool = key(Form::Flag).default("false").live();
         /// Storage backends for object data; at least one is required, unless all buckets are passed through.
         backends: List<BackendKeys> = key(Form::Sections(BackendKeys::KEYS)).live();
         /// How a backend is chosen for a new object. `pack` fills backends in file order. `spread` picks the one
@@ -389,13 +393,13 @@ section! {
         /// In-memory object cache.
         cache = key(Form::Section(later::CACHE)).no_effect("there is no object cache yet");
         /// Object expiration rules.
-        lifecycle = key(Form::Any).not_built(&[], "objects do not expire yet");
+        lifecycle: LifecycleKeys = key(Form::Section(LifecycleKeys::KEYS));
         /// Repetition of imports.
         reconcile: ReconcileKeys = key(Form::Section(ReconcileKeys::KEYS)).local();
         /// Buckets and directories to migrate from or export to. List them in every node's file.
         remotes: List<RemoteKeys> = key(Form::Sections(RemoteKeys::KEYS)).local().live();
         /// Webhooks.
-        notifications = key(Form::Any).not_built(&[], "notifications are not sent yet");
+        notifications: NotificationKeys = key(Form::Section(NotificationKeys::KEYS));
         /// Verification of request bodies.
         security = key(Form::Section(later::SECURITY));
         /// A provider account whose buckets are passed through under their own names. Without `backends`, all of

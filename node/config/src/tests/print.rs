@@ -69,6 +69,7 @@ users:
   - access_key_id: plain
     secret_access_key: "<secret>"
     create_buckets: true
+block_public_access: false
 backends:
   - name: disk
     path: /srv/holdfast
@@ -138,6 +139,8 @@ integrity:
   scrubber_mode: auto
 housekeeping:
   share: 0.05
+lifecycle:
+  interval: 1h
 reconcile:
   enabled: false
   interval: 24h

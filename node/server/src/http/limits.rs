@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::port::Connection;
 use governor::clock::Clock;
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 use http::{HeaderMap, Method};
@@ -98,6 +99,15 @@ impl Limits {
         let scheme = headers.get("x-forwarded-proto").map(|value| value.as_bytes());
         scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https"))
             && self.reloadable.read().config.trusts(peer)
+    }
+
+    /// What bucket policies and SSE-C know of a request's client.
+    pub(super) fn connection(&self, peer: IpAddr, has_tls: bool, headers: &HeaderMap) -> Connection {
+        let address = client_address::client(&self.reloadable.read().config, peer, headers);
+        Connection {
+            address: Some(address.to_canonical()),
+            is_https: has_tls || self.is_forwarded_https(peer, headers),
+        }
     }
 
     /// The address by which a request's client is limited.

@@ -33,6 +33,7 @@ pub(super) struct Shared<S> {
     pub(super) counters: Counters,
     pub(super) ids: RequestIds,
     pub(super) start_wait: Duration,
+    pub(super) has_tls: bool,
 }
 
 /// Counts a request as running until it is dropped.
@@ -131,6 +132,11 @@ pub(super) async fn answer<S: S3Surface>(
             let path = request.uri().clone();
             request.extensions_mut().insert(id);
             request.extensions_mut().insert(client);
+            let connection = shared
+                .routes
+                .limits()
+                .connection(peer, shared.has_tls, request.headers());
+            request.extensions_mut().insert(connection);
             let span = request_span(request.headers());
             // The handler's state is thrown away with it, and the connection after it.
             match AssertUnwindSafe(

@@ -110,6 +110,7 @@ impl<S: S3Surface> Server<S> {
             counters: Counters::new(),
             ids: RequestIds::new(),
             start_wait: options.start_wait,
+            has_tls: tls.is_some(),
         });
         let (count, remaining) = watch::channel(0);
         let accepting = tokio::spawn(

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::documents::Permission;
 use api::port::{
     BucketName, Caller, CopyObject, CopySource, CreateBucket, Credential, DeleteObject, DeleteVersion,
     ETagMatch, Error, FindObject, Found, ListEntry, ListObjects, ObjectGateway, ObjectKey, ReadConditions,
-    SecretKey, VersionId, Versioning, WriteConditions,
+    Resource, SecretKey, VersionId, Versioning, WriteConditions,
 };
 use http::header::{
     CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, IF_RANGE, RANGE,
@@ -61,7 +62,8 @@ pub(super) async fn forward(visit: &Visit<'_>, request: Request<Incoming>) -> Re
         .method(head.method)
         .uri(uri)
         .header(HOST, "console")
-        .extension(visit.client.address);
+        .extension(visit.client.address)
+        .extension(visit.caller.context().connection);
     for name in [CONTENT_LENGTH, CONTENT_TYPE, RANGE, IF_RANGE] {
         if let Some(value) = head.headers.get(&name) {
             request = request.header(name, value);
@@ -267,7 +269,11 @@ async fn delete_bucket(visit: &Visit<'_>, bucket: BucketName) -> Result<Done, Pr
     // The admin login acts as the bucket's owner.
     if &**caller.access_key() == CONSOLE_ADMIN {
         let user = gateway
-            .bucket_settings(visit.view().await?, caller, bucket.clone())
+            .bucket_settings(
+                visit.view().await?,
+                caller,
+                Resource::bucket(bucket.clone(), Permission::DeleteBucket),
+            )
             .await?
             .owner
             .id;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::port::admin::{Admin, AdminRole};
-use api::port::{Caller, Credential, SecretKey};
+use api::port::{Caller, Connection, Credential, RequestContext, SecretKey};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use http::header::{COOKIE, HOST, ORIGIN, SET_COOKIE};
@@ -148,7 +148,10 @@ impl Console {
             console: self,
             client,
             claims,
-            caller: Caller::verified(credential),
+            caller: Caller::verified(credential).with_context(RequestContext::of(Connection {
+                address: Some(client.address),
+                is_https: client.is_https,
+            })),
             admin,
             policy: Arc::clone(policy),
             params: Params::default(),

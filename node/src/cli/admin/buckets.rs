@@ -2,7 +2,7 @@
 
 use api::admin::AdminClient;
 use api::admin::proto::buckets_client::BucketsClient;
-use api::admin::proto::{Bucket, ListBucketsRequest};
+use api::admin::proto::{Bucket, LifecyclePreview, ListBucketsRequest, PreviewLifecycleRequest};
 use clap::Subcommand;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -14,6 +14,14 @@ use super::{AdminError, OutputFormat};
 pub(super) enum BucketsCommand {
     /// List buckets with their owner, usage and versioning state.
     List,
+    /// Show what the lifecycle rules would delete in a bucket. Deletes nothing.
+    Expiring {
+        /// Name of the bucket.
+        bucket: String,
+        /// Evaluate the rules this many days from now.
+        #[arg(long, value_name = "DAYS", default_value_t = 0)]
+        in_days: u16,
+    },
 }
 
 impl BucketsCommand {
@@ -21,6 +29,13 @@ impl BucketsCommand {
         let mut client = BucketsClient::new(node.channel());
         match self {
             Self::List => form.write(&list(&mut client).await?, |buckets| show(buckets)),
+            Self::Expiring { bucket, in_days } => {
+                let request = PreviewLifecycleRequest {
+                    bucket,
+                    ahead_ms: u64::from(in_days) * api::documents::DAY_MILLIS,
+                };
+                form.write(client.preview_lifecycle(request).await?.get_ref(), show_preview)
+            }
         }
     }
 }
@@ -66,4 +81,30 @@ fn show(buckets: &[Bucket]) -> String {
         ]);
     }
     text(&table)
+}
+
+fn show_preview(preview: &LifecyclePreview) -> String {
+    if !preview.has_rules {
+        return "no enabled lifecycle rule applies to this bucket".to_owned();
+    }
+    if preview.count == 0 {
+        return "nothing would expire".to_owned();
+    }
+    let mut table = table(&["KEY", "KIND", "ID", ">SIZE", "RULE"]);
+    for item in &preview.items {
+        table.add_row([
+            item.key.escape_debug().to_string(),
+            item.kind.clone(),
+            item.id.clone(),
+            bytes(item.size),
+            item.rule.escape_debug().to_string(),
+        ]);
+    }
+    format!(
+        "{}\nwould expire: {} ({}); shown: {}",
+        text(&table),
+        preview.count,
+        bytes(preview.bytes),
+        preview.items.len()
+    )
 }

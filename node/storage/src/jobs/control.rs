@@ -38,10 +38,14 @@ pub enum JobId {
     DecryptExisting,
     /// Runs imports, migrations and exports.
     Transfer,
+    /// Deletes what lifecycle rules expire.
+    Lifecycle,
+    /// Delivers event notifications.
+    Notify,
 }
 
 impl JobId {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 14] = [
         Self::Collect,
         Self::Release,
         Self::Sweep,
@@ -54,6 +58,8 @@ impl JobId {
         Self::EncryptExisting,
         Self::DecryptExisting,
         Self::Transfer,
+        Self::Lifecycle,
+        Self::Notify,
     ];
 
     /// For operators and metrics, and the key of its row.
@@ -71,6 +77,8 @@ impl JobId {
             Self::EncryptExisting => "encrypt-existing",
             Self::DecryptExisting => "decrypt-existing",
             Self::Transfer => "transfer",
+            Self::Lifecycle => "lifecycle",
+            Self::Notify => "notify",
         }
     }
 

@@ -20,8 +20,11 @@ mod drain;
 mod fence_silent;
 mod keep_epochs;
 mod keep_keyring;
+mod keep_lock_clock;
 mod keep_session;
+mod lifecycle;
 mod local_status;
+mod notify;
 mod per_backend;
 mod progress;
 mod prove_keys;
@@ -46,6 +49,7 @@ mod transfer;
 mod watch_backends;
 
 pub use control::JobId;
+pub use lifecycle::{Expired, ExpiredItem, ExpiryScan};
 pub use local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
 pub use progress::Progress;
 pub use repair::RebalancePlan;
@@ -265,7 +269,10 @@ impl Jobs {
             fence_silent::FenceSilent::default(),
             keep_epochs::KeepEpochs,
             keep_keyring::KeepKeyring,
+            keep_lock_clock::KeepLockClock,
             keep_session::KeepSession(lost),
+            lifecycle::Lifecycle::default(),
+            notify::Notify::default(),
             prove_keys::ProveKeys::default(),
             repair::Rebalance::new(&shared, &claims, &stopped),
             repair::Repair::new(&shared, &claims, &stopped),

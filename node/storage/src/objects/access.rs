@@ -1,16 +1,14 @@
-//! Authorization. Anything that is not granted is denied.
+//! What the operator has granted to users and access keys. `authorize` combines it with policies and ACLs.
 
 use std::sync::Arc;
 
-use api::port::{BucketName, Caller, Credential, Error, UploadRef};
+use api::port::{BucketName, Caller, Credential, Error};
 use raft_machine::{ReadTables, queries};
 use raft_types::BucketId;
 use raft_types::records::{Action, AdminRole, BucketRecord};
 
 use super::errors::state_fault;
-use super::gateway::Gateway;
 use super::translate;
-use crate::metadata::RequestView;
 
 /// Whether a user may create buckets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +47,21 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
     /// Whether the key is stored in the Raft log. Such keys do not reach pass-through buckets, whose requests take no
     /// read barrier.
     fn is_managed(&self, _access_key: &str) -> bool {
+        false
+    }
+
+    /// Whether the key stands for an operator, to whom bucket policies do not apply.
+    fn is_operator(&self, _access_key: &str) -> bool {
+        false
+    }
+
+    /// Whether a user of this name has an active access key.
+    fn has_user(&self, _name: &str) -> bool {
+        true
+    }
+
+    /// Whether public access is blocked for the whole cluster.
+    fn blocks_public_access(&self) -> bool {
         false
     }
 
@@ -127,48 +140,12 @@ pub fn owned_bucket(
     }
 }
 
-impl Gateway {
-    /// Checks the limits of the caller's access key. See [`AccessPolicy::is_in_scope`].
-    pub(super) fn check_scope(
-        &self,
-        caller: &Caller,
-        action: Action,
-        bucket: &BucketName,
-        prefix: &str,
-    ) -> Result<(), Error> {
-        let allowed = self
-            .policy()
-            .is_in_scope(caller.access_key(), bucket.as_str(), Some((action, prefix)));
-        allowed.then_some(()).ok_or(Error::AccessDenied)
-    }
-
-    /// Checks that the caller's access key may write the upload's object.
-    pub(super) fn check_upload_scope(&self, caller: &Caller, upload: &UploadRef) -> Result<(), Error> {
-        self.check_scope(caller, Action::Write, &upload.bucket, upload.key.as_str())
-    }
-
-    /// Returns the bucket and its name if the caller may use it. See [`usable_bucket`].
-    pub(super) async fn usable(
-        &self,
-        view: &RequestView,
-        caller: &Caller,
-        bucket: BucketName,
-    ) -> Result<(BucketName, UsableBucket), Error> {
-        let context = (self.policy(), caller.clone(), bucket);
-        let ((.., bucket), usable) = view
-            .decide(context, |view, (policy, caller, bucket)| {
-                usable_bucket(&**policy, view.tables(), caller, bucket)
-            })
-            .await?;
-        Ok((bucket, usable))
-    }
-}
-
-fn missing(policy: &dyn AccessPolicy, caller: &Caller, bucket: &BucketName) -> Error {
+/// The error for a bucket that does not exist.
+pub(super) fn missing(policy: &dyn AccessPolicy, caller: &Caller, bucket: &BucketName) -> Error {
     // This leaks nothing: CreateBucket already tells such a user which names are free.
     let may_create = policy.create_buckets(caller.access_key()) == CreateBuckets::Allowed
         && policy.is_in_scope(caller.access_key(), bucket.as_str(), None);
-    if may_create || may_use(policy, caller, bucket.as_str(), None) {
+    if !caller.is_anonymous() && (may_create || may_use(policy, caller, bucket.as_str(), None)) {
         Error::NoSuchBucket
     } else {
         Error::AccessDenied

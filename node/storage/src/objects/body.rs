@@ -83,6 +83,20 @@ impl ObjectBody {
         }
     }
 
+    /// Passes each piece through a function that keeps its length.
+    pub(super) fn transformed(
+        mut self,
+        mut transform: impl FnMut(Bytes) -> Result<Bytes, Error> + Send + 'static,
+    ) -> Self {
+        let (left, memory) = (self.left, self.memory.take());
+        Self {
+            first: None,
+            rest: Some(self.map(move |piece| transform(piece?)).boxed()),
+            left,
+            memory,
+        }
+    }
+
     /// Opens `range` of the content; `view` is the one on which the object was found. Waits for the
     /// first bytes, so that a failure of every replica is an error and not a broken body.
     pub async fn open(source: ContentSource, view: &RequestView, range: Range<u64>) -> Result<Self, Error> {

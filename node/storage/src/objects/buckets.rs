@@ -1,11 +1,12 @@
 //! Bucket operations.
 
+use api::documents::{BucketDocuments, Permission};
 use api::port::{
     BucketInfo, BucketList, BucketName, Caller, CreateBucket, Error, ListBuckets, Owner, WriteConditions,
 };
 use raft_machine::queries;
-use raft_types::commands::{self, DeleteBucket};
-use raft_types::records::Action;
+use raft_types::commands::{self, BucketTarget, DeleteBucket};
+use raft_types::records::{Action, BucketRecord};
 use raft_types::{Command, Outcome, PrincipalName, Rejection};
 
 use super::access::{CreateBuckets, UsableBucket, may_use, owned_bucket};
@@ -88,9 +89,11 @@ impl Gateway {
     ) -> Result<(), Error> {
         let policy = self.policy();
         let denied = policy.create_buckets(caller.access_key()) == CreateBuckets::Denied
-            || self
-                .check_scope(&caller, Action::Write, &request.name, "")
-                .is_err();
+            || !policy.is_in_scope(
+                caller.access_key(),
+                request.name.as_str(),
+                Some((Action::Write, "")),
+            );
         let reserved = &self.parts.limits.reserved_buckets;
         let free = |name: &raft_types::BucketName| reserved.iter().all(|reserved| reserved != name.as_str());
         let Some(name) = translate::bucket_name(&request.name).filter(free) else {
@@ -122,9 +125,35 @@ impl Gateway {
         if denied {
             return Err(Error::AccessDenied);
         }
+        let create = commands::CreateBucket {
+            name,
+            owner: principal(&caller)?,
+        };
+        let (change, names) = (
+            caller.context().new_bucket.clone(),
+            (request.name.as_str(), &**caller.user()),
+        );
+        // A key that may only write cannot open what it creates to others.
+        let has_grants = change.grants.as_ref().is_some_and(|grants| !grants.is_empty());
+        if has_grants
+            && !Permission::PutBucketAcl
+                .key_actions()
+                .iter()
+                .all(|action| policy.is_in_scope(caller.access_key(), names.0, Some((*action, ""))))
+        {
+            return Err(Error::AccessDenied);
+        }
+        let configured = self
+            .configuring(
+                &view,
+                BucketTarget::New(create.clone()),
+                names,
+                &BucketDocuments::default(),
+                change,
+            )
+            .await?;
+        let command = configured.unwrap_or(Command::CreateBucket(create));
         drop(view);
-        let owner = principal(&caller)?;
-        let command = Command::CreateBucket(commands::CreateBucket { name, owner });
         match self
             .parts
             .metadata
@@ -145,21 +174,14 @@ impl Gateway {
         caller: Caller,
         bucket: BucketName,
     ) -> Result<(), Error> {
-        let (_, usable) = self.usable(&view, &caller, bucket).await?;
+        let usable = self
+            .authorized(&view, &caller, &bucket, Permission::DeleteBucket, "")
+            .await?
+            .bucket;
         let UsableBucket { id, .. } = owned_bucket(&*self.policy(), &caller, usable)?;
         drop(view);
-        let command = Command::DeleteBucket(DeleteBucket { bucket: id });
-        match self
-            .parts
-            .metadata
-            .execute(command)
+        self.execute(Command::DeleteBucket(DeleteBucket { bucket: id }))
             .await
-            .map_err(execute_failed)?
-        {
-            Outcome::Done => Ok(()),
-            Outcome::Rejected(other) => Err(rejected("DeleteBucket", other, &WriteConditions::default())),
-            other => Err(unexpected("DeleteBucket", &other)),
-        }
     }
 
     pub(super) async fn do_head_bucket(
@@ -168,16 +190,18 @@ impl Gateway {
         caller: Caller,
         bucket: BucketName,
     ) -> Result<BucketInfo, Error> {
-        let (bucket, usable) = self.usable(&view, &caller, bucket).await?;
+        let guarded = self.open_guarded(&view, &caller, &bucket).await?;
+        let decide = |permission| self.decide(&caller, &guarded, permission, "", None);
+        decide(Permission::GetBucketLocation).or_else(|_| decide(Permission::ListBucket))?;
         Ok(BucketInfo {
             name: bucket,
-            created: translate::millis(usable.record.created),
+            created: translate::millis(guarded.bucket.record.created),
         })
     }
 }
 
 /// The caller as a name of the state.
-pub(super) fn principal(caller: &Caller) -> Result<PrincipalName, Error> {
+fn principal(caller: &Caller) -> Result<PrincipalName, Error> {
     PrincipalName::new(&**caller.user()).map_err(|error| {
         tracing::error!(
             error = &error as &dyn std::error::Error,
@@ -185,6 +209,12 @@ pub(super) fn principal(caller: &Caller) -> Result<PrincipalName, Error> {
         );
         Error::Internal
     })
+}
+
+/// The caller as the writer of a version; `None` for the bucket's owner and for an anonymous caller.
+pub(super) fn writer(caller: &Caller, bucket: &BucketRecord) -> Result<Option<PrincipalName>, Error> {
+    let user = (!caller.is_anonymous()).then(|| principal(caller)).transpose()?;
+    Ok(user.filter(|user| *user != bucket.owner))
 }
 
 fn owner_of(caller: &Caller) -> Owner {

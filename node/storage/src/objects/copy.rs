@@ -13,17 +13,18 @@ use api::port::{
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use raft_types::commands::{CopyReference, NewObject};
-use raft_types::records::ObjectRecord;
+use raft_types::records::{MetadataPair, ObjectAttributes, ObjectRecord};
 use raft_types::{Command, Outcome, Rejection};
 
 use super::access::UsableBucket;
 use super::body::source_memory;
-use super::buckets::principal;
+use super::buckets::writer;
 use super::errors::{execute_failed, rejected, unavailable, unexpected};
 use super::gateway::Gateway;
 use super::read::ObjectHandle;
 use super::translate;
 use crate::metadata::RequestView;
+use api::documents::Permission;
 
 /// How often a copy starts over because its source was replaced before the commit.
 const ATTEMPTS: usize = 5;
@@ -45,7 +46,20 @@ impl Gateway {
             && request.conditions.is_empty();
         for _ in 0..ATTEMPTS {
             let mut request = request.clone();
-            let (_, bucket) = self.usable(&view, &caller, request.bucket.clone()).await?;
+            let context = (
+                self.clone(),
+                caller.clone(),
+                request.bucket.clone(),
+                request.key.clone(),
+            );
+            let accepted = view.decide(context, |view, (gateway, caller, bucket, key)| {
+                let guarded = gateway.guarded(view.tables(), caller, bucket)?;
+                Ok((
+                    gateway.authorize_write(view.tables(), caller, &guarded, key.as_str())?,
+                    guarded.bucket,
+                ))
+            });
+            let (_, (mut attributes, bucket)) = accepted.await?;
             let source = self.find_source(&view, &caller, &request.source).await?;
             let algorithm = source.info.checksum.map(|stored| stored.checksum.algorithm());
             let needs_encrypting =
@@ -56,17 +70,26 @@ impl Gateway {
             }
             self.prepare_write(&view, &bucket, &request.key, &request.conditions)
                 .await?;
-            let can_share = request.source.bucket == request.bucket && !source.handle.is_external();
+            let can_share = request.source.bucket == request.bucket
+                && source.handle.is_shareable()
+                && attributes.customer_key.is_none();
+            let tags = if caller.context().replaces_tags {
+                Vec::new()
+            } else {
+                source.handle.details.attributes.tags.clone()
+            };
             let copied = if !can_share || needs_encrypting || needs_checksum {
                 let checksum = request.checksum.or(algorithm);
-                Box::pin(self.copy_bytes(view, caller.clone(), request, source, checksum))
+                Box::pin(self.copy_bytes(view, caller.clone(), request, source, checksum, tags))
                     .await
                     .map(Some)
             } else {
                 let key = translate::object_key(&request.key);
                 self.check_bucket_quota(view.tables(), &bucket, key.as_ref(), source.info.size)?;
                 drop(view);
-                self.copy_reference(&caller, &bucket, &request, source).await
+                attributes.tags.extend(tags);
+                self.copy_reference(&caller, &bucket, &request, source, attributes)
+                    .await
             };
             match copied {
                 Ok(Some(copied)) => return Ok(copied),
@@ -85,6 +108,15 @@ impl Gateway {
         caller: Caller,
         request: CopyPart,
     ) -> Result<Copied<StoredPart>, Error> {
+        let upload = &request.part.upload;
+        self.authorized(
+            &view,
+            &caller,
+            &upload.bucket,
+            Permission::PutObject,
+            upload.key.as_str(),
+        )
+        .await?;
         let Found { info, handle } = self.find_source(&view, &caller, &request.source).await?;
         let range = request.range.unwrap_or(ByteRange {
             offset: 0,
@@ -121,8 +153,16 @@ impl Gateway {
             key: source.key.clone(),
             part: None,
         };
+        let reader = caller.clone().with_context(
+            caller
+                .context()
+                .source
+                .as_deref()
+                .unwrap_or(caller.context())
+                .clone(),
+        );
         let found = self
-            .do_find_object(view.clone(), caller.clone(), request, source.version.clone())
+            .do_find_object(view.clone(), reader, request, source.version.clone())
             .await;
         let found = found.map_err(|error| match error {
             Error::NoSuchBucket | Error::NoSuchKey { .. } => Error::CopySource(Box::new(error)),
@@ -147,6 +187,7 @@ impl Gateway {
         bucket: &UsableBucket,
         request: &CopyObject,
         Found { info, handle }: Found<ObjectHandle>,
+        attributes: ObjectAttributes,
     ) -> Result<Option<Copied<StoredObject>>, Error> {
         let ObjectRecord {
             version,
@@ -166,11 +207,11 @@ impl Gateway {
             object: NewObject {
                 size,
                 etag,
-                headers: translate::system_headers(metadata),
+                headers: translate::system_headers(metadata, attributes),
                 metadata: translate::user_metadata(metadata),
                 checksums,
-                storage_class: None,
-                owner: Some(principal(caller)?).filter(|user| *user != bucket.record.owner),
+                storage_class: caller.context().storage_class.clone(),
+                owner: writer(caller, &bucket.record)?,
             },
             conditions: translate::conditions(&request.conditions),
         }));
@@ -204,6 +245,7 @@ impl Gateway {
         request: CopyObject,
         Found { info, handle }: Found<ObjectHandle>,
         checksum: Option<ChecksumAlgorithm>,
+        tags: Vec<MetadataPair>,
     ) -> Result<Copied<StoredObject>, Error> {
         let put = PutObject {
             bucket: request.bucket,
@@ -219,9 +261,7 @@ impl Gateway {
             },
             checksum,
         );
-        let written = self
-            .do_put_object(view, caller, put, body, source_memory(info.size))
-            .await;
+        let written = self.do_put_object(view, caller, put, body, Some(tags)).await;
         let (stored, last_modified) = written.map_err(|error| cause(error, &failure))?;
         Ok(Copied {
             stored,

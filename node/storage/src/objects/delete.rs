@@ -6,15 +6,16 @@ use raft_types::limits::DELETE_KEYS;
 use raft_types::{BucketId, Command, DeleteResult, Outcome, PrincipalName};
 
 use super::access::UsableBucket;
-use super::buckets::principal;
+use super::authorize::{Basis, Guarded};
+use super::buckets::writer;
 use super::errors::{execute_failed, rejected, unexpected};
 use super::gateway::Gateway;
 use super::translate;
 use crate::metadata::RequestView;
+use api::documents::Permission;
 
 impl Gateway {
-    /// One command for each hundred keys. When one of them does not get through, the outcomes of those
-    /// before it stand, and the rest are answered as unknown.
+    /// Authorizes each key for itself.
     pub(super) async fn do_delete_objects(
         &self,
         view: RequestView,
@@ -22,12 +23,58 @@ impl Gateway {
         bucket: BucketName,
         objects: Vec<DeleteVersion>,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
-        let (_, bucket) = self.usable(&view, &caller, bucket).await?;
+        let guarded = self.open_guarded(&view, &caller, &bucket).await?;
+        let decide = |target: &DeleteVersion| {
+            self.decide(
+                &caller,
+                &guarded,
+                Permission::DeleteObject.of_version(target.version.is_some()),
+                target.object.key.as_str(),
+                None,
+            )
+        };
+        let checks: Vec<_> = objects.iter().map(decide).collect();
+        let allowed: Vec<_> = objects
+            .into_iter()
+            .zip(&checks)
+            .filter_map(|(target, check)| check.is_ok().then_some(target))
+            .collect();
+        if allowed.is_empty()
+            && self.decide(&caller, &guarded, Permission::GetBucketLocation, "", None)
+                != Ok(Basis::Membership)
+        {
+            return Err(Error::AccessDenied);
+        }
+        let mut results = self
+            .delete_allowed(view, &caller, guarded, allowed)
+            .await?
+            .into_iter();
+        Ok(checks
+            .into_iter()
+            .map(|check| check.and_then(|_| results.next().unwrap_or(Err(Error::Internal))))
+            .collect())
+    }
+
+    /// One command for each hundred keys. When one of them does not get through, the outcomes of those
+    /// before it stand, and the rest are answered as unknown.
+    async fn delete_allowed(
+        &self,
+        view: RequestView,
+        caller: &Caller,
+        guarded: Guarded,
+        objects: Vec<DeleteVersion>,
+    ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
+        if objects.iter().any(|target| target.version.is_some()) {
+            self.update_lock_clock(&view, &guarded).await?;
+        }
+        let bypasses =
+            |target: &DeleteVersion| self.bypasses_governance(caller, &guarded, target.object.key.as_str());
+        let bucket = &guarded.bucket;
         for DeleteVersion { object, .. } in &objects {
-            self.prepare_write(&view, &bucket, &object.key, &object.conditions)
+            self.prepare_write(&view, bucket, &object.key, &object.conditions)
                 .await?;
         }
-        let UsableBucket { id, record } = bucket;
+        let &UsableBucket { id, ref record } = bucket;
         // With transfers each key can write more rows.
         let batch_size = if record.transfers == 0 {
             DELETE_KEYS
@@ -35,12 +82,19 @@ impl Gateway {
             DELETE_KEYS / 2
         };
         drop(view);
-        let owner = Some(principal(&caller)?).filter(|user| *user != record.owner);
+        let owner = writer(caller, record)?;
         let mut results = Vec::with_capacity(objects.len());
         let mut lost = None;
-        for batch in objects.chunks(batch_size) {
+        let batches: Vec<_> = objects
+            .chunk_by(|one, next| bypasses(one) == bypasses(next))
+            .flat_map(|run| run.chunks(batch_size))
+            .collect();
+        for batch in batches {
             if lost.is_none() {
-                match self.delete_batch(id, owner.clone(), batch).await {
+                match self
+                    .delete_batch(id, owner.clone(), batch, batch.first().is_some_and(bypasses))
+                    .await
+                {
                     Ok(outcomes) => {
                         results.extend(outcomes);
                         continue;
@@ -60,6 +114,7 @@ impl Gateway {
         bucket: BucketId,
         owner: Option<PrincipalName>,
         batch: &[DeleteVersion],
+        bypasses_governance: bool,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
         let parsed: Vec<_> = batch.iter().map(target).collect();
         let targets: Vec<_> = parsed.iter().flatten().cloned().collect();
@@ -67,7 +122,12 @@ impl Gateway {
             return Ok(parsed.into_iter().filter_map(Result::err).map(Err).collect());
         }
         let sent = targets.len();
-        let command = Command::DeleteObjects(DeleteObjects {
+        let command = if bypasses_governance {
+            Command::DeleteBypassingGovernance
+        } else {
+            Command::DeleteObjects
+        };
+        let command = command(DeleteObjects {
             bucket,
             targets,
             owner,

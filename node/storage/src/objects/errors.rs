@@ -1,6 +1,7 @@
 //! Logs internal errors and maps them to client errors.
 
 use api::port::{Condition, Error, PartNumber, WriteConditions};
+use api::s3::ErrorCode;
 use raft::{ExecuteError, NotInMemory};
 use raft_machine::Fault;
 use raft_types::limits::MIN_PART_SIZE;
@@ -155,6 +156,26 @@ pub(crate) fn rejected(command: &'static str, rejection: Rejection, conditions: 
             },
             None => Error::Internal,
         },
+        Rejection::Locked => Error::refused(
+            ErrorCode::AccessDenied,
+            "Object Lock protects this version with a retention or a legal hold.",
+        ),
+        Rejection::NoObjectLock => Error::refused(
+            ErrorCode::InvalidRequest,
+            "Bucket is missing Object Lock Configuration",
+        ),
+        Rejection::LockNeedsVersioning => Error::refused(
+            ErrorCode::InvalidBucketState,
+            "A bucket with Object Lock must have versioning enabled.",
+        ),
+        Rejection::ExternalContent => Error::refused(
+            ErrorCode::InvalidRequest,
+            "An imported version cannot be locked. Copy it, and lock the copy.",
+        ),
+        Rejection::RecordTooLarge => Error::refused(
+            ErrorCode::MetadataTooLarge,
+            "The metadata, tags and ACL are too large together.",
+        ),
         // The state changed after the proposer read it, so a retry may succeed.
         Rejection::PartsChanged | Rejection::SourceChanged | Rejection::Changed => Error::OperationAborted,
         // The epoch, the backend or the key was retired while the body was being written.

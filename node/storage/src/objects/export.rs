@@ -25,6 +25,14 @@ impl Source {
         let Some(object) = queries::current(view.tables(), self.bucket, key)? else {
             return Ok(None);
         };
+        if object
+            .attributes()
+            .is_some_and(|attributes| attributes.customer_key.is_some())
+        {
+            return Err(RewriteError::Impossible(
+                "it is encrypted with a key that only its client has (SSE-C)",
+            ));
+        }
         let shown = translate::port_metadata(object.headers.clone(), &object.metadata);
         let head = Head {
             size: object.size,

@@ -1,26 +1,28 @@
-//! The node's `ObjectGateway`. Each method checks the scope of the access key and delegates to the module of its
-//! operation.
+//! The node's `ObjectGateway`. Each method delegates to the module of its operation.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use api::documents::BucketDocuments;
 use api::port::{
-    BucketInfo, BucketList, BucketName, BucketSettings, ByteRange, Caller, CompleteUpload, CompletedObject,
-    Copied, CopyObject, CopyPart, CreateBucket, CreateUpload, CreatedUpload, Credential, DeleteObject,
-    DeleteVersion, DeletedObject, Error, FindObject, Found, ListBuckets, ListObjects, ListPage, ListParts,
-    ListUploads, ListVersions, ObjectGateway, Operation, Owner, PartPage, PutObject, RequestInfo,
-    StoredObject, StoredPart, UploadPage, UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage,
-    Versioning,
+    BucketChange, BucketInfo, BucketList, BucketName, BucketSettings, ByteRange, Caller, CompleteUpload,
+    CompletedObject, Copied, CopyObject, CopyPart, CreateBucket, CreateUpload, CreatedUpload, Credential,
+    DeleteObject, DeleteVersion, DeletedObject, Error, FindObject, Found, ListBuckets, ListObjects, ListPage,
+    ListParts, ListUploads, ListVersions, ObjectDescription, ObjectDetails, ObjectGateway, Operation,
+    PartPage, PutObject, RequestInfo, Resource, StorageClasses, StoredObject, StoredPart, UploadPage,
+    UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage, Versioning,
 };
 use api::s3::body::BodyResources;
 use raft_types::IncarnationCounter;
-use raft_types::records::Action;
+use raft_types::commands::ObjectChange;
 
 use super::access::AccessPolicy;
 use super::body::ObjectBody;
 use super::bucket_limits::Owners;
+use super::configuration::DocumentCache;
 use super::granted::Access;
+use super::lock_clock::LockClock;
 use super::memory::BodyBudget;
 use super::read::ObjectHandle;
 use crate::keys::BucketKeys;
@@ -67,6 +69,8 @@ pub struct GatewayParts {
 pub struct Gateway {
     pub parts: Arc<GatewayParts>,
     pub(super) owners: Arc<Owners>,
+    pub(super) documents: Arc<DocumentCache>,
+    pub(crate) lock_clock: Arc<LockClock>,
 }
 
 impl Gateway {
@@ -74,6 +78,8 @@ impl Gateway {
         Self {
             parts: Arc::new(parts),
             owners: Arc::default(),
+            documents: Arc::default(),
+            lock_clock: Arc::default(),
         }
     }
 
@@ -129,6 +135,18 @@ impl ObjectGateway for Gateway {
         Ok((view, policy.credential(access_key)))
     }
 
+    async fn identify_anonymous(&self, barrier: Barrier) -> Result<RequestView, Error> {
+        Ok(self.identify(barrier, "").await?.0)
+    }
+
+    async fn bucket_documents(
+        &self,
+        view: &RequestView,
+        bucket: &BucketName,
+    ) -> Result<Arc<BucketDocuments>, Error> {
+        self.do_bucket_documents(view, bucket).await
+    }
+
     fn admit(&self, caller: &Caller) -> Result<(), Error> {
         self.policy().admit(caller.access_key())
     }
@@ -163,7 +181,6 @@ impl ObjectGateway for Gateway {
         bucket: BucketName,
     ) -> Result<(), Error> {
         self.check_writable(&view).await?;
-        self.check_scope(&caller, Action::Delete, &bucket, "")?;
         self.do_delete_bucket(view, caller, bucket).await
     }
 
@@ -193,8 +210,7 @@ impl ObjectGateway for Gateway {
         body: B,
     ) -> Result<StoredObject, Error> {
         self.check_writable(&view).await?;
-        self.check_scope(&caller, Action::Write, &request.bucket, request.key.as_str())?;
-        Ok(self.do_put_object(view, caller, request, body, 0).await?.0)
+        Ok(self.do_put_object(view, caller, request, body, None).await?.0)
     }
 
     async fn find_object(
@@ -243,7 +259,15 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListObjects,
     ) -> Result<ListPage, Error> {
-        self.check_scope(&caller, Action::List, &request.bucket, &request.prefix)?;
+        Ok(self.do_list_objects(view, caller, request).await?.0)
+    }
+
+    async fn list_objects_with_classes(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: ListObjects,
+    ) -> Result<(ListPage, StorageClasses), Error> {
         self.do_list_objects(view, caller, request).await
     }
 
@@ -254,7 +278,6 @@ impl ObjectGateway for Gateway {
         request: CreateUpload,
     ) -> Result<CreatedUpload, Error> {
         self.check_writable(&view).await?;
-        self.check_scope(&caller, Action::Write, &request.bucket, request.key.as_str())?;
         self.do_create_upload(view, caller, request).await
     }
 
@@ -266,7 +289,6 @@ impl ObjectGateway for Gateway {
         body: B,
     ) -> Result<StoredPart, Error> {
         self.check_writable(&view).await?;
-        self.check_upload_scope(&caller, &request.upload)?;
         self.do_upload_part(view, caller, request, body, 0).await
     }
 
@@ -276,7 +298,6 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListParts,
     ) -> Result<PartPage, Error> {
-        self.check_upload_scope(&caller, &request.upload)?;
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListParts)| {
             gateway.do_list_parts(view, caller, request)
@@ -290,7 +311,6 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListUploads,
     ) -> Result<UploadPage, Error> {
-        self.check_scope(&caller, Action::List, &request.bucket, &request.prefix)?;
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListUploads)| {
             gateway.do_list_uploads(view, caller, request)
@@ -305,13 +325,11 @@ impl ObjectGateway for Gateway {
         request: CompleteUpload,
     ) -> Result<CompletedObject, Error> {
         self.check_writable(&view).await?;
-        self.check_upload_scope(&caller, &request.upload)?;
         self.do_complete_upload(view, caller, request).await
     }
 
     async fn abort_upload(&self, view: RequestView, caller: Caller, request: UploadRef) -> Result<(), Error> {
         self.check_writable(&view).await?;
-        self.check_upload_scope(&caller, &request)?;
         self.do_abort_upload(view, caller, request).await
     }
 
@@ -322,7 +340,6 @@ impl ObjectGateway for Gateway {
         request: CopyObject,
     ) -> Result<Copied<StoredObject>, Error> {
         self.check_writable(&view).await?;
-        self.check_scope(&caller, Action::Write, &request.bucket, request.key.as_str())?;
         self.do_copy_object(view, caller, request).await
     }
 
@@ -333,7 +350,6 @@ impl ObjectGateway for Gateway {
         request: CopyPart,
     ) -> Result<Copied<StoredPart>, Error> {
         self.check_writable(&view).await?;
-        self.check_upload_scope(&caller, &request.part.upload)?;
         self.do_copy_part(view, caller, request).await
     }
 
@@ -341,9 +357,13 @@ impl ObjectGateway for Gateway {
         &self,
         view: RequestView,
         caller: Caller,
-        bucket: BucketName,
+        resource: Resource,
     ) -> Result<BucketSettings, Error> {
-        self.do_bucket_settings(&view, &caller, bucket).await
+        let key = resource.key.as_ref().map_or("", |key| key.as_str());
+        Ok(self
+            .authorized(&view, &caller, &resource.bucket, resource.permission, key)
+            .await?
+            .settings())
     }
 
     async fn set_versioning(
@@ -354,9 +374,6 @@ impl ObjectGateway for Gateway {
         versioning: Versioning,
     ) -> Result<(), Error> {
         self.check_writable(&view).await?;
-        // Suspending it makes later writes destructive.
-        self.check_scope(&caller, Action::Write, &bucket, "")?;
-        self.check_scope(&caller, Action::Delete, &bucket, "")?;
         self.do_set_versioning(view, caller, bucket, versioning).await
     }
 
@@ -366,7 +383,6 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListVersions,
     ) -> Result<VersionPage, Error> {
-        self.check_scope(&caller, Action::List, &request.keys.bucket, &request.keys.prefix)?;
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListVersions)| {
             gateway.do_list_versions(view, caller, request)
@@ -374,18 +390,39 @@ impl ObjectGateway for Gateway {
         Ok(view.decide_on_disk(context, query).await?.1)
     }
 
-    async fn object_owner(
+    async fn configure_bucket(
         &self,
         view: RequestView,
         caller: Caller,
-        request: FindObject,
-        version: Option<VersionId>,
-    ) -> Result<Owner, Error> {
-        let settings = self
-            .do_bucket_settings(&view, &caller, request.bucket.clone())
-            .await?;
-        self.do_find_object(view, caller, request, version).await?;
-        Ok(settings.owner)
+        resource: Resource,
+        change: BucketChange,
+    ) -> Result<(), Error> {
+        self.check_writable(&view).await?;
+        self.do_configure_bucket(view, caller, resource, change).await
+    }
+
+    async fn describe_object(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        resource: Resource,
+    ) -> Result<ObjectDescription, Error> {
+        self.do_describe_object(view, caller, resource).await
+    }
+
+    async fn change_object(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        resource: Resource,
+        change: ObjectChange,
+    ) -> Result<Option<VersionId>, Error> {
+        self.check_writable(&view).await?;
+        self.do_change_object(view, caller, resource, change).await
+    }
+
+    fn object_details(&self, handle: &ObjectHandle) -> ObjectDetails {
+        handle.details.clone()
     }
 
     async fn find_version(
@@ -406,22 +443,6 @@ impl ObjectGateway for Gateway {
         versions: Vec<DeleteVersion>,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
         self.check_writable(&view).await?;
-        let checks = versions
-            .iter()
-            .map(|target| self.check_scope(&caller, Action::Delete, &bucket, target.object.key.as_str()));
-        let checks: Vec<_> = checks.collect();
-        let allowed = versions
-            .into_iter()
-            .zip(&checks)
-            .filter(|(_, check)| check.is_ok());
-        let allowed = allowed.map(|(target, _)| target).collect();
-        let mut results = self
-            .do_delete_objects(view, caller, bucket, allowed)
-            .await?
-            .into_iter();
-        let merged = checks
-            .into_iter()
-            .map(|check| check.and_then(|()| results.next().unwrap_or(Err(Error::Internal))));
-        Ok(merged.collect())
+        self.do_delete_objects(view, caller, bucket, versions).await
     }
 }

@@ -1,16 +1,17 @@
 //! LIST: one page from one view.
 
-use api::port::{Caller, Error, ListCursor, ListEntry, ListObjects, ListPage};
+use api::port::{Caller, Error, ListCursor, ListEntry, ListObjects, ListPage, StorageClasses};
 use bytes::Bytes;
 use raft_machine::queries::{self, ListQuery, ListStart};
 use raft_types::ObjectKey;
 use raft_types::records::ObjectRecord;
 
-use super::access::{UsableBucket, usable_bucket};
+use super::access::UsableBucket;
 use super::errors::state_fault;
 use super::gateway::Gateway;
 use super::translate;
 use crate::metadata::RequestView;
+use api::documents::Permission;
 
 impl Gateway {
     pub(super) async fn do_list_objects(
@@ -18,22 +19,28 @@ impl Gateway {
         view: RequestView,
         caller: Caller,
         request: ListObjects,
-    ) -> Result<ListPage, Error> {
+    ) -> Result<(ListPage, StorageClasses), Error> {
         let mut context = (self.clone(), caller, request);
         loop {
             let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListObjects)| {
-                let bucket = usable_bucket(&*gateway.policy(), view.tables(), caller, &request.bucket)?;
+                let bucket = gateway.authorize(
+                    view.tables(),
+                    caller,
+                    &request.bucket,
+                    Permission::ListBucket,
+                    &request.prefix,
+                )?;
                 Ok((Self::list_stored(view, &bucket, request)?, bucket))
             };
-            let (page, bucket);
-            (context, (page, bucket)) = view.decide_on_disk(context, query).await?;
+            let (page, classes, bucket);
+            (context, ((page, classes), bucket)) = view.decide_on_disk(context, query).await?;
             if bucket.record.transfers == 0 || context.2.limit == 0 {
-                return Ok(page);
+                return Ok((page, classes));
             }
             let page = Box::pin(self.merge_unlisted(&view, &bucket, &context.2, page)).await?;
             // Clients of the first ListObjects cannot go on from an empty page.
             if page.next.is_none() || !page.entries.is_empty() || !page.common_prefixes.is_empty() {
-                return Ok(page);
+                return Ok((page, classes));
             }
             context.2.after = page.next;
         }
@@ -43,7 +50,7 @@ impl Gateway {
         view: &RequestView,
         bucket: &UsableBucket,
         request: &ListObjects,
-    ) -> Result<ListPage, Error> {
+    ) -> Result<(ListPage, StorageClasses), Error> {
         let &UsableBucket { id, ref record } = bucket;
         let owner = translate::owner(&record.owner);
         let mut page = ListPage {
@@ -52,8 +59,9 @@ impl Gateway {
             common_prefixes: Vec::new(),
             next: None,
         };
+        let mut classes = StorageClasses::new();
         if request.limit == 0 {
-            return Ok(page);
+            return Ok((page, classes));
         }
         let prefix = bytes_of(&request.prefix);
         let delimiter = request.delimiter.as_deref().map_or(Bytes::new(), bytes_of);
@@ -75,10 +83,13 @@ impl Gateway {
         for entry in found.entries {
             match entry {
                 queries::ListEntry::Prefix(prefix) => page.common_prefixes.push(text(&prefix)?),
-                queries::ListEntry::Object(key, record) => page.entries.push(list_entry(&key, &record)?),
+                queries::ListEntry::Object(key, record) => {
+                    page.entries.push(list_entry(&key, &record)?);
+                    classes.extend(record.storage_class.map(|class| (key.as_str().to_owned(), class)));
+                }
             }
         }
-        Ok(page)
+        Ok((page, classes))
     }
 }
 

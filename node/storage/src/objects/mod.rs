@@ -11,12 +11,16 @@
 //!   the tickets of the written data.
 
 mod access;
+mod attributes;
+mod authorize;
 mod body;
 mod bucket_limits;
 mod buckets;
 mod complete;
+mod configuration;
 mod copy;
 mod copy_external;
+mod customer_key;
 mod delete;
 mod errors;
 mod export;
@@ -24,6 +28,7 @@ mod external;
 mod gateway;
 mod granted;
 mod list;
+mod lock_clock;
 mod memory;
 mod multipart;
 mod put;

@@ -13,9 +13,11 @@ use raft_types::commands::{self, AbortUpload, CommitPart, UploadTarget};
 use raft_types::records::{BucketRecord, CompletionRecord, Content, UploadRecord};
 use raft_types::{BucketId, Command, ETag as StateETag, ObjectKey, Outcome, UploadId};
 
-use super::access::{UsableBucket, usable_bucket};
-use super::buckets::principal;
+use super::access::UsableBucket;
+use super::attributes::check_algorithm;
+use super::buckets::writer;
 use super::complete::Listed;
+use super::customer_key::{self, Layered};
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
 use super::list::{bytes_of, text};
@@ -23,6 +25,7 @@ use super::put::{BodyOf, decide_early};
 use super::{sealed, translate, upload_id};
 use crate::metadata::RequestView;
 use crate::replicas::{WrittenBody, commit};
+use api::documents::Permission;
 
 /// An upload that the caller may use.
 struct OpenUpload {
@@ -32,6 +35,7 @@ struct OpenUpload {
 }
 
 /// What the state says to a Complete.
+#[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
 enum AcceptedComplete {
     /// The list fits.
     Now {
@@ -51,14 +55,19 @@ impl Gateway {
         request: CreateUpload,
     ) -> Result<CreatedUpload, Error> {
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
-        let ((_, caller, request), (bucket, backends)) = view
+        let ((_, caller, request), (bucket, backends, attributes)) = view
             .decide(
                 (self.clone(), caller, request),
                 |view, (gateway, caller, request)| {
-                    let bucket = usable_bucket(&*gateway.policy(), view.tables(), caller, &request.bucket)?;
+                    let guarded = gateway.guarded(view.tables(), caller, &request.bucket)?;
+                    let (attributes, bucket) = (
+                        gateway.authorize_write(view.tables(), caller, &guarded, request.key.as_str())?,
+                        guarded.bucket,
+                    );
+                    check_algorithm(view.tables(), request.checksum.map(|(algorithm, _)| algorithm))?;
                     gateway.check_uploads(view.tables(), &bucket, 1)?;
                     let backends = gateway.place(view.tables(), &bucket, 0)?.first_choice();
-                    Ok((bucket, backends))
+                    Ok((bucket, backends, attributes))
                 },
             )
             .await?;
@@ -79,27 +88,15 @@ impl Gateway {
         };
         let command = Command::CreateUpload(Box::new(commands::CreateUpload {
             target: target.clone(),
-            owner: Some(principal(&caller)?).filter(|user| *user != record.owner),
-            headers: translate::system_headers(&request.metadata),
+            owner: writer(&caller, record)?,
+            headers: translate::system_headers(&request.metadata, attributes),
             metadata: translate::user_metadata(&request.metadata),
-            storage_class: None,
+            storage_class: caller.context().storage_class.clone(),
             algorithm,
             scope,
             backends,
         }));
-        match self
-            .parts
-            .metadata
-            .execute(command)
-            .await
-            .map_err(execute_failed)?
-        {
-            Outcome::Done => {}
-            Outcome::Rejected(other) => {
-                return Err(rejected("CreateUpload", other, &WriteConditions::default()));
-            }
-            other => return Err(unexpected("CreateUpload", &other)),
-        }
+        self.execute(command).await?;
         // Concurrent requests can all pass the first check. An upload beyond the limit is undone.
         if let Err(error) = self.check_uploads(&self.parts.metadata.local(), &bucket, 0) {
             let abort = Command::AbortUpload(AbortUpload { target });
@@ -126,11 +123,18 @@ impl Gateway {
         source_memory: u64,
     ) -> Result<StoredPart, Error> {
         self.check_size(body.length())?;
-        let ((_, caller, request, _), (open, route)) = view
+        let ((_, caller, request, ..), (open, route)) = view
             .decide(
-                (self.clone(), caller, request, body.length()),
-                |view, (gateway, caller, request, length)| {
-                    let open = gateway.open_upload(view, caller, &request.upload)?;
+                (
+                    self.clone(),
+                    caller,
+                    request,
+                    body.length(),
+                    body.declared_checksum(),
+                ),
+                |view, (gateway, caller, request, length, algorithm)| {
+                    let open = gateway.open_upload(view, caller, &request.upload, Permission::PutObject)?;
+                    check_algorithm(view.tables(), *algorithm)?;
                     gateway.check_bucket_quota(view.tables(), &open.bucket, None, *length)?;
                     let route = gateway
                         .place(view.tables(), &open.bucket, *length)?
@@ -148,6 +152,12 @@ impl Gateway {
             }
             _ => None,
         };
+        let attributes = open
+            .record
+            .headers
+            .as_ref()
+            .and_then(|headers| headers.attributes.as_deref());
+        let body = Layered::new(body, customer_key::unlock(attributes, &caller)?.as_ref())?;
         let number = raft_types::PartNumber::new(request.number.get()).ok_or(Error::Internal)?;
         let order = self.order(view.read_index());
         drop(view);
@@ -204,7 +214,12 @@ impl Gateway {
         caller: &Caller,
         request: &ListParts,
     ) -> Result<PartPage, Error> {
-        let open = self.open_upload(view, caller, &request.upload)?;
+        let open = self.open_upload(
+            view,
+            caller,
+            &request.upload,
+            Permission::ListMultipartUploadParts,
+        )?;
         let owner = translate::owner(&open.bucket.record.owner);
         let initiator = open
             .record
@@ -250,8 +265,13 @@ impl Gateway {
         caller: &Caller,
         request: &ListUploads,
     ) -> Result<UploadPage, Error> {
-        let UsableBucket { id, record } =
-            usable_bucket(&*self.policy(), view.tables(), caller, &request.bucket)?;
+        let UsableBucket { id, record } = self.authorize(
+            view.tables(),
+            caller,
+            &request.bucket,
+            Permission::ListBucketMultipartUploads,
+            &request.prefix,
+        )?;
         let owner = translate::owner(&record.owner);
         let mut page = UploadPage {
             owner: owner.clone(),
@@ -300,7 +320,16 @@ impl Gateway {
         caller: Caller,
         request: CompleteUpload,
     ) -> Result<CompletedObject, Error> {
-        let (_, bucket) = self.usable(&view, &caller, request.upload.bucket.clone()).await?;
+        let bucket = self
+            .authorized(
+                &view,
+                &caller,
+                &request.upload.bucket,
+                Permission::PutObject,
+                request.upload.key.as_str(),
+            )
+            .await?
+            .bucket;
         self.prepare_write(&view, &bucket, &request.upload.key, &request.conditions)
             .await?;
         // The list may name ten thousand parts.
@@ -356,7 +385,7 @@ impl Gateway {
         caller: &Caller,
         request: &CompleteUpload,
     ) -> Result<AcceptedComplete, Error> {
-        let open = match self.open_upload(view, caller, &request.upload) {
+        let open = match self.open_upload(view, caller, &request.upload, Permission::PutObject) {
             Ok(open) => open,
             Err(Error::NoSuchUpload) => {
                 return self
@@ -395,7 +424,8 @@ impl Gateway {
         request: &CompleteUpload,
     ) -> Result<CompletedObject, Error> {
         let UploadRef { bucket, key, upload } = &request.upload;
-        let UsableBucket { id, record } = usable_bucket(&*self.policy(), view.tables(), caller, bucket)?;
+        let UsableBucket { id, record } =
+            self.authorize(view.tables(), caller, bucket, Permission::PutObject, key.as_str())?;
         let key = translate::object_key(key).ok_or(Error::NoSuchUpload)?;
         let upload = translate::upload_id(upload).ok_or(Error::NoSuchUpload)?;
         let done = queries::completion(view.tables(), upload)
@@ -419,22 +449,19 @@ impl Gateway {
         let (_, OpenUpload { target, .. }) = view
             .decide(
                 (self.clone(), caller, request),
-                |view, (gateway, caller, request)| gateway.open_upload(view, caller, request),
+                |view, (gateway, caller, request)| {
+                    // A failed form upload aborts the multipart upload that it has created.
+                    let permission = if caller.context().continues_upload {
+                        Permission::PutObject
+                    } else {
+                        Permission::AbortMultipartUpload
+                    };
+                    gateway.open_upload(view, caller, request, permission)
+                },
             )
             .await?;
         drop(view);
-        let command = Command::AbortUpload(AbortUpload { target });
-        match self
-            .parts
-            .metadata
-            .execute(command)
-            .await
-            .map_err(execute_failed)?
-        {
-            Outcome::Done => Ok(()),
-            Outcome::Rejected(other) => Err(rejected("AbortUpload", other, &WriteConditions::default())),
-            other => Err(unexpected("AbortUpload", &other)),
-        }
+        self.execute(Command::AbortUpload(AbortUpload { target })).await
     }
 
     /// What is shown of the encryption of a completed upload. It may be overwritten and gone by now; that it
@@ -453,8 +480,15 @@ impl Gateway {
         view: &RequestView,
         caller: &Caller,
         named: &UploadRef,
+        permission: Permission,
     ) -> Result<OpenUpload, Error> {
-        let bucket = usable_bucket(&*self.policy(), view.tables(), caller, &named.bucket)?;
+        let bucket = self.authorize(
+            view.tables(),
+            caller,
+            &named.bucket,
+            permission,
+            named.key.as_str(),
+        )?;
         let key = translate::object_key(&named.key).ok_or(Error::NoSuchUpload)?;
         let upload = translate::upload_id(&named.upload).ok_or(Error::NoSuchUpload)?;
         let target = UploadTarget {

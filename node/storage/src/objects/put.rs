@@ -10,11 +10,14 @@ use api::port::{
 use node_crypto::footer::{FooterFacts, Order, Place, UploadPart};
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{CommitObject, NewObject, OrderStamp};
-use raft_types::records::BucketRecord;
+use raft_types::records::{BucketRecord, MetadataPair, ObjectAttributes};
 use raft_types::{BucketId, Command, ETag as StateETag, MillisUtc, ObjectKey, Outcome};
 
-use super::access::{UsableBucket, usable_bucket};
-use super::buckets::principal;
+use super::access::UsableBucket;
+use super::attributes::check_algorithm;
+use super::body::source_memory;
+use super::buckets::writer;
+use super::customer_key::{self, Layered};
 use super::errors::{
     execute_failed, keys_failed, place_failed, rejected, state_fault, unavailable, unexpected, write_failed,
 };
@@ -43,25 +46,45 @@ struct AcceptedPut {
     bucket: UsableBucket,
     key: ObjectKey,
     route: Route,
+    attributes: ObjectAttributes,
 }
 
 impl Gateway {
+    /// A copy passes the tags that it takes from its source.
     pub(super) async fn do_put_object<B: VerifiedBody>(
         &self,
         mut view: RequestView,
         caller: Caller,
         request: PutObject,
         body: B,
-        source_memory: u64,
+        copied_tags: Option<Vec<MetadataPair>>,
     ) -> Result<(StoredObject, UnixMillis), Error> {
         self.check_size(body.length())?;
-        let ((_, caller, request, _), accepted) = view
+        let ((_, caller, request, ..), accepted) = view
             .decide(
-                (self.clone(), caller, request, body.length()),
-                |view, (gateway, caller, request, length)| gateway.accept_put(view, caller, request, *length),
+                (
+                    self.clone(),
+                    caller,
+                    request,
+                    body.length(),
+                    body.declared_checksum(),
+                ),
+                |view, (gateway, caller, request, length, algorithm)| {
+                    let accepted = gateway.accept_put(view, caller, request, *length)?;
+                    check_algorithm(view.tables(), *algorithm)?;
+                    Ok(accepted)
+                },
             )
             .await?;
-        let AcceptedPut { bucket, key, route } = accepted;
+        let AcceptedPut {
+            bucket,
+            key,
+            route,
+            mut attributes,
+        } = accepted;
+        let source_memory = copied_tags.as_ref().map_or(0, |_| source_memory(body.length()));
+        attributes.tags.extend(copied_tags.into_iter().flatten());
+        let body = Layered::new(body, customer_key::unlock(Some(&attributes), &caller)?.as_ref())?;
         if self
             .prepare_write(&view, &bucket, &request.key, &request.conditions)
             .await?
@@ -75,6 +98,7 @@ impl Gateway {
         drop(view);
         let mut headers = translate::footer_headers(&request.metadata);
         headers.extend(translate::footer_versioning(record.versioning));
+        headers.extend(translate::footer_customer_key(Some(&attributes)));
         let facts = BodyOf {
             bucket: id,
             record: &record,
@@ -101,14 +125,14 @@ impl Gateway {
             object: NewObject {
                 size: digests.length,
                 etag,
-                headers: translate::system_headers(&request.metadata),
+                headers: translate::system_headers(&request.metadata, attributes),
                 metadata: translate::user_metadata(&request.metadata),
                 checksums: checksum
                     .iter()
                     .map(|c| translate::checksum(c, ChecksumType::FullObject))
                     .collect(),
-                storage_class: None,
-                owner: Some(principal(&caller)?).filter(|user| *user != record.owner),
+                storage_class: caller.context().storage_class.clone(),
+                owner: writer(&caller, &record)?,
             },
             conditions: translate::conditions(&request.conditions),
             order,
@@ -142,12 +166,21 @@ impl Gateway {
         request: &PutObject,
         length: u64,
     ) -> Result<AcceptedPut, Error> {
-        let bucket = usable_bucket(&*self.policy(), view.tables(), caller, &request.bucket)?;
+        let guarded = self.guarded(view.tables(), caller, &request.bucket)?;
+        let (attributes, bucket) = (
+            self.authorize_write(view.tables(), caller, &guarded, request.key.as_str())?,
+            guarded.bucket,
+        );
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
         decide_early(view.tables(), &bucket, &key, &request.conditions)?;
         self.check_bucket_quota(view.tables(), &bucket, Some(&key), length)?;
         let route = self.place(view.tables(), &bucket, length)?;
-        Ok(AcceptedPut { bucket, key, route })
+        Ok(AcceptedPut {
+            bucket,
+            key,
+            route,
+            attributes,
+        })
     }
 
     /// Writes a user's body under the bucket's key.

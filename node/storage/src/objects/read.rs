@@ -2,20 +2,26 @@
 
 use std::sync::Arc;
 
-use api::port::{ByteRange, Caller, Error, FindObject, Found, ObjectInfo, PartNumber, PartSpan, VersionId};
+use api::port::{
+    ByteRange, Caller, Error, FindObject, Found, ObjectDetails, ObjectInfo, PartNumber, PartSpan, VersionId,
+};
 use raft_machine::queries::{self, Lookup};
 use raft_types::records::{BlobRecord, Content, ObjectRecord, VersionName};
 use raft_types::{BlobId, BucketId, ObjectKey};
 
-use super::access::{UsableBucket, usable_bucket};
+use super::access::UsableBucket;
+use super::authorize::{Basis, Guarded};
 use super::body::{ContentSource, ObjectBody};
+use super::customer_key::{self, ContentKey, Decryptor};
 use super::errors::state_fault;
 use super::external::External;
 use super::gateway::Gateway;
 use super::memory::UserBudget;
+use super::rewrite::StoredBody;
 use super::sealed::{self, Shown};
 use super::translate;
 use crate::metadata::RequestView;
+use api::documents::Permission;
 
 /// A version that was found, with the view on which it was.
 #[derive(Debug)]
@@ -24,11 +30,15 @@ pub struct ObjectHandle {
     source: ContentSource,
     record: ObjectRecord,
     external: Option<Box<External>>,
+    /// Without it, SSE-C content is read as ciphertext.
+    key: Option<ContentKey>,
+    pub(super) details: ObjectDetails,
 }
 
 impl ObjectHandle {
-    pub(super) fn is_external(&self) -> bool {
-        self.external.is_some()
+    /// Whether another version of the bucket can refer to the same content.
+    pub(super) fn is_shareable(&self) -> bool {
+        self.external.is_none() && self.key.is_none()
     }
 
     /// For a read whose memory the caller has reserved already.
@@ -46,6 +56,8 @@ impl ObjectHandle {
             view,
             source,
             external,
+            key,
+            record,
             ..
         } = self;
         let end = range.offset.checked_add(range.length).ok_or(Error::Internal)?;
@@ -55,14 +67,25 @@ impl ObjectHandle {
         if let Some(external) = external {
             return Box::pin(external.open(&source.budget, range)).await;
         }
-        ObjectBody::open(source, &view, range.offset..end).await
+        let Some(key) = key else {
+            return ObjectBody::open(source, &view, range.offset..end).await;
+        };
+        let bodies = view.decide_on_disk(record, |view, record| {
+            StoredBody::all_of(view.tables(), record).map_err(state_fault)
+        });
+        let mut decryptor = Decryptor::new(key, &bodies.await?.1, range.offset);
+        Ok(ObjectBody::open(source, &view, range.offset..end)
+            .await?
+            .transformed(move |piece| decryptor.decrypt(piece)))
     }
 }
 
 /// What one view says of a version.
-struct Seen {
-    info: ObjectInfo,
-    record: ObjectRecord,
+pub(super) struct Seen {
+    pub(super) guarded: Guarded,
+    pub(super) details: ObjectDetails,
+    pub(super) info: ObjectInfo,
+    pub(super) record: ObjectRecord,
     /// A blob of it that was looked up already.
     known: Option<(BlobId, BlobRecord)>,
     external: Option<Box<External>>,
@@ -71,8 +94,8 @@ struct Seen {
 #[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
 enum Sought {
     Seen(Seen),
-    /// The bucket lacks the key, but a store may hold it.
-    Unlisted(UsableBucket),
+    /// The bucket lacks the key, but a store may hold it. The error is for the case that none does.
+    Unlisted(UsableBucket, Error),
 }
 
 impl Gateway {
@@ -83,31 +106,22 @@ impl Gateway {
         request: FindObject,
         version: Option<VersionId>,
     ) -> Result<Found<ObjectHandle>, Error> {
-        let (mut view, mut context) = (view, (self.clone(), caller, request, version));
-        let Seen {
-            info,
-            record,
-            known,
-            external,
-        } = loop {
-            let sought;
-            (context, sought) = view
-                .decide(context, |view, (gateway, caller, request, version)| {
-                    gateway.find(view, caller, request, version.as_ref())
-                })
-                .await?;
-            match sought {
-                Sought::Seen(seen) => break seen,
-                Sought::Unlisted(bucket)
-                    if Box::pin(self.read_through(&view, &bucket, &context.2.key)).await? =>
-                {
-                    view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;
-                }
-                Sought::Unlisted(_) if context.3.is_some() => return Err(Error::NoSuchVersion),
-                Sought::Unlisted(_) => return Err(Error::NoSuchKey { marker: None }),
-            }
-        };
-        let source = self.content_source(&view, context.1.user(), &record, known);
+        let permission = Permission::GetObject.of_version(version.is_some());
+        let (
+            view,
+            Seen {
+                info,
+                record,
+                known,
+                external,
+                details,
+                ..
+            },
+        ) = self
+            .seek(view, caller.clone(), request, version, permission)
+            .await?;
+        let key = customer_key::unlock(record.attributes(), &caller)?;
+        let source = self.content_source(&view, caller.user(), &record, known);
         Ok(Found {
             info,
             handle: ObjectHandle {
@@ -115,8 +129,42 @@ impl Gateway {
                 source,
                 record,
                 external,
+                key,
+                details,
             },
         })
+    }
+
+    /// Finds a version on which the caller has a permission. Returns the view on which it was found.
+    pub(super) async fn seek(
+        &self,
+        mut view: RequestView,
+        caller: Caller,
+        request: FindObject,
+        version: Option<VersionId>,
+        permission: Permission,
+    ) -> Result<(RequestView, Seen), Error> {
+        let mut context = (self.clone(), caller, request, version, permission);
+        loop {
+            let sought;
+            (context, sought) = view
+                .decide(
+                    context,
+                    |view, (gateway, caller, request, version, permission)| {
+                        gateway.find(view, caller, request, version.as_ref(), *permission)
+                    },
+                )
+                .await?;
+            match sought {
+                Sought::Seen(seen) => return Ok((view, seen)),
+                Sought::Unlisted(bucket, _)
+                    if Box::pin(self.read_through(&view, &bucket, &context.2.key)).await? =>
+                {
+                    view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;
+                }
+                Sought::Unlisted(_, error) => return Err(error),
+            }
+        }
     }
 
     /// Opens a version for a job.
@@ -133,6 +181,8 @@ impl Gateway {
             source,
             record,
             external,
+            key: None,
+            details: ObjectDetails::default(),
         })
     }
 
@@ -161,37 +211,52 @@ impl Gateway {
         caller: &Caller,
         request: &FindObject,
         version: Option<&VersionId>,
+        permission: Permission,
     ) -> Result<Sought, Error> {
-        self.check_scope(
-            caller,
-            raft_types::records::Action::Read,
-            &request.bucket,
-            request.key.as_str(),
-        )?;
-        let UsableBucket { id, record: bucket } =
-            usable_bucket(&*self.policy(), view.tables(), caller, &request.bucket)?;
-        let key = translate::object_key(&request.key).ok_or(Error::NoSuchKey { marker: None })?;
-        let name = version.map(translate::version_name).transpose()?;
+        let guarded = self.guarded(view.tables(), caller, &request.bucket)?;
+        let &UsableBucket {
+            id,
+            record: ref bucket,
+        } = &guarded.bucket;
+        let decide =
+            |permission, object| self.decide(caller, &guarded, permission, request.key.as_str(), object);
+        // Only those who could list a key learn that it is missing.
+        let absent = |error| match decide(permission, None) {
+            Ok(Basis::Membership) => error,
+            _ if decide(Permission::ListBucket, None).is_ok_and(|basis| basis != Basis::Membership) => error,
+            _ => Error::AccessDenied,
+        };
+        let key =
+            translate::object_key(&request.key).ok_or_else(|| absent(Error::NoSuchKey { marker: None }))?;
+        let name = version.map(translate::version_name).transpose().map_err(absent)?;
         let found = queries::lookup(view.tables(), id, &key, name.as_ref()).map_err(state_fault)?;
         let object = match (found, version) {
             (Lookup::Object(object), _) => *object,
             (Lookup::DeleteMarker(marker), None) => {
                 let marker = translate::version(marker.version, marker.is_null, bucket.versioning);
-                return Err(Error::NoSuchKey { marker });
+                return Err(absent(Error::NoSuchKey { marker }));
             }
             (Lookup::DeleteMarker(marker), Some(version)) => {
                 let (version, last_modified) = (version.clone(), translate::millis(marker.modified));
-                return Err(Error::IsDeleteMarker {
+                return Err(absent(Error::IsDeleteMarker {
                     version,
                     last_modified,
-                });
+                }));
             }
-            (Lookup::Nothing, _) if bucket.transfers > 0 && !matches!(name, Some(VersionName::Id(_))) => {
-                return Ok(Sought::Unlisted(UsableBucket { id, record: bucket }));
+            (Lookup::Nothing, _) => {
+                let error =
+                    absent(version.map_or(Error::NoSuchKey { marker: None }, |_| Error::NoSuchVersion));
+                let may_import = bucket.transfers > 0
+                    && !matches!(name, Some(VersionName::Id(_)))
+                    && decide(permission, None).is_ok();
+                return if may_import {
+                    Ok(Sought::Unlisted(guarded.bucket, error))
+                } else {
+                    Err(error)
+                };
             }
-            (Lookup::Nothing, None) => return Err(Error::NoSuchKey { marker: None }),
-            (Lookup::Nothing, Some(_)) => return Err(Error::NoSuchVersion),
         };
+        decide(permission, Some(&object))?;
         let part = match request.part {
             Some(number) => Some(part_span(view, &object, number)?),
             None => None,
@@ -199,11 +264,13 @@ impl Gateway {
         let Shown {
             encryption,
             looked_at: known,
-        } = sealed::shown(view.tables(), &bucket, &object.content, object.size)?;
+        } = sealed::shown(view.tables(), bucket, &object.content, object.size)?;
         Ok(Sought::Seen(Seen {
             external: External::of(self, view.tables(), (id, &key, &object)).map_err(state_fault)?,
             info: translate::object_info(&object, bucket.versioning, encryption, part),
+            details: self.details(caller, &guarded, key.as_str(), &object, version.is_none()),
             record: object,
+            guarded,
             known,
         }))
     }

@@ -1,9 +1,11 @@
-//! A rebuilt cluster rejects writes until an operator accepts the rebuild.
+//! What must hold before any write: a rebuild has been accepted, and the event queue knows every endpoint.
 
 use std::sync::atomic::Ordering;
 
 use api::port::Error;
 use raft_machine::queries;
+use raft_types::Command;
+use raft_types::commands::AdvanceEvents;
 
 use super::errors::state_fault;
 use super::gateway::Gateway;
@@ -13,6 +15,10 @@ impl Gateway {
     /// Refuses a write before a byte of it is stored. A cluster that takes writes does so for the rest of its life, so
     /// the state is asked only until then.
     pub(super) async fn check_writable(&self, view: &RequestView) -> Result<(), Error> {
+        // A write must not miss its event because the leader has not registered a new endpoint yet.
+        if !self.parts.backends.policy().automation.webhooks.is_empty() {
+            Box::pin(self.register_endpoints(view)).await?;
+        }
         if self.parts.is_writable.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -25,5 +31,22 @@ impl Gateway {
         }
         self.parts.is_writable.store(true, Ordering::Relaxed);
         Ok(())
+    }
+
+    async fn register_endpoints(&self, view: &RequestView) -> Result<(), Error> {
+        let ((), queue) = view
+            .decide((), |view, ()| {
+                queries::event_queue(view.tables()).map_err(state_fault)
+            })
+            .await?;
+        let add = self.parts.backends.policy().automation.unregistered(&queue);
+        if add.is_empty() {
+            return Ok(());
+        }
+        self.execute(Command::AdvanceEvents(AdvanceEvents {
+            add,
+            ..AdvanceEvents::default()
+        }))
+        .await
     }
 }

@@ -12,6 +12,7 @@ use raft_types::records::{BucketRecord, Content, ObjectRecord, PartRecord, Piece
 use raft_types::{BlobId, BucketId, Command, ETag, ObjectKey, Outcome, PartNumber, Rejection, UploadId};
 
 use super::body::source_memory;
+use super::customer_key::Layered;
 use super::errors::{execute_failed, read_failed, state_fault, unexpected};
 use super::gateway::Gateway;
 use super::put::BodyOf;
@@ -27,7 +28,7 @@ pub(crate) type Throttle = Box<dyn Fn(usize) -> BoxFuture<'static, ()> + Send + 
 /// What one PUT or UploadPart has stored.
 #[derive(Debug)]
 pub(crate) struct StoredBody {
-    part: Option<(UploadId, PartNumber)>,
+    pub(super) part: Option<(UploadId, PartNumber)>,
     pub(crate) record: PartRecord,
 }
 
@@ -158,7 +159,13 @@ impl Gateway {
             .checksums
             .first()
             .map(|checksum| translate::port_algorithm(checksum.algorithm));
-        let (body, failure) = self.plaintext_of(reads, algorithm, throttle);
+        // The digests of SSE-C content cannot be computed without the client's key.
+        let counter = object
+            .attributes()
+            .and_then(|attributes| attributes.customer_key)
+            .map(|_| old.etag.md5);
+        let (body, failure) = self.plaintext_of(reads, algorithm.filter(|_| counter.is_none()), throttle);
+        let body = Layered::stored(body, counter);
         let (version, read_index) = ((bucket, key, object), object.version.index.saturating_sub(1));
         let written = self.write_again(version, &record, part, read_index, body).await;
         let written = written.map_err(|error| match failure.get() {
@@ -209,6 +216,7 @@ impl Gateway {
             Versioning::Off => Versioning::Off,
             Versioning::Enabled | Versioning::Suspended => Versioning::Suspended,
         }));
+        headers.extend(translate::footer_customer_key(object.attributes()));
         let (headers, user_metadata) = if part.is_some() {
             Default::default()
         } else {

@@ -7,8 +7,10 @@ use api::port::{
 use bytes::Bytes;
 use raft_types::checksum as state;
 use raft_types::commands::{Conditions, ETagCondition, ETags};
-use raft_types::records::{MetadataPair, ObjectRecord, SystemHeaders, VersionName, Versioning};
-use raft_types::{BucketName, MillisUtc, PrincipalName};
+use raft_types::records::{
+    CustomerKeyCheck, MetadataPair, ObjectAttributes, ObjectRecord, SystemHeaders, VersionName, Versioning,
+};
+use raft_types::{BucketName, MillisUtc, PrincipalName, Record};
 
 /// The state's name of a bucket; `None` where no bucket can bear the name.
 pub(crate) fn bucket_name(name: &api::port::BucketName) -> Option<BucketName> {
@@ -104,7 +106,10 @@ fn etag_condition(tags: &ETagMatch) -> ETagCondition {
 }
 
 /// Headers to store; `None` where there are none.
-pub(crate) fn system_headers(metadata: &ObjectMetadata) -> Option<SystemHeaders> {
+pub(crate) fn system_headers(
+    metadata: &ObjectMetadata,
+    attributes: ObjectAttributes,
+) -> Option<SystemHeaders> {
     let headers = SystemHeaders {
         content_type: metadata.content_type.clone(),
         content_encoding: metadata.content_encoding.clone(),
@@ -112,6 +117,7 @@ pub(crate) fn system_headers(metadata: &ObjectMetadata) -> Option<SystemHeaders>
         content_language: metadata.content_language.clone(),
         cache_control: metadata.cache_control.clone(),
         expires: metadata.expires.clone(),
+        attributes: attributes.stored(),
     };
     (!headers.is_empty()).then_some(headers)
 }
@@ -172,6 +178,16 @@ pub(crate) fn footer_versioning(versioning: Versioning) -> Option<(String, Strin
     Some((VERSIONING_ENTRY.to_owned(), value.to_owned()))
 }
 
+/// The entry of a footer's system metadata without which a rebuild would serve SSE-C ciphertext as the object.
+const CUSTOMER_KEY_ENTRY: &str = "x-holdfast-customer-key";
+
+pub(crate) fn footer_customer_key(attributes: Option<&ObjectAttributes>) -> Option<(String, String)> {
+    Some((
+        CUSTOMER_KEY_ENTRY.to_owned(),
+        hex::encode(attributes?.customer_key?.encode()),
+    ))
+}
+
 /// The inverse of [`footer_versioning`].
 pub fn versioning_of_footer(pairs: &[(String, String)]) -> Versioning {
     let recorded = |state: &Versioning| footer_versioning(*state).is_some_and(|entry| pairs.contains(&entry));
@@ -196,6 +212,12 @@ pub fn headers_of_footer(pairs: &[(String, String)]) -> SystemHeaders {
         content_language: header("content-language"),
         cache_control: header("cache-control"),
         expires: header("expires"),
+        attributes: ObjectAttributes {
+            customer_key: header(CUSTOMER_KEY_ENTRY)
+                .and_then(|text| CustomerKeyCheck::decode(hex::decode(text).ok()?.into()).ok()),
+            ..ObjectAttributes::default()
+        }
+        .stored(),
     }
 }
 
@@ -207,6 +229,11 @@ pub(crate) fn port_algorithm(algorithm: state::ChecksumAlgorithm) -> ChecksumAlg
         state::ChecksumAlgorithm::Crc64Nvme => ChecksumAlgorithm::Crc64Nvme,
         state::ChecksumAlgorithm::Sha1 => ChecksumAlgorithm::Sha1,
         state::ChecksumAlgorithm::Sha256 => ChecksumAlgorithm::Sha256,
+        state::ChecksumAlgorithm::Sha512 => ChecksumAlgorithm::Sha512,
+        state::ChecksumAlgorithm::Md5 => ChecksumAlgorithm::Md5,
+        state::ChecksumAlgorithm::XxHash64 => ChecksumAlgorithm::XxHash64,
+        state::ChecksumAlgorithm::XxHash3 => ChecksumAlgorithm::XxHash3,
+        state::ChecksumAlgorithm::XxHash128 => ChecksumAlgorithm::XxHash128,
     }
 }
 
@@ -218,6 +245,11 @@ pub(crate) fn algorithm(algorithm: ChecksumAlgorithm) -> state::ChecksumAlgorith
         ChecksumAlgorithm::Crc64Nvme => state::ChecksumAlgorithm::Crc64Nvme,
         ChecksumAlgorithm::Sha1 => state::ChecksumAlgorithm::Sha1,
         ChecksumAlgorithm::Sha256 => state::ChecksumAlgorithm::Sha256,
+        ChecksumAlgorithm::Sha512 => state::ChecksumAlgorithm::Sha512,
+        ChecksumAlgorithm::Md5 => state::ChecksumAlgorithm::Md5,
+        ChecksumAlgorithm::XxHash64 => state::ChecksumAlgorithm::XxHash64,
+        ChecksumAlgorithm::XxHash3 => state::ChecksumAlgorithm::XxHash3,
+        ChecksumAlgorithm::XxHash128 => state::ChecksumAlgorithm::XxHash128,
     }
 }
 

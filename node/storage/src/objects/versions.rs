@@ -1,39 +1,22 @@
 //! Bucket versioning: its state, and the listing of versions.
 
 use api::port::{
-    BucketName, BucketSettings, Caller, Error, ListVersions, ListedVersion, VersionContent, VersionPage,
-    Versioning, WriteConditions,
+    BucketName, Caller, Error, ListVersions, ListedVersion, VersionContent, VersionPage, Versioning,
 };
 use raft_machine::queries::{self, ListStart, VersionListEntry, VersionStart, VersionsQuery};
 use raft_types::commands::SetVersioning;
 use raft_types::records::{self, VersionEntry, VersionName};
-use raft_types::{Command, ObjectKey, Outcome};
+use raft_types::{Command, ObjectKey};
 
-use super::access::{UsableBucket, usable_bucket};
-use super::errors::{execute_failed, rejected, state_fault, unexpected};
+use super::access::UsableBucket;
+use super::errors::state_fault;
 use super::gateway::Gateway;
 use super::list::{bytes_of, list_entry, text};
 use super::translate;
 use crate::metadata::RequestView;
+use api::documents::Permission;
 
 impl Gateway {
-    pub(super) async fn do_bucket_settings(
-        &self,
-        view: &RequestView,
-        caller: &Caller,
-        bucket: BucketName,
-    ) -> Result<BucketSettings, Error> {
-        let (_, UsableBucket { record, .. }) = self.usable(view, caller, bucket).await?;
-        Ok(BucketSettings {
-            owner: translate::owner(&record.owner),
-            versioning: match record.versioning {
-                records::Versioning::Off => None,
-                records::Versioning::Enabled => Some(Versioning::Enabled),
-                records::Versioning::Suspended => Some(Versioning::Suspended),
-            },
-        })
-    }
-
     pub(super) async fn do_set_versioning(
         &self,
         view: RequestView,
@@ -41,7 +24,11 @@ impl Gateway {
         bucket: BucketName,
         versioning: Versioning,
     ) -> Result<(), Error> {
-        let (_, UsableBucket { id, .. }) = self.usable(&view, &caller, bucket).await?;
+        let id = self
+            .authorized(&view, &caller, &bucket, Permission::PutBucketVersioning, "")
+            .await?
+            .bucket
+            .id;
         drop(view);
         let versioning = match versioning {
             Versioning::Enabled => records::Versioning::Enabled,
@@ -51,17 +38,7 @@ impl Gateway {
             bucket: id,
             versioning,
         });
-        match self
-            .parts
-            .metadata
-            .execute(command)
-            .await
-            .map_err(execute_failed)?
-        {
-            Outcome::Done => Ok(()),
-            Outcome::Rejected(other) => Err(rejected("SetVersioning", other, &WriteConditions::default())),
-            other => Err(unexpected("SetVersioning", &other)),
-        }
+        self.execute(command).await
     }
 
     pub(super) fn do_list_versions(
@@ -71,8 +48,13 @@ impl Gateway {
         request: &ListVersions,
     ) -> Result<VersionPage, Error> {
         let keys = &request.keys;
-        let UsableBucket { id, record } =
-            usable_bucket(&*self.policy(), view.tables(), caller, &keys.bucket)?;
+        let UsableBucket { id, record } = self.authorize(
+            view.tables(),
+            caller,
+            &keys.bucket,
+            Permission::ListBucketVersions,
+            &keys.prefix,
+        )?;
         let prefix = bytes_of(&keys.prefix);
         let delimiter = bytes_of(keys.delimiter.as_deref().unwrap_or_default());
         let marker = bytes_of(keys.after.as_ref().map_or("", |after| &after.0));
@@ -121,6 +103,11 @@ impl Gateway {
                 } => page.versions.push(ListedVersion {
                     version: translate::port_version(VersionName::of(entry.version(), entry.is_null())),
                     is_latest,
+                    storage_class: if let VersionEntry::Object(object) = &entry {
+                        object.storage_class.clone()
+                    } else {
+                        None
+                    },
                     content: match entry {
                         VersionEntry::Object(object) => VersionContent::Object(list_entry(&key, &object)?),
                         VersionEntry::DeleteMarker(marker) => VersionContent::DeleteMarker(

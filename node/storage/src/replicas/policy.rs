@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use node_backend::breaker::BreakerSettings;
-use node_common::{BucketPolicy, BudgetSettings, MaintenanceSettings, ReplicationSettings};
+use node_common::{
+    AutomationSettings, BucketPolicy, BudgetSettings, MaintenanceSettings, ReplicationSettings,
+};
 use node_planner::{Domain, RoutingStrategy};
 use raft_types::{BackendName, BucketName};
 
@@ -14,6 +16,7 @@ pub struct StoragePolicy {
     pub replication: ReplicationSettings,
     pub breaker: BreakerSettings,
     pub maintenance: MaintenanceSettings,
+    pub automation: AutomationSettings,
     pub budgets: BTreeMap<BackendName, BudgetSettings>,
     /// Only the buckets that differ from the defaults.
     pub buckets: BTreeMap<BucketName, BucketPolicy>,

@@ -176,7 +176,7 @@ impl BlobWriter {
         let algorithms: Vec<FooterAlgorithm> = body
             .declared_checksum()
             .or(facts.computed)
-            .map(footer_algorithm)
+            .and_then(footer_algorithm)
             .into_iter()
             .collect();
         let count = length.div_ceil(self.blob_bytes).max(1);
@@ -367,7 +367,7 @@ fn body_results(digests: &Digests) -> BodyResults {
     BodyResults {
         len: digests.length,
         etag: hex::encode(digests.md5),
-        checksums: digests.checksum.iter().map(footer_checksum).collect(),
+        checksums: digests.checksum.iter().filter_map(footer_checksum).collect(),
     }
 }
 
@@ -412,21 +412,23 @@ fn generate_blob_id() -> Result<BlobId, node_crypto::NoEntropy> {
     Ok(BlobId(id))
 }
 
-fn footer_algorithm(algorithm: ChecksumAlgorithm) -> FooterAlgorithm {
-    match algorithm {
+/// `None` for an algorithm that blob format 1 cannot record.
+fn footer_algorithm(algorithm: ChecksumAlgorithm) -> Option<FooterAlgorithm> {
+    Some(match algorithm {
         ChecksumAlgorithm::Crc32 => FooterAlgorithm::Crc32,
         ChecksumAlgorithm::Crc32c => FooterAlgorithm::Crc32c,
         ChecksumAlgorithm::Crc64Nvme => FooterAlgorithm::Crc64Nvme,
         ChecksumAlgorithm::Sha1 => FooterAlgorithm::Sha1,
         ChecksumAlgorithm::Sha256 => FooterAlgorithm::Sha256,
-    }
+        _ => return None,
+    })
 }
 
-fn footer_checksum(checksum: &api::port::Checksum) -> FooterChecksum {
-    FooterChecksum {
-        algorithm: footer_algorithm(checksum.algorithm()),
+fn footer_checksum(checksum: &api::port::Checksum) -> Option<FooterChecksum> {
+    Some(FooterChecksum {
+        algorithm: footer_algorithm(checksum.algorithm())?,
         value: checksum.bytes().to_vec(),
-    }
+    })
 }
 
 fn internal(blob: BlobId, error: &dyn std::error::Error) -> WriteError {

@@ -174,6 +174,8 @@ fn adopt_bucket<T: ReadTables>(
         key_version: None,
         deleted_key_version: None,
         transfers: 0,
+        documents_revision: 0,
+        lock: None,
     };
     if let Some(known) = context.get(&BucketKey { bucket })? {
         record.created = known.created;

@@ -2,8 +2,8 @@
 
 use raft_types::commands::{CreateBucket, DeleteBucket, SetVersioning};
 use raft_types::keys::{
-    BucketCountersKey, BucketKey, BucketNameKey, CountersKey, CurrentKey, KeyRange, KeyVersionKey, Table,
-    UploadKey, VersionKey,
+    BucketCountersKey, BucketDocumentsKey, BucketKey, BucketNameKey, CountersKey, CurrentKey, KeyRange,
+    KeyVersionKey, Table, UploadKey, VersionKey,
 };
 use raft_types::records::{BucketNameRecord, BucketRecord, ReleaseSubject, Versioning};
 use raft_types::{BucketId, Outcome, Rejection};
@@ -54,6 +54,8 @@ pub(super) fn create<T: ReadTables>(
         key_version: None,
         deleted_key_version: None,
         transfers: 0,
+        documents_revision: 0,
+        lock: None,
     };
     context.put(&BucketKey { bucket }, &record);
     context.changed(Table::Buckets);
@@ -92,6 +94,12 @@ pub(super) fn delete<T: ReadTables>(
     for (key, _) in keys.iter().take(KEYS_AT_ONCE) {
         context.delete(key);
     }
+    if record.documents_revision != 0 {
+        context.delete(&BucketDocumentsKey { bucket });
+    }
+    if record.lock.is_some() {
+        super::lock::remove_bucket(context)?;
+    }
     context.delete(&BucketKey { bucket });
     context.delete(&BucketNameKey { name: record.name });
     context.delete(&BucketCountersKey { bucket });
@@ -113,6 +121,9 @@ pub(super) fn set_versioning<T: ReadTables>(
     }
     let mut record = open(context, command.bucket)?;
     if record.versioning != command.versioning {
+        if record.lock.is_some() {
+            return Err(Rejection::LockNeedsVersioning.into());
+        }
         record.versioning = command.versioning;
         context.put(
             &BucketKey {

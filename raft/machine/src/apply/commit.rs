@@ -1,7 +1,7 @@
 //! Writing an object.
 
 use raft_types::commands::{CommitObject, NewObject, OrderStamp};
-use raft_types::records::{Content, ObjectRecord, Versioning};
+use raft_types::records::{Content, EventKind, ObjectRecord, Versioning};
 use raft_types::{Committed, Outcome, VersionId};
 
 use super::bucket;
@@ -9,7 +9,7 @@ use super::conditions::{self, Subject};
 use super::context::Context;
 use super::stop::Stop;
 use super::versions::{self, Place};
-use super::written;
+use super::{events, written};
 use crate::port::ReadTables;
 
 /// Makes written blobs the current version of a key: the one commit point of a PUT.
@@ -29,11 +29,7 @@ pub(super) fn commit_object<T: ReadTables>(
         check_order(context, order)?;
     }
     let bucket = bucket::open(context, id)?;
-    let place = Place {
-        bucket: id,
-        key: &key,
-        versioning: bucket.versioning,
-    };
+    let place = Place::new(id, &bucket, &key);
     let existing = versions::current(context, &place)?;
     conditions::check(conditions.as_ref(), existing.as_ref().map(subject))?;
     let pieces = written::commit(context, id, &bucket, &written, object.size)?;
@@ -43,6 +39,7 @@ pub(super) fn commit_object<T: ReadTables>(
         record.modified = order.time.min(context.now);
     }
     versions::put_current(context, &place, existing, &record)?;
+    events::created(context, EventKind::Put, &bucket, &key, &record)?;
     Ok(Outcome::Committed(committed(&record, bucket.versioning)))
 }
 
@@ -72,7 +69,7 @@ pub(super) fn new_record<T: ReadTables>(
     object: NewObject,
     content: Content,
 ) -> ObjectRecord {
-    ObjectRecord {
+    let mut record = ObjectRecord {
         version,
         is_null: place.writes_null(),
         size: object.size,
@@ -84,7 +81,13 @@ pub(super) fn new_record<T: ReadTables>(
         checksums: object.checksums,
         storage_class: object.storage_class,
         owner: object.owner,
+    };
+    if let Some(default) = place.default_retention {
+        let mut attributes = record.attributes().cloned().unwrap_or_default();
+        attributes.retention.get_or_insert(default.from(context.now));
+        record.set_attributes(attributes);
     }
+    record
 }
 
 /// The answer to the writer of a version.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use raft_types::commands::{CompleteUpload, ExpireCompletions, NewObject, PartsDigest};
 use raft_types::keys::{CompletionDueKey, CompletionKey, KeyRange, ManifestKey, PartKey, Table};
 use raft_types::records::{
-    CompletionDueRecord, CompletionRecord, Content, ManifestRecord, ReleaseSubject, UploadRecord,
+    CompletionDueRecord, CompletionRecord, Content, EventKind, ManifestRecord, ReleaseSubject, UploadRecord,
 };
 use raft_types::{Committed, Digest, Outcome, PartNumber, Rejection, Released, UploadId, limits};
 
@@ -16,7 +16,7 @@ use super::references::release;
 use super::stop::Stop;
 use super::upload::key_of;
 use super::versions::{self, Place};
-use super::{bucket, conditions};
+use super::{bucket, conditions, events};
 use crate::listed;
 use crate::port::ReadTables;
 use crate::rows;
@@ -44,11 +44,7 @@ pub(super) fn complete<T: ReadTables>(
     }
     let upload_key = key_of(target);
     let upload = required(context.get(&upload_key)?, Rejection::NoSuchUpload)?;
-    let place = Place {
-        bucket: target.bucket,
-        key: &target.key,
-        versioning: bucket.versioning,
-    };
+    let place = Place::new(target.bucket, &bucket, &target.key);
     let existing = versions::current(context, &place)?;
     conditions::check(command.conditions.as_ref(), existing.as_ref().map(subject))?;
     let parts = read_parts(context, target.upload, &command.listed)?;
@@ -80,6 +76,7 @@ pub(super) fn complete<T: ReadTables>(
     let object = new_object(&command, upload);
     let record = new_record(context, &place, version, object, Content::Manifest(target.upload));
     versions::put_current(context, &place, existing, &record)?;
+    events::created(context, EventKind::Complete, &bucket, &target.key, &record)?;
     context.delete(&upload_key);
     let delta = context.deltas.bucket(target.bucket);
     delta.uploads -= 1;

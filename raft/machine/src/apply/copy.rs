@@ -2,14 +2,14 @@
 
 use raft_types::commands::CopyReference;
 use raft_types::keys::VersionKey;
-use raft_types::records::{ObjectRecord, VersionEntry};
+use raft_types::records::{EventKind, ObjectRecord, VersionEntry};
 use raft_types::{BucketId, ObjectKey, Outcome, Rejection, VersionId};
 
 use super::commit::{committed, new_record, subject};
 use super::context::Context;
 use super::stop::Stop;
 use super::versions::{self, Place};
-use super::{bucket, conditions};
+use super::{bucket, conditions, events};
 use crate::port::ReadTables;
 use crate::queries;
 
@@ -26,11 +26,7 @@ pub(super) fn copy_reference<T: ReadTables>(
     if command.object.size != source.size || command.object.etag != source.etag {
         return Err(Stop::malformed("length or ETag is not the source's"));
     }
-    let place = Place {
-        bucket: id,
-        key: &command.key,
-        versioning: bucket.versioning,
-    };
+    let place = Place::new(id, &bucket, &command.key);
     let existing = versions::current(context, &place)?;
     conditions::check(command.conditions.as_ref(), existing.as_ref().map(subject))?;
     // Taken before the old version is let go: a copy onto itself nets to nothing.
@@ -41,6 +37,7 @@ pub(super) fn copy_reference<T: ReadTables>(
     let version = context.next_version()?;
     let record = new_record(context, &place, version, command.object, source.content);
     versions::put_current(context, &place, existing, &record)?;
+    events::created(context, EventKind::Copy, &bucket, &command.key, &record)?;
     Ok(Outcome::Committed(committed(&record, bucket.versioning)))
 }
 

@@ -9,9 +9,9 @@ use super::attempts::discard_all;
 use super::context::{Context, Moment};
 use super::stop::Stop;
 use super::{
-    Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, convert, copy,
-    delete, drain, job, keep_time, key, life, member, rebuild, release, reservation, rotation, session,
-    transfer, upload, usage, user,
+    Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, configuration,
+    convert, copy, delete, drain, events, job, keep_time, key, life, lock, member, rebuild, release,
+    reservation, rotation, session, transfer, upload, usage, user,
 };
 use crate::effect::Applied;
 use crate::fault::Fault;
@@ -182,7 +182,13 @@ fn dispatch<T: ReadTables>(
         Command::DeleteBucket(command) => bucket::delete(context, &command),
         Command::SetVersioning(command) => bucket::set_versioning(context, &command),
         Command::CommitObject(command) => commit::commit_object(context, *command),
-        Command::DeleteObjects(command) => delete::delete_objects(context, &command),
+        Command::DeleteObjects(command) => delete::delete_objects(context, &command, false),
+        Command::DeleteBypassingGovernance(command) => delete::delete_objects(context, &command, true),
+        Command::ExpireObjects(command) => delete::expire_objects(context, &command),
+        Command::ConfigureBucket(command) => configuration::configure_bucket(context, *command),
+        Command::ChangeObject(command) => configuration::change_object(context, *command),
+        Command::AdvanceLockClock(command) => lock::advance_clock(context, &command),
+        Command::AdvanceEvents(command) => events::advance(context, command),
         Command::CopyReference(command) => copy::copy_reference(context, *command),
         Command::CreateUpload(command) => upload::create(context, *command),
         Command::CommitPart(command) => upload::commit_part(context, *command),

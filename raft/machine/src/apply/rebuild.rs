@@ -77,6 +77,10 @@ pub(super) fn check_allowed<T: ReadTables>(
         command,
         Command::CommitObject(_)
             | Command::DeleteObjects(_)
+            | Command::DeleteBypassingGovernance(_)
+            | Command::ExpireObjects(_)
+            | Command::ConfigureBucket(_)
+            | Command::ChangeObject(_)
             | Command::CopyReference(_)
             | Command::CreateUpload(_)
             | Command::CommitPart(_)

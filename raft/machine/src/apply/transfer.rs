@@ -50,10 +50,10 @@ pub(super) fn change<T: ReadTables>(
     if revision.is_some_and(|revision| revision != row.revision) {
         return Err(Rejection::Changed.into());
     }
+    // No lock can protect content that stays at a store.
     let place = |key| Place {
-        bucket,
-        key,
-        versioning: settings.versioning,
+        default_retention: None,
+        ..Place::new(bucket, &settings, key)
     };
     let run = |phase| TransferProgress {
         phase,
@@ -278,7 +278,7 @@ fn forget<T: ReadTables>(
         }
         if let Some(found) = versions::find(context, place, &VersionName::of(object.version, object.is_null))?
         {
-            versions::remove(context, place, found)?;
+            versions::remove(context, place, found, false)?;
         }
     }
     // No client has deleted a version that is removed here, so its key may be imported again, from any store.

@@ -6,7 +6,8 @@
 
 use raft_types::keys::{CurrentKey, NullVersionKey, VersionKey};
 use raft_types::records::{
-    DeleteMarker, IncidentKind, NullVersionRecord, ObjectRecord, VersionEntry, VersionName, Versioning,
+    BucketRecord, DefaultRetention, DeleteMarker, IncidentKind, NullVersionRecord, ObjectRecord,
+    VersionEntry, VersionName, Versioning,
 };
 use raft_types::{BucketId, Gone, ObjectKey, PrincipalName, Record, Rejection, VersionId, limits};
 
@@ -16,15 +17,25 @@ use super::stop::Stop;
 use crate::port::ReadTables;
 use crate::rows;
 
-/// An object key of a bucket, with the bucket's versioning.
+/// An object key of a bucket, with the bucket's settings for new versions.
 #[derive(Clone, Copy)]
 pub(super) struct Place<'a> {
     pub(super) bucket: BucketId,
     pub(super) key: &'a ObjectKey,
     pub(super) versioning: Versioning,
+    pub(super) default_retention: Option<DefaultRetention>,
 }
 
-impl Place<'_> {
+impl<'a> Place<'a> {
+    pub(super) fn new(bucket: BucketId, record: &BucketRecord, key: &'a ObjectKey) -> Self {
+        Self {
+            bucket,
+            key,
+            versioning: record.versioning,
+            default_retention: record.lock.and_then(|lock| lock.default),
+        }
+    }
+
     fn current(&self) -> CurrentKey {
         CurrentKey {
             bucket: self.bucket,
@@ -232,7 +243,11 @@ pub(super) fn remove<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     place: &Place<'_>,
     found: Found,
+    bypasses_governance: bool,
 ) -> Result<Gone, Stop> {
+    if let Found::Current(object) | Found::Noncurrent(VersionEntry::Object(object)) = &found {
+        super::lock::check_removal(context, object, bypasses_governance)?;
+    }
     let (name, removed_marker) = match found {
         Found::Current(object) => {
             context.delete(&place.current());

@@ -27,6 +27,8 @@ impl Model {
             key_version: None,
             deleted_key_version: None,
             transfers: 0,
+            documents_revision: 0,
+            lock: None,
         };
         self.buckets.insert(id, record);
         Ok(Outcome::BucketCreated(id))

@@ -231,6 +231,8 @@ impl Model {
                 key_version: None,
                 deleted_key_version: None,
                 transfers: 0,
+                documents_revision: 0,
+                lock: None,
             },
         };
         self.buckets.insert(bucket, record);

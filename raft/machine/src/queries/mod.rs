@@ -8,6 +8,7 @@ mod backends;
 mod blobs;
 mod buckets;
 mod cluster;
+mod configuration;
 mod content;
 mod digest;
 mod encryption;
@@ -33,6 +34,7 @@ pub use cluster::{
     backups, clock, counters, has_feature, identity, incarnation, incarnations, incidents, node,
     node_by_name, nodes, revision, settings, tokens,
 };
+pub use configuration::{bucket_documents, event_queue, events, lock_clock};
 pub use content::{PieceSpan, resolve};
 pub use digest::{StateDigest, state_digest};
 pub use encryption::{bucket_keys, key_version, keyring, master_keys, unused_keys, wrapped_blobs};

@@ -9,6 +9,7 @@ mod backup;
 mod blob;
 mod bucket;
 mod cluster;
+mod configuration;
 mod envelope;
 mod job;
 mod key;
@@ -35,6 +36,10 @@ pub use bucket::{CreateBucket, DeleteBucket, SetVersioning};
 pub use cluster::{
     BindCluster, BoundNode, DismissIncident, ProposeSettings, RaiseFeatureLevel, RegisterNode, RemoveNode,
     SettingsProposal,
+};
+pub use configuration::{
+    Acl, AdvanceEvents, AdvanceLockClock, BucketTarget, ChangeObject, ConfigureBucket, ExpireObjects,
+    ExpireTarget, ObjectChange, TagSet,
 };
 pub use envelope::{Envelope, Numbered, Proposal};
 pub use job::{ControlJob, JobChange, MoveCursor};
@@ -210,6 +215,19 @@ choice! {
         170 => PutUser(Box<PutUser>),
         /// Ends a console session.
         171 => LogOut(LogOut),
+
+        /// Sets documents or Object Lock of a bucket.
+        180 => ConfigureBucket(Box<ConfigureBucket>),
+        /// Changes the tags, ACL, retention or legal hold of a version.
+        181 => ChangeObject(Box<ChangeObject>),
+        /// Like `DeleteObjects`, but governance retention does not protect a version.
+        182 => DeleteBypassingGovernance(DeleteObjects),
+        /// Deletes what lifecycle rules have found expired.
+        183 => ExpireObjects(ExpireObjects),
+        /// Advances the clock by which retentions end.
+        184 => AdvanceLockClock(AdvanceLockClock),
+        /// Changes the cursors of the event queue.
+        185 => AdvanceEvents(AdvanceEvents),
     }
 }
 

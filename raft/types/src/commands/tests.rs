@@ -100,6 +100,7 @@ fn headers() -> Option<SystemHeaders> {
         content_language: Some("de".to_owned()),
         cache_control: Some("no-cache".to_owned()),
         expires: Some("0".to_owned()),
+        attributes: None,
     })
 }
 

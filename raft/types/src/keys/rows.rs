@@ -9,9 +9,10 @@ use crate::names::{BackendName, BucketName, NodeName, PrincipalName};
 use crate::outcome::Outcome;
 use crate::records::{
     BackendCounters, BackendNameRecord, BackendRecord, BackupsRecord, BlobRecord, BucketCounters,
-    BucketNameRecord, BucketRecord, ClockRecord, CompletionDueRecord, CompletionRecord, CountersRecord,
-    EpochRecord, FindingRecord, GarbageRecord, GrantRecord, Identity, IncarnationRecord, IncidentRecord,
-    JobRecord, KeyRecord, KeyringRecord, LogoutRecord, ManifestRecord, MasterKeysRecord, NodeNameRecord,
+    BucketDocumentsRecord, BucketNameRecord, BucketRecord, ClockRecord, CompletionDueRecord,
+    CompletionRecord, CountersRecord, EpochRecord, EventQueueRecord, EventsRecord, FindingRecord,
+    GarbageRecord, GrantRecord, Identity, IncarnationRecord, IncidentRecord, JobRecord, KeyRecord,
+    KeyringRecord, LockClockRecord, LogoutRecord, ManifestRecord, MasterKeysRecord, NodeNameRecord,
     NodeRecord, OriginRecord, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord, RevisionRecord,
     SessionRecord, SettingsRecord, SkippedRecord, TokenRecord, TransferRecord, UsageRecord, UserRecord,
     WorkKind, WorkRecord, WrapRecord,
@@ -105,6 +106,14 @@ singleton_key! {
 singleton_key! {
     /// The history of master keys.
     MasterKeysKey in Cluster at 0x07 holds MasterKeysRecord
+}
+singleton_key! {
+    /// The clock by which retentions end.
+    LockClockKey in Cluster at 0x08 holds LockClockRecord
+}
+singleton_key! {
+    /// The bounds and cursors of the event queue.
+    EventQueueKey in Cluster at 0x09 holds EventQueueRecord
 }
 singleton_key! {
     /// The cluster-wide settings.
@@ -377,6 +386,22 @@ row_key! {
         id: u64,
     }
     holds LogoutRecord
+}
+row_key! {
+    /// The documents of a bucket.
+    BucketDocumentsKey in BucketDocuments {
+        /// The bucket.
+        bucket: BucketId,
+    }
+    holds BucketDocumentsRecord
+}
+row_key! {
+    /// The events of one command.
+    EventsKey in Events {
+        /// Consecutive, in commit order.
+        number: u64,
+    }
+    holds EventsRecord
 }
 row_key! {
     /// A token with which instances may join.

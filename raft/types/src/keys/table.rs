@@ -14,6 +14,8 @@ numbered! {
         0x09 => BucketNames,
         /// What each bucket holds, derived.
         0x0a => BucketCounters,
+        /// The policy, lifecycle rules and other documents of each bucket.
+        0x0b => BucketDocuments,
         /// The current version of each key.
         0x10 => Current,
         /// Noncurrent versions and delete markers.
@@ -40,6 +42,8 @@ numbered! {
         0x29 => Garbage,
         /// Dead content that a job walks in batches.
         0x2a => Release,
+        /// Events that wait for delivery.
+        0x2b => Events,
         /// Backends by id.
         0x30 => Backends,
         /// Backends by name.
@@ -100,6 +104,7 @@ impl Table {
             Table::Buckets => "buckets",
             Table::BucketNames => "bucket_names",
             Table::BucketCounters => "bucket_counters",
+            Table::BucketDocuments => "bucket_documents",
             Table::Current => "current",
             Table::Versions => "versions",
             Table::NullVersions => "null_versions",
@@ -113,6 +118,7 @@ impl Table {
             Table::Work => "work",
             Table::Garbage => "garbage",
             Table::Release => "release",
+            Table::Events => "events",
             Table::Backends => "backends",
             Table::BackendNames => "backend_names",
             Table::BackendCounters => "backend_counters",

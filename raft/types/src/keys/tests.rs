@@ -293,6 +293,10 @@ fn the_bytes_of_every_layout_are_those_that_were_released() {
         (ClockKey.to_bytes(), "0102".to_owned()),
         (CountersKey.to_bytes(), "0103".to_owned()),
         (KeyringKey.to_bytes(), "0104".to_owned()),
+        (LockClockKey.to_bytes(), "0108".to_owned()),
+        (EventQueueKey.to_bytes(), "0109".to_owned()),
+        (BucketDocumentsKey { bucket }.to_bytes(), format!("0b{n64}")),
+        (EventsKey { number: 0x0102 }.to_bytes(), format!("2b{n64}")),
         (RevisionKey { table: Table::Keys }.to_bytes(), "0240".to_owned()),
         (BucketKey { bucket }.to_bytes(), format!("08{n64}")),
         (
@@ -539,6 +543,7 @@ fn the_bytes_of_every_layout_are_those_that_were_released() {
         assert_eq!(hex::encode(found), *expected);
     }
     let mut tables: Vec<u8> = layouts.iter().map(|(key, _)| key[0]).collect();
+    tables.sort_unstable();
     tables.dedup();
     let all: Vec<u8> = Table::ALL.iter().map(|table| table.number()).collect();
     assert_eq!(tables, all, "every table has its line");

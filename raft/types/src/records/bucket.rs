@@ -1,6 +1,7 @@
 use crate::codec::{numbered, record};
 use crate::ids::{BucketId, KeyVersion};
 use crate::names::{BucketName, PrincipalName};
+use crate::records::BucketLock;
 use crate::time::MillisUtc;
 
 numbered! {
@@ -32,6 +33,10 @@ record! {
         6 => deleted_key_version: Option<KeyVersion>,
         /// How many rows it has in `transfers`.
         7 => transfers: u32,
+        /// The log index at which its row in `bucket_documents` last changed; 0 if it has none.
+        8 => documents_revision: u64,
+        /// Its Object Lock configuration.
+        9 => lock: Option<BucketLock>,
     }
 }
 

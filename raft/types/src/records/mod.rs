@@ -1,10 +1,12 @@
 //! Row values. These are plain data; `raft-machine` has the logic that changes them.
 
+mod attributes;
 mod backend;
 mod blob;
 mod bucket;
 mod cluster;
 mod encryption;
+mod event;
 mod incident;
 mod job;
 mod node;
@@ -18,6 +20,10 @@ mod upload;
 mod usage;
 mod user;
 
+pub use attributes::{
+    AclGrant, AclPermission, BucketDocument, BucketDocumentsRecord, BucketLock, CustomerKeyCheck,
+    DefaultRetention, DocumentKind, Grantee, LockClockRecord, ObjectAttributes, Retention, RetentionMode,
+};
 pub use backend::{BackendCounters, BackendNameRecord, BackendRecord, BackendState, Drain, DrainGoal};
 pub use blob::{
     BlobContent, BlobRecord, Frame, ManifestRecord, Replica, ReplicaState, Sealing, Suite, WrapRecord,
@@ -27,6 +33,7 @@ pub use cluster::{
     BackupMark, BackupsRecord, ClockRecord, CountersRecord, Identity, IncarnationRecord, RevisionRecord,
 };
 pub use encryption::{KeyRecord, KeyState, KeyringRecord, MasterKeyRecord, MasterKeysRecord};
+pub use event::{Event, EventCursor, EventKind, EventQueueRecord, EventsRecord};
 pub use incident::{IncidentKind, IncidentRecord};
 pub use job::JobRecord;
 pub use node::{NodeNameRecord, NodeRecord, SettingsRecord, TokenRecord, VoteWish};

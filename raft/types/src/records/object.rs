@@ -6,6 +6,7 @@ use crate::codec::{choice, record};
 use crate::etag::ETag;
 use crate::ids::{BlobId, InvalidId, TransferId, UploadId, VersionId};
 use crate::names::PrincipalName;
+use crate::records::ObjectAttributes;
 use crate::time::MillisUtc;
 
 record! {
@@ -33,6 +34,27 @@ record! {
         10 => storage_class: Option<String>,
         /// Who wrote it, where that is not the bucket's owner.
         11 => owner: Option<PrincipalName>,
+    }
+}
+
+impl ObjectRecord {
+    /// Its attributes, if it has any.
+    pub fn attributes(&self) -> Option<&ObjectAttributes> {
+        self.headers.as_ref()?.attributes.as_deref()
+    }
+
+    /// Its tags.
+    pub fn tags(&self) -> &[MetadataPair] {
+        self.attributes().map_or(&[], |attributes| &attributes.tags)
+    }
+
+    /// Replaces its attributes.
+    pub fn set_attributes(&mut self, attributes: ObjectAttributes) {
+        let headers = SystemHeaders {
+            attributes: attributes.stored(),
+            ..self.headers.take().unwrap_or_default()
+        };
+        self.headers = (!headers.is_empty()).then_some(headers);
     }
 }
 
@@ -85,6 +107,8 @@ record! {
         5 => cache_control: Option<String>,
         /// `Expires`, as it was sent.
         6 => expires: Option<String>,
+        /// Tags, ACL, Object Lock and SSE-C.
+        7 => attributes: Option<Box<ObjectAttributes>>,
     }
 }
 

@@ -1,7 +1,8 @@
 //! One page of a bucket's objects or versions.
 
+use api::documents::Permission;
 use api::port::{
-    BucketName, ListCursor, ListEntry, ListObjects, ListVersions, ListedVersion, ObjectGateway,
+    BucketName, ListCursor, ListEntry, ListObjects, ListVersions, ListedVersion, ObjectGateway, Resource,
     VersionContent, Versioning,
 };
 use maud::{Markup, html};
@@ -29,7 +30,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
     let (rows, next) = if browser.can(Action::List, prefix) {
         browser.list(prefix).await?
     } else {
-        (browser.scopes(), None)
+        (browser.scopes(prefix), None)
     };
     let titles: &[&str] = if params.has("versions") {
         &["Name", "Version", ">Size", "Modified", ""]
@@ -62,7 +63,11 @@ impl<'a> Browser<'a> {
         let bucket = visit.params.bucket()?;
         let settings = visit
             .gateway()
-            .bucket_settings(visit.view().await?, visit.caller.clone(), bucket.clone())
+            .bucket_settings(
+                visit.view().await?,
+                visit.caller.clone(),
+                Resource::bucket(bucket.clone(), Permission::GetBucketVersioning),
+            )
             .await?;
         Ok(Self {
             visit,
@@ -159,12 +164,12 @@ impl<'a> Browser<'a> {
     }
 
     /// The prefixes that a confined key may list.
-    fn scopes(&self) -> Markup {
+    fn scopes(&self, within: &str) -> Markup {
         let prefixes = self
             .visit
             .policy
             .prefixes(self.visit.caller.access_key(), self.bucket.as_str());
-        html! { @for prefix in prefixes.iter().filter(|prefix| self.can(Action::List, prefix)) { (self.folder_row(prefix, name(prefix))) } }
+        html! { @for prefix in prefixes.iter().filter(|prefix| prefix.starts_with(within) && self.can(Action::List, prefix)) { (self.folder_row(prefix, name(prefix))) } }
     }
 
     fn folder_row(&self, prefix: &str, label: Markup) -> Markup {
@@ -270,6 +275,7 @@ impl<'a> Browser<'a> {
                     (destructive("Delete folder", &self.url("delete-folder", &here), &format!("Every object in “{folder}” and its subfolders {}", self.fate())))
                 }
             }
+            @if folder.is_empty() { a.button href=(self.url("properties", &[])) { "Properties" } }
             @if folder.is_empty() && self.can(Action::Write, "") && self.can(Action::Delete, "") {
                 @if self.versioning == Some(Versioning::Enabled) {
                     (destructive("Suspend versioning", &self.url("versioning", &[]), "Objects written from now on are lost when they are overwritten or deleted. Existing versions are kept."))

@@ -27,6 +27,8 @@ fn purpose(job: &str) -> &'static str {
         "drain" => "Removes drained backends",
         "rebalance" => "Moves replicas between backends",
         "scrub" => "Verifies stored replicas",
+        "lifecycle" => "Deletes what lifecycle rules expire",
+        "notify" => "Delivers event notifications",
         "rewrap" => "Moves data keys to new bucket keys",
         "encrypt-existing" => "Rewrites unencrypted objects encrypted",
         "decrypt-existing" => "Rewrites all objects unencrypted",

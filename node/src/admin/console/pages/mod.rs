@@ -8,6 +8,7 @@ mod jobs;
 mod logs;
 mod object;
 mod overview;
+mod properties;
 mod settings;
 mod users;
 
@@ -59,6 +60,7 @@ pub(super) async fn render(visit: &Visit<'_>, path: &str) -> Reply {
         "" | "buckets" => ("buckets", buckets::page(visit).await),
         "browse" => ("buckets", browse::page(visit).await),
         "object" => ("buckets", object::page(visit).await),
+        "properties" => ("buckets", properties::page(visit).await),
         "backends" => (path, backends::page(visit).await),
         "users" => (path, users::list(visit).await),
         "user" => ("users", users::one(visit).await),

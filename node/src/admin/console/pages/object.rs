@@ -1,8 +1,10 @@
 //! One object: its preview, metadata, versions and replicas.
 
+use api::documents::mode_name;
 use api::port::admin::{AdminGateway, ObjectStat, ReplicaState, StatObject};
 use api::port::{
-    ByteRange, Encryption, Error, Found, ListObjects, ListVersions, ObjectGateway, VersionContent,
+    ByteRange, Encryption, Error, Found, ListObjects, ListVersions, ObjectDetails, ObjectGateway,
+    VersionContent,
 };
 use futures_util::TryStreamExt;
 use maud::{Markup, html};
@@ -25,6 +27,11 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
         [("key", key), ("version", version)],
         info.metadata.content_type.as_deref().unwrap_or_default(),
     );
+    let ObjectDetails {
+        attributes,
+        storage_class,
+        expiration,
+    } = visit.gateway().object_details(&handle);
     let source = browser.url("data", &here);
     let preview = match media_kind(kind) {
         _ if info.size == 0 => empty("Empty object", "It has no content."),
@@ -76,7 +83,16 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
                     ("ETag", &html! { code { (info.etag.as_str()) } }),
                     ("Version", &info.version.as_ref().map_or("not versioned", |version| version.as_str())),
                     ("Encrypted", &if info.encryption == Encryption::None { "no" } else { "yes, AES-256-GCM" }),
+                    ("Storage class", &storage_class.as_deref().unwrap_or("STANDARD")),
                 ]))
+                @if attributes.grants.iter().any(|grant| grant.is_public()) { p { (badge("warn", "Public ACL")) } }
+                @if attributes.legal_hold { p { (badge("warn", "Legal hold")) } }
+                @if let Some(retention) = attributes.retention { p { "Locked in " (mode_name(retention.mode)) " mode until " (moment(retention.until.0)) "." } }
+                @if let Some((time, rule)) = &expiration { p { "Expires " (moment(time.0)) " by the rule " (name(rule)) "." } }
+                @if !attributes.tags.is_empty() {
+                    h3 { "Tags" }
+                    dl { @for tag in &attributes.tags { dt { (name(&tag.name)) } dd { (name(&tag.value)) } } }
+                }
                 @if !info.metadata.user.is_empty() {
                     h3 { "User metadata" }
                     dl { @for (field, value) in &info.metadata.user { dt { (name(field)) } dd { (name(value)) } } }

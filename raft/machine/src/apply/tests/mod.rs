@@ -6,6 +6,7 @@ mod blobs;
 mod bounds;
 mod buckets;
 mod cluster;
+mod configuration;
 mod copies;
 mod drains;
 mod epochs;

@@ -111,6 +111,8 @@ pub(super) fn bucket() -> BucketRecord {
         key_version: None,
         deleted_key_version: None,
         transfers: 0,
+        documents_revision: 0,
+        lock: None,
     }
 }
 

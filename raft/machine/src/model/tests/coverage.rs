@@ -132,6 +132,8 @@ const UNREACHED: &[Table] = &[
     Table::Grants,
     Table::Principals,
     Table::Logouts,
+    Table::BucketDocuments,
+    Table::Events,
 ];
 
 /// The name of a variant: what stands before its fields.

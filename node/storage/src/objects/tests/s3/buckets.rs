@@ -154,32 +154,18 @@ async fn what_clients_always_send_with_a_bucket_is_accepted_and_the_rest_is_501(
         .ask(&house)
         .await
         .expect(200);
-    for (name, value) in [
-        ("x-amz-bucket-object-lock-enabled", "true"),
-        ("x-amz-acl", "public-read"),
-        ("if-none-match", "*"),
-    ] {
-        Ask::put("/arts", "")
-            .header(name, value)
-            .ask(&house)
-            .await
-            .expect_error(501, "NotImplemented");
-    }
-    for query in [
-        "policy",
-        "encryption",
-        "lifecycle",
-        "cors",
-        "tagging",
-        "object-lock",
-        "made-up",
-    ] {
+    Ask::put("/arts", "")
+        .header("if-none-match", "*")
+        .ask(&house)
+        .await
+        .expect_error(501, "NotImplemented");
+    for query in ["website", "notification", "made-up"] {
         Ask::put(&format!("/books?{query}"), "")
             .ask(&house)
             .await
             .expect_error(501, "NotImplemented");
     }
-    for query in ["acl", "versioning", "encryption", "object-lock", "made-up"] {
+    for query in ["acl", "versioning", "object-lock", "made-up"] {
         Ask::delete(&format!("/books?{query}"))
             .ask(&house)
             .await

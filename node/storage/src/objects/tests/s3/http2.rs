@@ -149,7 +149,7 @@ async fn a_body_that_nobody_reads_keeps_no_answer_from_its_client() {
     for (user, path, code) in [
         (MALLORY, "/books/k", "SignatureDoesNotMatch"),
         (ALICE, "/none/k", "NoSuchBucket"),
-        (ALICE, "/books/k?retention", "NotImplemented"),
+        (ALICE, "/books/k?restore", "NotImplemented"),
     ] {
         let request = Ask::put(path, body.clone()).host("s3.test").sign(user).request;
         let answer = connection

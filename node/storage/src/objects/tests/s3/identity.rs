@@ -69,7 +69,7 @@ async fn without_a_barrier_nobody_learns_whether_a_key_exists() {
 }
 
 #[tokio::test]
-async fn unsigned_requests_are_denied_without_asking_the_node() {
+async fn unsigned_requests_are_denied_by_default() {
     let house = House::with_books();
     house.gateway.store("books", "k", "v");
     for ask in [
@@ -83,5 +83,8 @@ async fn unsigned_requests_are_denied_without_asking_the_node() {
             .await
             .expect_error(403, "AccessDenied");
     }
-    assert!(house.gateway.state().calls.is_empty());
+    assert_eq!(
+        (house.gateway.object("k").unwrap(), house.gateway.object("x")),
+        ("v".into(), None)
+    );
 }

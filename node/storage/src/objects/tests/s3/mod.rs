@@ -1,5 +1,7 @@
 //! S3 protocol tests: signed HTTP requests to the front end, served by the real gateway.
 
+mod access;
+mod attributes;
 mod buckets;
 mod conditions;
 mod copying;

@@ -116,7 +116,7 @@ async fn checksums_are_verified_returned_and_shown_when_asked_for() {
     for (name, value, code) in [
         ("x-amz-checksum-crc32", "AAAAAA==", "BadDigest"),
         ("x-amz-checksum-crc32", "AAAA", "InvalidRequest"),
-        ("x-amz-checksum-md5", "AAAA", "NotImplemented"),
+        ("x-amz-checksum-md4", "AAAA", "NotImplemented"),
         ("content-md5", "AAAAAAAAAAAAAAAAAAAAAA==", "BadDigest"),
         ("content-md5", "AAAA", "InvalidDigest"),
         ("content-md5", "", "InvalidDigest"),

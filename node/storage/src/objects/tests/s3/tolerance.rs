@@ -99,7 +99,7 @@ async fn other_spellings_of_a_completion_are_read() {
 }
 
 #[tokio::test]
-async fn configurations_that_cannot_be_set_read_as_not_configured() {
+async fn configurations_that_are_not_set_read_as_not_configured() {
     let house = house();
     for (name, code) in [
         ("policy", "NoSuchBucketPolicy"),
@@ -150,7 +150,7 @@ async fn configurations_that_cannot_be_set_read_as_not_configured() {
 }
 
 #[tokio::test]
-async fn only_the_private_acl_can_be_set() {
+async fn the_default_acl_is_private_and_can_be_put_back() {
     let house = house();
     for target in ["/books?acl", "/books/k?acl"] {
         let acl = Ask::get(target).ask(&house).await.expect(200).text().to_owned();
@@ -164,16 +164,6 @@ async fn only_the_private_acl_can_be_set() {
             .ask(&house)
             .await
             .expect(200);
-        for other in [
-            Ask::put(target, acl.replace("FULL_CONTROL", "READ")),
-            Ask::put(
-                target,
-                acl.replace("CanonicalUser\"><ID>alice", "CanonicalUser\"><ID>bob"),
-            ),
-            Ask::put(target, "").header("x-amz-acl", "public-read"),
-        ] {
-            other.ask(&house).await.expect_error(501, "NotImplemented");
-        }
     }
     assert_eq!(house.gateway.object("k").unwrap(), "v");
 }

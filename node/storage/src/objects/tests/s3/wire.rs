@@ -143,7 +143,7 @@ async fn a_connection_is_closed_when_a_body_was_not_read() {
         ),
         (
             "not built",
-            bytes(&Ask::put("/books/k?retention", "new").sign(ALICE).request, b"new"),
+            bytes(&Ask::put("/books/k?restore", "new").sign(ALICE).request, b"new"),
         ),
         (
             "a body where none belongs",
@@ -386,7 +386,7 @@ async fn sec_38_a_line_feed_in_a_value_smuggles_nothing() {
         .skip(1)
         .filter_map(|rest| rest.get(..3))
         .collect();
-    assert_eq!(statuses, ["403", "400"], "{answer}");
+    assert_eq!(statuses, ["411", "400"], "{answer}");
     assert_eq!(house.gateway.object("k").unwrap(), "old");
 }
 
@@ -420,7 +420,7 @@ async fn sec_41_targets_that_are_no_paths_are_refused() {
             "{request:?}: {answer}"
         );
     }
-    assert!(house.gateway.state().calls.is_empty());
+    assert_eq!(house.gateway.state().calls, ["find_object"; 3]);
 }
 
 #[tokio::test]

@@ -83,9 +83,12 @@ async fn sec_2_every_write_refuses_every_wrong_way_to_sign() {
             .by(&house, MALLORY)
             .await
             .expect_error(403, "SignatureDoesNotMatch");
+        // Only an unsigned request reaches the gateway, because a policy could allow it.
+        assert!(house.gateway.state().calls.is_empty());
         send(&house.service, ask().unsigned())
             .await
             .expect_error(403, "AccessDenied");
+        house.gateway.state().calls.clear();
         send(&house.service, ask().presign(MALLORY, "60"))
             .await
             .expect_error(403, "SignatureDoesNotMatch");

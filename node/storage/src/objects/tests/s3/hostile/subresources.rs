@@ -8,16 +8,8 @@ use crate::objects::tests::s3::support::ask::{ALICE, Ask, send};
 #[tokio::test]
 async fn sec_46_a_sub_resource_that_is_not_built_is_never_a_plain_request() {
     let house = house();
-    let everywhere = [
-        "torrent",
-        "restore",
-        "select",
-        "attributes",
-        "uploadid",
-        "Uploads",
-        "versionid",
-    ];
-    let on_writes = ["retention", "legal-hold", "versions", "website", "encryption"];
+    let everywhere = ["torrent", "restore", "select", "uploadid", "Uploads", "versionid"];
+    let on_writes = ["attributes", "versions", "website"];
     for method in [Method::GET, Method::PUT, Method::DELETE, Method::POST] {
         let mut queries: Vec<_> = everywhere.to_vec();
         if method != Method::GET {
@@ -30,17 +22,7 @@ async fn sec_46_a_sub_resource_that_is_not_built_is_never_a_plain_request() {
         match method {
             Method::GET => {}
             Method::DELETE => queries.extend(["acl", "lifecycle-typo"].map(String::from)),
-            _ => queries.extend(
-                [
-                    "tagging",
-                    "policy",
-                    "lifecycle",
-                    "cors",
-                    "versionId=1",
-                    "lifecycle-typo",
-                ]
-                .map(String::from),
-            ),
+            _ => queries.extend(["notification", "versionId=1", "lifecycle-typo"].map(String::from)),
         }
         for query in queries {
             for level in ["/books", "/books/k"] {
@@ -76,8 +58,8 @@ async fn sec_46_other_services_and_fallbacks_find_no_way_around() {
         (Method::POST, "/?Action=AssumeRole&Version=2011-06-15", 501),
         (Method::POST, "/", 405),
         (Method::PATCH, "/books/k", 405),
-        (Method::POST, "/books", 501),
-        (Method::OPTIONS, "/books/k", 403),
+        (Method::POST, "/books", 411),
+        (Method::OPTIONS, "/books/k", 400),
         (Method::CONNECT, "/books/k", 405),
         (Method::TRACE, "/books/k", 405),
         (Method::from_bytes(b"PROPFIND").unwrap(), "/books", 405),

@@ -93,6 +93,22 @@ impl ObjectGateway for TestGateway {
         self.world().gateway.identify(barrier, access_key).await
     }
 
+    async fn identify_anonymous(&self, barrier: Self::Barrier) -> Result<Self::View, Error> {
+        self.world().gateway.identify_anonymous(barrier).await
+    }
+
+    async fn bucket_documents(
+        &self,
+        view: &Self::View,
+        bucket: &BucketName,
+    ) -> Result<Arc<api::documents::BucketDocuments>, Error> {
+        self.world().gateway.bucket_documents(view, bucket).await
+    }
+
+    fn object_details(&self, handle: &Self::Handle) -> ObjectDetails {
+        self.world().gateway.object_details(handle)
+    }
+
     async fn put_object<B: VerifiedBody>(
         &self,
         view: Self::View,
@@ -143,11 +159,13 @@ impl ObjectGateway for TestGateway {
         delete_bucket(bucket: BucketName) -> ();
         head_bucket(bucket: BucketName) -> BucketInfo;
         bucket_location(bucket: BucketName) -> BucketInfo;
-        bucket_settings(bucket: BucketName) -> BucketSettings;
+        bucket_settings(resource: Resource) -> BucketSettings;
+        configure_bucket(resource: Resource, change: BucketChange) -> ();
         set_versioning(bucket: BucketName, versioning: Versioning) -> ();
         find_object(request: FindObject) -> Found<Self::Handle>;
         find_version(request: FindObject, version: VersionId) -> Found<Self::Handle>;
-        object_owner(request: FindObject, version: Option<VersionId>) -> Owner;
+        describe_object(resource: Resource) -> ObjectDescription;
+        change_object(resource: Resource, change: raft_types::commands::ObjectChange) -> Option<VersionId>;
         copy_object(request: CopyObject) -> Copied<StoredObject>;
         copy_part(request: CopyPart) -> Copied<StoredPart>;
         delete_object(request: DeleteObject) -> DeletedObject;

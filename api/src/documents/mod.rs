@@ -1,0 +1,150 @@
+//! The configuration documents of buckets and objects: parsing, validation and evaluation. No IO.
+//!
+//! The S3 front end validates a document when it is put. The node stores its text and parses it again into
+//! [`BucketDocuments`].
+
+mod access;
+mod acl;
+mod condition;
+mod cors;
+mod encryption;
+mod lifecycle;
+mod lock;
+mod permission;
+mod policy;
+mod tagging;
+#[cfg(test)]
+mod tests;
+mod xml;
+
+use raft_types::records::{AclGrant, BucketDocument, DocumentKind, MetadataPair};
+
+pub use access::{Ownership, PublicAccessBlock};
+pub use acl::{acl_document, canned_acl, grant_header, parse_acl};
+pub use condition::Facts;
+pub(crate) use condition::HEADER_KEYS;
+pub use cors::Cors;
+pub(crate) use encryption::check_encryption;
+pub use lifecycle::{DAY_MILLIS, Lifecycle, Rule};
+pub use lock::{
+    legal_hold_document, lock_document, mode_name, parse_legal_hold, parse_lock, parse_retention,
+    retention_document,
+};
+pub(crate) use lock::{legal_hold_status, retention_of};
+pub use permission::{Audience, Permission};
+pub use policy::{Effect, Policy};
+pub use tagging::{MAX_BUCKET_TAGS, MAX_OBJECT_TAGS, parse_tag_header, parse_tags, tags_document};
+
+use crate::s3::ErrorCode;
+
+/// Why a document or header is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Invalid {
+    /// The S3 error code.
+    pub code: ErrorCode,
+    /// The cause, for the client.
+    pub message: String,
+}
+
+fn invalid<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Invalid> {
+    Err(Invalid {
+        code,
+        message: message.into(),
+    })
+}
+
+/// The documents of one bucket. The default has none.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct BucketDocuments {
+    /// As they are stored.
+    pub stored: Vec<BucketDocument>,
+    /// Its tags.
+    pub tags: Vec<MetadataPair>,
+    /// Its CORS rules.
+    pub cors: Option<Cors>,
+    /// Its lifecycle rules.
+    pub lifecycle: Option<Lifecycle>,
+    /// Its policy.
+    pub policy: Option<Policy>,
+    /// Its public access block.
+    pub block: PublicAccessBlock,
+    /// Its ownership controls.
+    pub ownership: Option<Ownership>,
+    /// Its ACL; empty if it is private.
+    pub grants: Vec<AclGrant>,
+}
+
+impl BucketDocuments {
+    /// Parses the documents of a bucket.
+    ///
+    /// # Errors
+    /// A document is invalid.
+    pub fn parse(bucket: &str, stored: Vec<BucketDocument>) -> Result<Self, Invalid> {
+        let mut parsed = Self::default();
+        for BucketDocument { kind, text } in stored.iter().filter(|document| !document.text.is_empty()) {
+            match kind {
+                DocumentKind::Tagging => parsed.tags = parse_tags(text, MAX_BUCKET_TAGS)?,
+                DocumentKind::Cors => parsed.cors = Some(Cors::parse(text)?),
+                DocumentKind::Lifecycle => parsed.lifecycle = Some(Lifecycle::parse(text)?),
+                DocumentKind::Policy => parsed.policy = Some(Policy::parse(text, bucket)?),
+                DocumentKind::PublicAccessBlock => parsed.block = PublicAccessBlock::parse(text)?,
+                DocumentKind::Ownership => parsed.ownership = Some(Ownership::parse(text)?),
+                DocumentKind::Acl => parsed.grants = parse_acl(text)?,
+            }
+        }
+        Ok(Self { stored, ..parsed })
+    }
+
+    /// The stored text of a document.
+    pub fn text(&self, kind: DocumentKind) -> Option<&str> {
+        self.stored
+            .iter()
+            .find(|document| document.kind == kind)
+            .map(|document| &*document.text)
+    }
+
+    /// Whether ACLs have an effect.
+    pub fn uses_acls(&self) -> bool {
+        self.ownership != Some(Ownership::BucketOwnerEnforced)
+    }
+
+    /// Whether the policy or the bucket's ACL grants access to everyone.
+    pub fn is_public(&self) -> bool {
+        self.policy.as_ref().is_some_and(Policy::is_public) || self.grants.iter().any(AclGrant::is_public)
+    }
+}
+
+/// Matches `text` against a pattern in which `*` is any run of characters and `?` is one, in O(n·m) at worst.
+fn wildcard(pattern: &str, text: &str) -> bool {
+    let (mut pattern, mut text, mut resume) = (pattern.chars(), text.chars(), None);
+    loop {
+        let before = text.clone();
+        match (pattern.next(), text.next()) {
+            (Some('*'), _) if pattern.as_str().is_empty() => return true,
+            (Some('*'), _) => (text, resume) = (before.clone(), Some((pattern.clone(), before))),
+            (None, None) => return true,
+            (Some(wanted), Some(found)) if wanted == found || wanted == '?' => {}
+            _ => {
+                let Some((after_star, rest)) = &mut resume else {
+                    return false;
+                };
+                if rest.next().is_none() {
+                    return false;
+                }
+                (pattern, text) = (after_star.clone(), rest.clone());
+            }
+        }
+    }
+}
+
+/// Parses an RFC 3339 time into milliseconds since 1970.
+pub(crate) fn parse_time(text: &str) -> Option<u64> {
+    text.trim()
+        .parse::<jiff::Timestamp>()
+        .ok()?
+        .as_millisecond()
+        .try_into()
+        .ok()
+}

@@ -1,0 +1,181 @@
+use proptest::prelude::*;
+use raft_types::records::{BucketDocument, DocumentKind, MetadataPair};
+
+use super::*;
+use crate::port::RequestContext;
+
+fn policy(statements: &str) -> Result<Policy, Invalid> {
+    Policy::parse(
+        &format!(r#"{{"Version":"2012-10-17","Statement":[{statements}]}}"#),
+        "b",
+    )
+}
+
+fn allow_if(condition: &str) -> Result<Policy, Invalid> {
+    policy(&format!(
+        r#"{{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::b/*","Condition":{{{condition}}}}}"#
+    ))
+}
+
+fn effect(policy: &Policy, user: Option<&str>, resource: &str) -> Option<Effect> {
+    let mut request = RequestContext::default();
+    request.connection.address = "10.1.2.3".parse().ok();
+    let existing_tags = &[MetadataPair {
+        name: "Team".into(),
+        value: "red".into(),
+    }];
+    policy.evaluate(
+        Permission::GetObject,
+        resource,
+        &Facts {
+            user,
+            request: &request,
+            prefix: None,
+            existing_tags,
+        },
+    )
+}
+
+#[test]
+fn deny_wins_and_variables_need_a_user() {
+    let policy = policy(
+        r#"{"Effect":"Allow","Principal":"*","Action":"s3:Get*","Resource":"arn:aws:s3:::b/${aws:username}/*"},
+           {"Effect":"Deny","NotPrincipal":{"AWS":"arn:aws:iam:::user/ann"},"Action":"*","Resource":"arn:aws:s3:::b/*.key"}"#,
+    )
+    .unwrap();
+    assert_eq!(effect(&policy, Some("ann"), "b/ann/a.key"), Some(Effect::Allow));
+    assert_eq!(effect(&policy, Some("bob"), "b/bob/a.key"), Some(Effect::Deny));
+    for user in [Some("bob"), Some("*"), None] {
+        assert_eq!(effect(&policy, user, "b/ann/a"), None);
+    }
+}
+
+#[test]
+fn conditions_follow_iam() {
+    for (condition, holds, is_public) in [
+        (r#""IpAddress":{"aws:SourceIp":"10.0.0.0/8"}"#, true, false),
+        (r#""IpAddress":{"aws:SourceIp":["0.0.0.0/1"]}"#, true, true),
+        (r#""NotIpAddress":{"aws:SourceIp":"10.1.2.3"}"#, false, true),
+        (r#""Bool":{"aws:SecureTransport":true}"#, false, true),
+        (
+            r#""StringEquals":{"s3:ExistingObjectTag/Team":["blue","red"]}"#,
+            true,
+            true,
+        ),
+        (
+            r#""StringEquals":{"s3:ExistingObjectTag/team":"red"}"#,
+            false,
+            true,
+        ),
+        (r#""StringNotEquals":{"aws:Referer":"x"}"#, true, true),
+        (r#""StringLikeIfExists":{"aws:Referer":"x*"}"#, true, true),
+        (r#""Null":{"s3:x-amz-acl":"true"}"#, true, true),
+        (
+            r#""ForAllValues:StringEquals":{"aws:username":"ann"}"#,
+            true,
+            true,
+        ),
+        (
+            r#""ForAnyValue:StringNotEquals":{"s3:RequestObjectTagKeys":"a"}"#,
+            false,
+            true,
+        ),
+        (
+            r#""DateLessThan":{"aws:CurrentTime":"2001-01-01T00:00:00Z"}"#,
+            false,
+            true,
+        ),
+    ] {
+        let policy = allow_if(condition).unwrap();
+        assert_eq!(
+            (effect(&policy, None, "b/k").is_some(), policy.is_public()),
+            (holds, is_public),
+            "{condition}"
+        );
+    }
+}
+
+#[test]
+fn what_cannot_be_enforced_is_refused() {
+    for (condition, named) in [
+        (r#""StringEquals":{"aws:SourceVpc":"x"}"#, "aws:SourceVpc"),
+        (r#""StringEqual":{"aws:Referer":"x"}"#, "StringEqual"),
+        (r#""IpAddress":{"aws:SourceIp":"10.0.0"}"#, "10.0.0"),
+        (r#""Bool":{"aws:SecureTransport":true},"Bool":{}"#, "twice"),
+        (r#""StringLike":{"s3:prefix":"${jwt:sub}"}"#, "jwt:sub"),
+    ] {
+        assert!(
+            allow_if(condition).unwrap_err().message.contains(named),
+            "{condition}"
+        );
+    }
+    assert!(policy(r#"{"Effect":"Deny","Principal":"*","Action":"s3:DeletObject","Resource":"*"}"#).is_err());
+    assert!(
+        policy(r#"{"Effect":"Deny","Principal":"*","Action":"*","Resource":"arn:aws:s3:::other/*"}"#)
+            .is_err()
+    );
+    assert!(
+        allow_if(&format!(
+            r#""Bool":{{"aws:SecureTransport":{}}}"#,
+            "[".repeat(10_000)
+        ))
+        .is_err()
+    );
+}
+
+#[test]
+fn xml_is_bounded_and_strict() {
+    let deep = format!("<Tagging>{}", "<a>".repeat(10_000));
+    for text in [
+        &deep,
+        "<!DOCTYPE a><Tagging><TagSet/></Tagging>",
+        "<Other><TagSet/></Other>",
+        "<Tagging><TagSet/><More/></Tagging>",
+        "",
+    ] {
+        assert_eq!(parse_tags(text, 10).unwrap_err().code, ErrorCode::MalformedXml);
+    }
+}
+
+#[test]
+fn lifecycle_rules_survive_rewriting_and_round_to_midnight() {
+    let rules = |filter| {
+        format!(
+            "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter>{filter}</Filter><Expiration><Days>2</Days></Expiration></Rule></LifecycleConfiguration>"
+        )
+    };
+    let filter = "<And><Tag><Key>a</Key><Value>1</Value></Tag><Prefix> log </Prefix><ObjectSizeGreaterThan>5</ObjectSizeGreaterThan></And>";
+    let lifecycle = Lifecycle::parse(&Lifecycle::parse(&rules(filter)).unwrap().document()).unwrap();
+    let tags = parse_tag_header("b&a=1").unwrap();
+    assert_eq!(
+        lifecycle.expiry(" log 1", 6, &tags, 1),
+        Some((3 * DAY_MILLIS, "unnamed-1"))
+    );
+    for (key, size, tags) in [("log", 6, &tags[..]), (" log 1", 5, &tags), (" log 1", 6, &[])] {
+        assert_eq!(lifecycle.expiry(key, size, tags, 1), None);
+    }
+    // Ignoring a misspelled filter would expire the whole bucket.
+    assert!(Lifecycle::parse(&rules("<prefix>log</prefix>")).is_err());
+}
+
+proptest! {
+    #[test]
+    fn wildcards_agree_with_their_definition(pattern in "[ab*?]{0,6}", text in "[abé]{0,6}") {
+        fn reference(pattern: &[char], text: &[char]) -> bool {
+            match (pattern, text) {
+                ([], _) => text.is_empty(),
+                (['*', rest @ ..], _) => (0..=text.len()).any(|skipped| reference(rest, &text[skipped..])),
+                ([wanted, rest @ ..], [found, text @ ..]) => (wanted == found || *wanted == '?') && reference(rest, text),
+                _ => false,
+            }
+        }
+        prop_assert_eq!(wildcard(&pattern, &text), reference(&Vec::from_iter(pattern.chars()), &Vec::from_iter(text.chars())));
+    }
+
+    #[test]
+    fn tags_keep_their_text(name in "[ -~é]{1,20}", value in "[ -~é]{0,20}") {
+        let tags = vec![MetadataPair { name, value }];
+        let stored = vec![BucketDocument { kind: DocumentKind::Tagging, text: tags_document(&tags) }];
+        prop_assert_eq!(BucketDocuments::parse("b", stored).unwrap().tags, tags);
+    }
+}

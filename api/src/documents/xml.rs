@@ -1,0 +1,56 @@
+//! XML through serde, within limits.
+
+use quick_xml::Reader;
+use quick_xml::events::Event;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Invalid, invalid};
+use crate::s3::{ErrorCode, NAMESPACE};
+
+/// One more than the deepest document, a lifecycle filter by tag.
+const MAX_DEPTH: usize = 7;
+
+pub(super) fn malformed<T>(reason: impl std::fmt::Display) -> Result<T, Invalid> {
+    invalid(
+        ErrorCode::MalformedXml,
+        format!(
+            "{} ({reason:.200})",
+            ErrorCode::MalformedXml.message(),
+            reason = reason.to_string()
+        ),
+    )
+}
+
+/// Parses a document whose root element is `root`. Document types are refused, so there are no entities to expand.
+pub(super) fn parse<T: DeserializeOwned>(text: &str, root: &str) -> Result<T, Invalid> {
+    let (mut reader, mut depth, mut roots) = (Reader::from_str(text), 0, 0);
+    loop {
+        let event = reader.read_event().or_else(malformed)?;
+        if let (Event::Start(start) | Event::Empty(start), 0) = (&event, depth) {
+            roots += 1;
+            if roots > 1 || start.local_name().as_ref() != root {
+                return malformed(format_args!("expected one {root} element"));
+            }
+        }
+        match event {
+            Event::Start(_) if depth == MAX_DEPTH => return malformed("elements are nested too deeply"),
+            Event::Start(_) => depth += 1,
+            Event::End(_) => depth = depth.saturating_sub(1),
+            Event::DocType(_) => return malformed("a document type is not accepted"),
+            Event::Eof => break,
+            _ => {}
+        }
+    }
+    // Only the local names count. Removing the namespace lets the types refuse unknown fields.
+    let text = text
+        .replace(&format!(" xmlns=\"{NAMESPACE}\""), "")
+        .replace(&format!(" xmlns='{NAMESPACE}'"), "");
+    quick_xml::de::from_str(&text).or_else(malformed)
+}
+
+pub(super) fn write(root: &str, value: &impl Serialize) -> String {
+    // Serializing fails only for types that XML cannot represent.
+    let text = quick_xml::se::to_string_with_root(root, value).unwrap_or_default();
+    text.replacen(root, &format!("{root} xmlns=\"{NAMESPACE}\""), 1)
+}

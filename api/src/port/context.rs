@@ -1,0 +1,75 @@
+//! What a request says beside its operation's own arguments. It travels with the [`Caller`](super::Caller).
+
+use std::fmt;
+use std::net::IpAddr;
+
+use raft_types::records::ObjectAttributes;
+use zeroize::Zeroizing;
+
+use super::configuration::BucketChange;
+
+/// How a client has connected, as far as trusted proxies report it. The listener adds it to a request's extensions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Connection {
+    /// The client's address.
+    pub address: Option<IpAddr>,
+    /// Whether the client uses TLS.
+    pub is_https: bool,
+}
+
+/// An SSE-C key. Never shown, wiped when dropped.
+#[derive(Clone)]
+pub struct CustomerKey(pub Zeroizing<[u8; 32]>);
+
+impl fmt::Debug for CustomerKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("CustomerKey(..)")
+    }
+}
+
+/// The inputs of authorization, and the optional settings of what a request creates.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct RequestContext {
+    /// The connection.
+    pub connection: Connection,
+    /// Values of condition keys, by their names without `s3:` or `aws:`.
+    pub(crate) values: Vec<(&'static str, String)>,
+    /// Whether the request commits an object.
+    pub creates_object: bool,
+    /// Whether it works on an upload whose headers were authorized when it was created.
+    pub continues_upload: bool,
+    /// `x-amz-expected-bucket-owner`.
+    pub expected_owner: Option<String>,
+    /// `x-amz-bypass-governance-retention`.
+    pub bypasses_governance: bool,
+    /// Tags, ACL and Object Lock of a new object.
+    pub attributes: ObjectAttributes,
+    /// Whether a copy gets the tags of `attributes` instead of its source's.
+    pub replaces_tags: bool,
+    /// The storage class of a new object, unless it is `STANDARD`.
+    pub storage_class: Option<String>,
+    /// The key that encrypts the object.
+    pub customer_key: Option<CustomerKey>,
+    /// The settings of a new bucket.
+    pub new_bucket: BucketChange,
+    /// The context in which a copy reads its source.
+    pub source: Option<Box<Self>>,
+}
+
+impl RequestContext {
+    /// The context of a request without any options.
+    pub fn of(connection: Connection) -> Self {
+        Self {
+            connection,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
+        self.values
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, value)| &**value)
+    }
+}

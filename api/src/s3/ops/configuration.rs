@@ -1,0 +1,228 @@
+//! Getting, putting and deleting the configuration documents of a bucket.
+
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, StatusCode};
+use raft_types::records::{AclGrant, BucketDocument, DocumentKind};
+
+use super::Call;
+use crate::documents::{
+    self, Cors, Lifecycle, MAX_BUCKET_TAGS, Ownership, Permission, Policy, PublicAccessBlock,
+};
+use crate::port::{BucketChange, ObjectGateway, Operation};
+use crate::s3::code::ErrorCode;
+use crate::s3::config::ServerSideEncryption;
+use crate::s3::error::S3Error;
+use crate::s3::reply::Reply;
+use crate::s3::request::{Headers, acl_headers};
+use crate::s3::xml::{self, constant};
+
+/// The most bytes of the document of an operation.
+pub(super) fn size_limit(operation: Operation) -> u64 {
+    match operation {
+        Operation::PutBucketPolicy => 20 << 10,
+        Operation::PutBucketLifecycleConfiguration => 192 << 10,
+        Operation::PutBucketCors
+        | Operation::PutBucketTagging
+        | Operation::PutBucketAcl
+        | Operation::PutObjectAcl => 64 << 10,
+        _ => super::document::MAX_CONFIGURATION,
+    }
+}
+
+/// A configuration that cannot be set gets AWS's response for one that is not set, because clients misread a 501.
+pub(super) async fn get<G: ObjectGateway>(
+    operation: Operation,
+    call: Call<'_, G>,
+) -> Result<Reply<G::ReadBody>, S3Error> {
+    use {DocumentKind as Kind, ErrorCode as Code, Operation as Op, Permission as May};
+    enum Source {
+        Stored(Kind, Code),
+        Constant(&'static str, &'static str),
+        Absent(Code),
+        Computed,
+    }
+    use Source::{Absent, Computed, Constant, Stored};
+    const AES256: &str = "<Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm>\
+                          </ApplyServerSideEncryptionByDefault><BucketKeyEnabled>false</BucketKeyEnabled></Rule>";
+    let encrypts = call.service.config.encryption == ServerSideEncryption::Always;
+    let (permission, source) = match operation {
+        Op::GetBucketCors => (
+            May::GetBucketCORS,
+            Stored(Kind::Cors, Code::NoSuchCorsConfiguration),
+        ),
+        Op::GetBucketLifecycleConfiguration => (
+            May::GetLifecycleConfiguration,
+            Stored(Kind::Lifecycle, Code::NoSuchLifecycleConfiguration),
+        ),
+        Op::GetBucketOwnershipControls => (
+            May::GetBucketOwnershipControls,
+            Stored(Kind::Ownership, Code::NoOwnershipControls),
+        ),
+        Op::GetBucketPolicy => (
+            May::GetBucketPolicy,
+            Stored(Kind::Policy, Code::NoSuchBucketPolicy),
+        ),
+        Op::GetBucketTagging => (May::GetBucketTagging, Stored(Kind::Tagging, Code::NoSuchTagSet)),
+        Op::GetPublicAccessBlock => (
+            May::GetBucketPublicAccessBlock,
+            Stored(
+                Kind::PublicAccessBlock,
+                Code::NoSuchPublicAccessBlockConfiguration,
+            ),
+        ),
+        Op::GetBucketAccelerateConfiguration => (
+            May::GetAccelerateConfiguration,
+            Constant("AccelerateConfiguration", ""),
+        ),
+        Op::GetBucketLogging => (May::GetBucketLogging, Constant("BucketLoggingStatus", "")),
+        Op::GetBucketNotificationConfiguration => (
+            May::GetBucketNotification,
+            Constant("NotificationConfiguration", ""),
+        ),
+        Op::GetBucketRequestPayment => (
+            May::GetBucketRequestPayment,
+            Constant("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"),
+        ),
+        Op::GetBucketEncryption if encrypts => (
+            May::GetEncryptionConfiguration,
+            Constant("ServerSideEncryptionConfiguration", AES256),
+        ),
+        Op::GetBucketEncryption => (
+            May::GetEncryptionConfiguration,
+            Absent(Code::NoEncryptionConfiguration),
+        ),
+        Op::GetBucketReplication => (
+            May::GetReplicationConfiguration,
+            Absent(Code::NoReplicationConfiguration),
+        ),
+        Op::GetBucketWebsite => (May::GetBucketWebsite, Absent(Code::NoSuchWebsiteConfiguration)),
+        Op::GetBucketAcl => (May::GetBucketAcl, Computed),
+        Op::GetBucketPolicyStatus => (May::GetBucketPolicyStatus, Computed),
+        Op::GetBucketVersioning => (May::GetBucketVersioning, Computed),
+        Op::GetObjectLockConfiguration => (May::GetBucketObjectLockConfiguration, Computed),
+        _ => return Err(Code::NotImplemented.into()),
+    };
+    let resource = call.resource(permission)?;
+    let bucket = call
+        .service
+        .gateway
+        .bucket_settings(call.view, call.caller, resource)
+        .await?;
+    let mut reply = Reply::xml(match (source, operation) {
+        (Stored(kind, absent), _) => bucket.documents.text(kind).ok_or(absent)?.to_owned(),
+        (Constant(root, content), _) => constant(root, content),
+        (Absent(code), _) => return Err(code.into()),
+        (Computed, Op::GetBucketAcl) => documents::acl_document(&bucket.owner.id, &bucket.documents.grants),
+        (Computed, Op::GetBucketVersioning) => xml::versioning(bucket.versioning),
+        (Computed, Op::GetObjectLockConfiguration) => {
+            documents::lock_document(bucket.lock.ok_or(Code::NoObjectLockConfiguration)?)
+        }
+        (Computed, _) if bucket.documents.is_public() => {
+            constant("PolicyStatus", "<IsPublic>true</IsPublic>")
+        }
+        (Computed, _) => constant("PolicyStatus", "<IsPublic>false</IsPublic>"),
+    });
+    if operation == Op::GetBucketPolicy {
+        reply
+            .headers
+            .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    }
+    Ok(reply)
+}
+
+/// Puts or deletes a document. A delete has an empty `text`.
+pub(super) async fn change<G: ObjectGateway>(
+    operation: Operation,
+    call: Call<'_, G>,
+    text: &str,
+) -> Result<Reply<G::ReadBody>, S3Error> {
+    use {DocumentKind as Kind, Operation as Op, Permission as May};
+    let put = |kind, text| BucketChange {
+        document: Some(BucketDocument { kind, text }),
+        ..BucketChange::default()
+    };
+    let (delete, none) = (|kind| put(kind, String::new()), BucketChange::default());
+    let (permission, change) = match operation {
+        Op::PutBucketAcl => (
+            May::PutBucketAcl,
+            BucketChange {
+                grants: Some(acl(call.headers, text)?),
+                ..none
+            },
+        ),
+        Op::PutBucketCors => (May::PutBucketCORS, put(Kind::Cors, Cors::parse(text)?.document())),
+        Op::PutBucketLifecycleConfiguration => (
+            May::PutLifecycleConfiguration,
+            put(Kind::Lifecycle, Lifecycle::parse(text)?.document()),
+        ),
+        Op::PutBucketOwnershipControls => (
+            May::PutBucketOwnershipControls,
+            put(Kind::Ownership, Ownership::parse(text)?.document()),
+        ),
+        Op::PutBucketPolicy => {
+            Policy::parse(text, call.bucket()?.as_str())?;
+            (May::PutBucketPolicy, put(Kind::Policy, text.to_owned()))
+        }
+        Op::PutBucketTagging => (
+            May::PutBucketTagging,
+            put(
+                Kind::Tagging,
+                documents::tags_document(&documents::parse_tags(text, MAX_BUCKET_TAGS)?),
+            ),
+        ),
+        Op::PutPublicAccessBlock => (
+            May::PutBucketPublicAccessBlock,
+            put(
+                Kind::PublicAccessBlock,
+                PublicAccessBlock::parse(text)?.document(),
+            ),
+        ),
+        Op::PutObjectLockConfiguration => (
+            May::PutBucketObjectLockConfiguration,
+            BucketChange {
+                lock: Some(documents::parse_lock(text)?),
+                ..none
+            },
+        ),
+        // The cluster's configuration decides encryption, so a request can only confirm it.
+        Op::PutBucketEncryption => {
+            documents::check_encryption(
+                text,
+                call.service.config.encryption == ServerSideEncryption::Always,
+            )?;
+            (May::PutEncryptionConfiguration, none)
+        }
+        Op::DeleteBucketEncryption => (May::PutEncryptionConfiguration, none),
+        Op::DeleteBucketCors => (May::PutBucketCORS, delete(Kind::Cors)),
+        Op::DeleteBucketLifecycle => (May::PutLifecycleConfiguration, delete(Kind::Lifecycle)),
+        Op::DeleteBucketOwnershipControls => (May::PutBucketOwnershipControls, delete(Kind::Ownership)),
+        Op::DeleteBucketPolicy => (May::DeleteBucketPolicy, delete(Kind::Policy)),
+        Op::DeleteBucketTagging => (May::PutBucketTagging, delete(Kind::Tagging)),
+        Op::DeletePublicAccessBlock => (May::PutBucketPublicAccessBlock, delete(Kind::PublicAccessBlock)),
+        _ => return Err(ErrorCode::NotImplemented.into()),
+    };
+    let resource = call.resource(permission)?;
+    call.service
+        .gateway
+        .configure_bucket(call.view, call.caller, resource, change)
+        .await?;
+    let is_204 = call.parts.method == http::Method::DELETE
+        || matches!(operation, Op::PutBucketPolicy | Op::PutBucketTagging);
+    Ok(Reply::empty(if is_204 {
+        StatusCode::NO_CONTENT
+    } else {
+        StatusCode::OK
+    }))
+}
+
+/// The ACL in the headers or in the body.
+pub(super) fn acl(headers: &Headers<'_>, text: &str) -> Result<Vec<AclGrant>, S3Error> {
+    match acl_headers(headers)? {
+        None => Ok(documents::parse_acl(text)?),
+        Some(grants) if text.is_empty() => Ok(grants),
+        Some(_) => Err(S3Error::with_message(
+            ErrorCode::InvalidRequest,
+            "Give the ACL either in headers or in the body.",
+        )),
+    }
+}

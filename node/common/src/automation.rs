@@ -1,0 +1,80 @@
+//! Settings of lifecycle expiration and event notifications.
+
+use std::fmt;
+use std::time::Duration;
+
+use http::Uri;
+use raft_types::records::{EventKind, EventQueueRecord};
+use zeroize::Zeroizing;
+
+/// The `lifecycle` and `notifications` sections.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AutomationSettings {
+    /// The time between lifecycle runs; `None` if they run only on request.
+    pub interval: Option<Duration>,
+    /// The length of a day in lifecycle rules, if it is not 24 hours.
+    pub day: Option<Duration>,
+    /// A prefix of `bucket/key`, and the days after which its objects expire.
+    pub rules: Vec<(String, u32)>,
+    /// The endpoints of notifications.
+    pub webhooks: Vec<Webhook>,
+}
+
+/// An endpoint that receives events.
+#[derive(Clone, PartialEq)]
+pub struct Webhook {
+    /// Its URL without the query. Identifies it in the queue, in metrics and in logs.
+    pub name: String,
+    /// Where events are posted.
+    pub url: Uri,
+    /// Event types, each of which may end with `*`.
+    pub events: Vec<String>,
+    /// Only keys that start with this.
+    pub prefix: String,
+    /// Signs the requests.
+    pub secret: Option<Zeroizing<String>>,
+    /// For one request.
+    pub timeout: Duration,
+    /// After this many retries an event is dropped; `None` retries without end.
+    pub max_retries: Option<u32>,
+}
+
+impl fmt::Debug for Webhook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Webhook")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The CloudEvents type of an event.
+pub fn event_type(kind: EventKind) -> &'static str {
+    match kind {
+        EventKind::Put => "s3:ObjectCreated:Put",
+        EventKind::Copy => "s3:ObjectCreated:Copy",
+        EventKind::Complete => "s3:ObjectCreated:CompleteMultipartUpload",
+        EventKind::Delete => "s3:ObjectRemoved:Delete",
+        EventKind::DeleteBatch => "s3:ObjectRemoved:DeleteBatch",
+        EventKind::Expire => "lifecycle.delete",
+    }
+}
+
+/// Whether an entry of `events` selects a kind.
+pub fn selects_event(pattern: &str, kind: EventKind) -> bool {
+    pattern
+        .strip_suffix('*')
+        .map_or(pattern == event_type(kind), |start| {
+            event_type(kind).starts_with(start)
+        })
+}
+
+impl AutomationSettings {
+    /// The endpoints that have no cursor in the queue yet.
+    pub fn unregistered(&self, queue: &EventQueueRecord) -> Vec<String> {
+        let names = self.webhooks.iter().map(|webhook| &webhook.name);
+        names
+            .filter(|name| queue.cursors.iter().all(|cursor| cursor.endpoint != **name))
+            .cloned()
+            .collect()
+    }
+}

@@ -1,0 +1,117 @@
+//! Lifecycle rules and notification endpoints.
+
+use http::Uri;
+use node_common::{AutomationSettings, Webhook, selects_event};
+use raft_types::limits::EVENT_ENDPOINTS;
+use raft_types::records::EventKind;
+
+use super::Diagnostics;
+use crate::schema::RootKeys;
+
+pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> AutomationSettings {
+    let lifecycle = &root.lifecycle;
+    let mut settings = AutomationSettings {
+        interval: Some(*lifecycle.interval),
+        day: *lifecycle.day_length,
+        ..AutomationSettings::default()
+    };
+    if let Some(path) = lifecycle.day_length.given_at() {
+        findings.warning(
+            path,
+            "makes lifecycle rules delete objects early; use it only on a test cluster",
+        );
+    }
+    for rule in lifecycle.rules.iter() {
+        let Some((prefix, days)) = rule.prefix.clone().zip(*rule.expiration_days) else {
+            continue;
+        };
+        let bucket = prefix.split('/').next().unwrap_or_default();
+        if prefix.is_empty() {
+            findings.problem(
+                rule.prefix.path(),
+                "must not be empty; write `BUCKET/` for a whole bucket",
+            );
+        } else if !prefix.contains('/') {
+            findings.warning(
+                rule.prefix.path(),
+                "has no slash, so it expires every bucket whose name starts with it",
+            );
+        } else if root
+            .buckets
+            .iter()
+            .all(|known| known.name.as_deref() != Some(bucket))
+        {
+            findings.warning(
+                rule.prefix.path(),
+                "is matched against `bucket/key`, and does not start with a name from `buckets`",
+            );
+        }
+        settings.rules.push((prefix, days));
+    }
+    for endpoint in root.notifications.endpoints.iter() {
+        let Some((text, events)) = endpoint.url.as_deref().zip(endpoint.events.clone()) else {
+            continue;
+        };
+        let is_usable = |url: &Uri| {
+            matches!(url.scheme_str(), Some("http" | "https"))
+                && url.authority().is_some_and(|host| !host.as_str().contains('@'))
+        };
+        let Some(url) = text
+            .parse()
+            .ok()
+            .filter(|url| text.len() <= 1000 && is_usable(url))
+        else {
+            findings.problem(
+                endpoint.url.path(),
+                "must be an http or https URL of at most 1000 bytes, without a user or password",
+            );
+            continue;
+        };
+        if events.is_empty() {
+            findings.problem(
+                endpoint.events.path(),
+                "must name at least one event type, or `*`",
+            );
+        }
+        if events
+            .iter()
+            .any(|pattern| !EventKind::ALL.iter().any(|kind| selects_event(pattern, *kind)))
+        {
+            findings.warning(endpoint.events.path(), "has a type that is never sent; the types are `s3:ObjectCreated:*`, `s3:ObjectRemoved:*` and `lifecycle.delete`");
+        }
+        let plain = text.split(['?', '#']).next().unwrap_or_default();
+        let earlier = settings
+            .webhooks
+            .iter()
+            .filter(|other| other.name.split('#').next() == Some(plain))
+            .count();
+        settings.webhooks.push(Webhook {
+            name: if earlier == 0 {
+                plain.to_owned()
+            } else {
+                format!("{plain}#{}", earlier + 1)
+            },
+            url,
+            events,
+            prefix: endpoint.prefix.clone().unwrap_or_default(),
+            secret: endpoint
+                .secret
+                .as_ref()
+                .map(|secret| secret.expose().to_owned().into()),
+            timeout: *endpoint.timeout,
+            max_retries: endpoint.max_retries.filter(|retries| *retries > 0),
+        });
+    }
+    if settings.webhooks.len() > EVENT_ENDPOINTS {
+        findings.problem(
+            root.notifications.endpoints.path(),
+            format!("may have at most {EVENT_ENDPOINTS} entries"),
+        );
+    }
+    settings
+}
+
+/// Whether the settings have a value that needs `Feature::BucketConfiguration`.
+pub(super) fn needs_feature(root: &RootKeys) -> bool {
+    root.lifecycle.is_given() || root.notifications.is_given() || root.block_public_access.is_given()
+}

@@ -1,0 +1,53 @@
+//! Schema of `lifecycle` and `notifications`.
+
+use std::time::Duration;
+
+use super::{ANY_COUNT, Form, POSITIVE_TIME, hours, key, millis, seconds};
+use crate::Secret;
+use crate::field::List;
+
+section! {
+    struct LifecycleKeys {
+        /// Time from the end of one run of all lifecycle rules to the start of the next.
+        interval: Duration = key(POSITIVE_TIME).default("1h").live();
+        /// The length of a day in all rules. For trying rules on a test cluster: a short day deletes data early.
+        day_length: Option<Duration> = key(Form::Time(seconds(1), hours(24))).live();
+        /// Objects deleted at a time.
+        batch_size = key(ANY_COUNT).no_effect("objects are deleted 50 at a time");
+        /// Rules that apply beside those of the buckets.
+        rules: List<RuleKeys> = key(Form::Sections(RuleKeys::KEYS)).live();
+    }
+}
+
+section! {
+    struct RuleKeys {
+        /// The start of `bucket/key`. `logs/tmp/` selects `tmp/` in the bucket `logs`.
+        prefix: Option<String> = key(Form::Text).required().live();
+        /// Age at which an object is deleted.
+        expiration_days: Option<u32> = key(Form::Count(1, 36_500)).required().live();
+    }
+}
+
+section! {
+    struct NotificationKeys {
+        /// Webhooks that receive an event for each changed object; at most 16.
+        endpoints: List<EndpointKeys> = key(Form::Sections(EndpointKeys::KEYS)).live();
+    }
+}
+
+section! {
+    struct EndpointKeys {
+        /// An `http` or `https` URL of at most 1,000 bytes. Logs and metrics show it without its query.
+        url: Option<String> = key(Form::Text).required().live();
+        /// Event types to send. A trailing `*` matches any suffix.
+        events: Option<Vec<String>> = key(Form::Texts).required().live();
+        /// Send only the events of keys that start with this.
+        prefix: Option<String> = key(Form::Text).live();
+        /// Signs each body with HMAC-SHA256, in `X-Webhook-Signature`.
+        secret: Option<Secret> = key(Form::Secret).live();
+        /// Time limit of one request.
+        timeout: Duration = key(Form::Time(millis(1), seconds(300))).default("5s").live();
+        /// Drop an event after this many retries. If unset or 0, it is retried until it is delivered.
+        max_retries: Option<u32> = key(Form::Count(0, 1_000_000)).live();
+    }
+}

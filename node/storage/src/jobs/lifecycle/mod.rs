@@ -1,0 +1,195 @@
+//! The `lifecycle` job: deletes what the rules of buckets and of the configuration expire.
+
+mod scan;
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use node_common::names;
+use raft_machine::queries;
+use raft_types::commands::{AbortUpload, ExpireObjects, UploadTarget};
+use raft_types::limits::DELETE_KEYS;
+use raft_types::{BucketName, Command, DeleteResult, Feature, Outcome, Rejection};
+
+pub use scan::{Expired, ExpiredItem, ExpiryScan};
+
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, JobId, Pass, Progress, Shared, now};
+
+/// How often a run saves its place for the next leader.
+const SAVE_EVERY: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct Lifecycle {
+    /// When a run last found no rules. Such a run is not recorded, so that an idle cluster writes nothing.
+    idle_since: Option<Instant>,
+}
+
+impl Job for Lifecycle {
+    const SCOPE: Scope = Scope::Controlled(JobId::Lifecycle);
+    const TRACES_STEPS: bool = false;
+
+    async fn wait(&mut self, shared: &Shared) {
+        tokio::time::sleep(shared.times.repair_tick).await;
+    }
+
+    async fn step(
+        &mut self,
+        Turn {
+            shared,
+            stopped,
+            requested,
+            ..
+        }: &mut Turn,
+    ) -> Result<(), JobError> {
+        let (interval, record) = (
+            shared.backends.policy().automation.interval,
+            shared.job_record(JobId::Lifecycle)?,
+        );
+        let is_resting = !*requested
+            && self
+                .idle_since
+                .zip(interval)
+                .is_some_and(|(since, interval)| since.elapsed() < interval);
+        let Some(mut progress) = Progress::due(&record, interval).filter(|_| !is_resting) else {
+            return Ok(());
+        };
+        if !queries::has_feature(&shared.metadata.local(), Feature::BucketConfiguration)?
+            || !shared.metadata.tells_time()
+        {
+            return Ok(());
+        }
+        let (view, first) = (
+            shared.metadata.local(),
+            BucketName::new(&*progress.walk.after_bucket).ok(),
+        );
+        let buckets =
+            tokio::task::spawn_blocking(move || queries::buckets_after(&view, first.as_ref(), usize::MAX))
+                .await??;
+        let (mut pass, mut saved) = (None, Instant::now());
+        for (id, bucket) in buckets {
+            let after = if progress.walk.bucket == id.0 {
+                progress.walk.after_key.clone()
+            } else {
+                Bytes::new()
+            };
+            let mut next = ExpiryScan::new(
+                &shared.backends.policy().automation,
+                &shared.metadata.local(),
+                (id, &bucket),
+                after,
+                now().0,
+            )?;
+            while let Some(mut scan) = next.take() {
+                if *stopped.borrow()
+                    || !shared.may_run(JobId::Lifecycle)
+                    || !shared.may_go_by_clock(JobId::Lifecycle, None)
+                {
+                    return Ok(());
+                }
+                let (view, pass) = (
+                    shared.metadata.local(),
+                    &*pass.get_or_insert_with(|| shared.begin_pass(JobId::Lifecycle, None)),
+                );
+                let (expired, scan) =
+                    tokio::task::spawn_blocking(move || (scan.next_page(&view), scan)).await?;
+                let Some(expired) = expired? else { break };
+                delete(shared, &scan, expired, pass).await?;
+                if saved.elapsed() > SAVE_EVERY {
+                    (progress.running, progress.walk.bucket, progress.walk.after_key) =
+                        (true, id.0, scan.done.clone());
+                    progress.save(shared, JobId::Lifecycle).await?;
+                    saved = Instant::now();
+                }
+                next = Some(scan);
+            }
+            progress.walk.after_bucket = bucket.name.to_string();
+        }
+        self.idle_since = (pass.is_none() && !progress.running && !progress.requested).then(Instant::now);
+        if self.idle_since.is_some() {
+            return Ok(());
+        }
+        progress.walk = Default::default();
+        progress.finish();
+        metrics::counter!(names::LIFECYCLE_RUNS, "status" => "success").increment(1);
+        progress.save(shared, JobId::Lifecycle).await
+    }
+}
+
+async fn delete(
+    shared: &Shared,
+    scan: &ExpiryScan,
+    expired: Vec<Expired>,
+    pass: &Pass,
+) -> Result<(), JobError> {
+    let count = |rejection: Option<&Rejection>, size| match rejection {
+        None => {
+            metrics::counter!(names::LIFECYCLE_DELETED).increment(1);
+            pass.advance(1, size);
+        }
+        Some(rejection) => {
+            metrics::counter!(names::LIFECYCLE_FAILED).increment(1);
+            pass.hold(
+                if *rejection == Rejection::Locked {
+                    "protected by Object Lock"
+                } else {
+                    "changed since the scan"
+                },
+                1,
+            );
+        }
+    };
+    let (bucket, mut versions) = (scan.bucket, Vec::new());
+    for Expired { key, size, what, .. } in expired {
+        match what {
+            ExpiredItem::Current(_, target)
+            | ExpiredItem::Noncurrent(_, target)
+            | ExpiredItem::Marker(_, target) => versions.push((target, size)),
+            ExpiredItem::Upload(upload) => {
+                let outcome = shared
+                    .metadata
+                    .execute(Command::AbortUpload(AbortUpload {
+                        target: UploadTarget { bucket, key, upload },
+                    }))
+                    .await?;
+                count((outcome != Outcome::Done).then_some(&Rejection::Changed), 0);
+            }
+        }
+    }
+    // With transfers each key can write more rows.
+    for batch in versions.chunks(DELETE_KEYS / 2) {
+        let targets = batch.iter().map(|(target, _)| target.clone()).collect();
+        match shared
+            .metadata
+            .execute(Command::ExpireObjects(ExpireObjects {
+                bucket,
+                documents_revision: scan.revision,
+                targets,
+            }))
+            .await?
+        {
+            Outcome::Deleted(deleted) => {
+                for (result, (_, size)) in deleted.results.iter().zip(batch) {
+                    count(
+                        if let DeleteResult::Rejected(rejection) = result {
+                            Some(rejection)
+                        } else {
+                            None
+                        },
+                        *size,
+                    );
+                }
+            }
+            Outcome::Rejected(rejection @ (Rejection::Changed | Rejection::NoSuchBucket)) => {
+                batch.iter().for_each(|_| count(Some(&rejection), 0));
+            }
+            outcome => {
+                return Err(JobError::Unexpected {
+                    command: "ExpireObjects",
+                    outcome,
+                });
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,224 @@
+//! Finds what lifecycle rules expire in a bucket, for the job and for the dry run.
+
+use api::documents::{BucketDocuments, DAY_MILLIS, Rule};
+use bytes::Bytes;
+use node_common::AutomationSettings;
+use raft_machine::queries::{
+    self, UploadEntry, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
+};
+use raft_machine::{Fault, ReadTables};
+use raft_types::commands::ExpireTarget;
+use raft_types::records::{BucketRecord, DocumentKind, VersionEntry, VersionName};
+use raft_types::{BucketId, ObjectKey, UploadId};
+
+const PAGE: usize = 1000;
+
+/// Something that a rule expires.
+#[derive(Debug)]
+pub struct Expired {
+    pub key: ObjectKey,
+    pub rule: String,
+    pub size: u64,
+    pub what: ExpiredItem,
+}
+
+#[derive(Debug)]
+pub enum ExpiredItem {
+    Current(VersionName, ExpireTarget),
+    Noncurrent(VersionName, ExpireTarget),
+    Marker(VersionName, ExpireTarget),
+    Upload(UploadId),
+}
+
+/// A walk over one bucket: its versions, then its uploads.
+#[derive(Debug)]
+pub struct ExpiryScan {
+    pub(super) bucket: BucketId,
+    pub(super) revision: u64,
+    rules: Vec<Rule>,
+    day: u64,
+    now: u64,
+    /// What the prefixes of all rules start with.
+    prefix: Bytes,
+    versions: Option<VersionStart>,
+    uploads: Option<UploadStart>,
+    /// When the previous entry of the current key was written, and how many of its entries were noncurrent.
+    newer: (u64, u64),
+    /// The newest entry of the current key, if it is a delete marker that expires unless an older entry follows.
+    marker: Option<Expired>,
+    /// All keys up to this one have been scanned.
+    pub(super) done: Bytes,
+    last: Bytes,
+}
+
+impl ExpiryScan {
+    /// A scan of the keys after `after`, as of the time `now`; `None` if no rule applies to the bucket.
+    pub fn new(
+        settings: &AutomationSettings,
+        tables: &impl ReadTables,
+        (bucket, record): (BucketId, &BucketRecord),
+        after: Bytes,
+        now: u64,
+    ) -> Result<Option<Self>, Fault> {
+        let (root, mut stored) = (
+            format!("{}/", record.name),
+            queries::bucket_documents(tables, bucket)?,
+        );
+        stored.retain(|document| document.kind == DocumentKind::Lifecycle);
+        let documents = BucketDocuments::parse(record.name.as_str(), stored).unwrap_or_else(|error| {
+            tracing::error!(bucket = %record.name, %error, "the stored lifecycle rules are invalid and are skipped");
+            BucketDocuments::default()
+        });
+        let configured = settings.rules.iter().filter_map(|(prefix, days)| {
+            let within = prefix
+                .strip_prefix(&root)
+                .or(root.starts_with(prefix).then_some(""))?;
+            Some(Rule::expiring(
+                format!("lifecycle.rules: {prefix}"),
+                within,
+                *days,
+            ))
+        });
+        let rules: Vec<_> = documents
+            .lifecycle
+            .iter()
+            .flat_map(|lifecycle| lifecycle.enabled().cloned())
+            .chain(configured)
+            .collect();
+        let prefixes = rules.iter().map(|rule| rule.key_prefix().as_bytes());
+        let prefix = prefixes
+            .reduce(|one, other| &one[..one.iter().zip(other).take_while(|(a, b)| a == b).count()])
+            .map(Bytes::copy_from_slice);
+        Ok(prefix.map(|prefix| Self {
+            bucket,
+            revision: record.documents_revision,
+            prefix,
+            rules,
+            day: settings.day.map_or(DAY_MILLIS, crate::jobs::millis),
+            now,
+            versions: Some(if after.is_empty() {
+                VersionStart::Beginning
+            } else {
+                VersionStart::AfterKey(after.clone())
+            }),
+            uploads: Some(UploadStart::Beginning),
+            newer: (0, 0),
+            marker: None,
+            done: after.clone(),
+            last: after,
+        }))
+    }
+
+    /// What is expired among the next entries; `None` at the end.
+    pub fn next_page(&mut self, tables: &impl ReadTables) -> Result<Option<Vec<Expired>>, Fault> {
+        let (bucket, prefix, delimiter, mut expired) =
+            (self.bucket, self.prefix.clone(), Bytes::new(), Vec::new());
+        if let Some(start) = self.versions.take() {
+            let page = queries::list_versions(
+                tables,
+                &VersionsQuery {
+                    bucket,
+                    prefix,
+                    delimiter,
+                    start,
+                    limit: PAGE,
+                },
+            )?;
+            for entry in page.entries {
+                if let VersionListEntry::Version {
+                    key,
+                    entry,
+                    is_latest,
+                } = entry
+                {
+                    self.visit(key, &entry, is_latest, &mut expired);
+                }
+            }
+            self.versions = page.next;
+            expired.extend(self.marker.take_if(|_| self.versions.is_none()));
+        } else if let Some(start) = self.uploads.take() {
+            let page = queries::list_uploads(
+                tables,
+                &UploadsQuery {
+                    bucket,
+                    prefix,
+                    delimiter,
+                    start,
+                    limit: PAGE,
+                },
+            )?;
+            for entry in page.entries {
+                if let UploadEntry::Upload(key, upload, record) = entry
+                    && let Some(rule) = self.due(|rule| {
+                        rule.upload_due(record.initiated.0, self.day)
+                            .filter(|_| rule.matches(key.as_str(), None, &[]))
+                    })
+                {
+                    expired.push(Expired {
+                        key,
+                        rule,
+                        size: 0,
+                        what: ExpiredItem::Upload(upload),
+                    });
+                }
+            }
+            self.uploads = page.next;
+        } else {
+            return Ok(None);
+        }
+        Ok(Some(expired))
+    }
+
+    /// The first rule whose time has come.
+    fn due(&self, time: impl Fn(&Rule) -> Option<u64>) -> Option<String> {
+        self.rules
+            .iter()
+            .find(|rule| time(rule).is_some_and(|time| time <= self.now))
+            .map(|rule| rule.id.clone())
+    }
+
+    fn visit(&mut self, key: ObjectKey, entry: &VersionEntry, is_latest: bool, expired: &mut Vec<Expired>) {
+        let is_new_key = self.last != key.as_str().as_bytes();
+        expired.extend(self.marker.take().filter(|_| is_new_key));
+        if is_new_key {
+            self.done = std::mem::replace(&mut self.last, Bytes::copy_from_slice(key.as_str().as_bytes()));
+        }
+        let (size, tags) = match entry {
+            VersionEntry::Object(object) => (Some(object.size), object.tags()),
+            VersionEntry::DeleteMarker(_) => (None, &[][..]),
+        };
+        // If the newer entries of this key were not seen, the version counts as replaced just now.
+        let (modified, (since, newer)) = (
+            entry.modified().0,
+            if is_new_key { (self.now, 0) } else { self.newer },
+        );
+        self.newer = (modified, if is_latest { 0 } else { newer + 1 });
+        let Some(rule) = self.due(|rule| match size {
+            _ if !rule.matches(key.as_str(), size, tags) => None,
+            _ if !is_latest => rule.noncurrent_due(since, newer, self.day),
+            Some(_) => rule.current_due(modified, self.day),
+            None => rule.marker_due(modified, self.day),
+        }) else {
+            return;
+        };
+        let name = VersionName::of(entry.version(), entry.is_null());
+        let target = ExpireTarget {
+            key: key.clone(),
+            version: entry.version(),
+            is_current: is_latest && size.is_some(),
+            tags: tags.to_vec(),
+        };
+        let found = |what| Expired {
+            key,
+            rule,
+            size: size.unwrap_or(0),
+            what,
+        };
+        match (size, is_latest) {
+            (Some(_), true) => expired.push(found(ExpiredItem::Current(name, target))),
+            (Some(_), false) => expired.push(found(ExpiredItem::Noncurrent(name, target))),
+            (None, false) => expired.push(found(ExpiredItem::Marker(name, target))),
+            (None, true) => self.marker = Some(found(ExpiredItem::Marker(name, target))),
+        }
+    }
+}

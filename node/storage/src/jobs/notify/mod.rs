@@ -1,0 +1,213 @@
+//! The `notify` job: delivers the event queue to the configured endpoints.
+//!
+//! Each endpoint has a cursor and a task of its own, so one that is down delays no other. The cursor moves after a
+//! page is delivered, so a new leader may repeat that page.
+
+mod webhook;
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use node_common::{Webhook, chain, event_type, names, selects_event};
+use parking_lot::Mutex;
+use raft_machine::{Fault, queries};
+use raft_types::Command;
+use raft_types::commands::AdvanceEvents;
+use raft_types::records::EventCursor;
+use tokio::task::JoinHandle;
+
+use super::runner::{Job, Scope, Turn};
+use super::{JobError, JobId, Shared};
+
+/// Rows of the queue that are delivered before the cursor moves.
+const PAGE: u64 = 200;
+/// Concurrent requests to one endpoint. The events of a key share a lane, which keeps them in order.
+const LANES: u64 = 8;
+const POLL: Duration = Duration::from_millis(250);
+
+#[derive(Default)]
+pub(super) struct Notify {
+    tasks: HashMap<String, Task>,
+    /// The queue's count of dropped events at the last step.
+    dropped: Option<u64>,
+}
+
+struct Task {
+    webhook: Webhook,
+    handle: JoinHandle<()>,
+    /// The last failure since the cursor has moved.
+    failure: Arc<Mutex<Option<String>>>,
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.handle.abort();
+    }
+}
+
+impl Job for Notify {
+    const SCOPE: Scope = Scope::Controlled(JobId::Notify);
+
+    async fn wait(&mut self, shared: &Shared) {
+        tokio::time::sleep(shared.times.repair_tick).await;
+    }
+
+    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+        let (policy, queue) = (
+            shared.backends.policy(),
+            queries::event_queue(&shared.metadata.local())?,
+        );
+        let webhooks = &policy.automation.webhooks;
+        self.tasks
+            .retain(|_, task| webhooks.contains(&task.webhook) && !task.handle.is_finished());
+        let cursors = queue.cursors.iter().map(|cursor| cursor.endpoint.clone());
+        let remove: Vec<_> = cursors
+            .filter(|name| webhooks.iter().all(|webhook| webhook.name != *name))
+            .collect();
+        let add = policy.automation.unregistered(&queue);
+        let needed = queue
+            .cursors
+            .iter()
+            .map(|cursor| cursor.next)
+            .min()
+            .unwrap_or(queue.next);
+        if !add.is_empty() || !remove.is_empty() || queue.first < needed {
+            shared
+                .compare_and_set(Command::AdvanceEvents(AdvanceEvents {
+                    add,
+                    remove,
+                    advance: Vec::new(),
+                }))
+                .await?;
+        }
+        if webhooks.is_empty() && queue.next == 0 {
+            return Ok(());
+        }
+        let dropped = queue
+            .dropped
+            .saturating_sub(self.dropped.replace(queue.dropped).unwrap_or(queue.dropped));
+        metrics::counter!(names::NOTIFICATIONS_DROPPED).increment(dropped);
+        metrics::gauge!(names::NOTIFICATION_QUEUE).set(queue.events as f64);
+        let pass = shared.begin_pass(JobId::Notify, None);
+        pass.set_remaining(queue.events);
+        if queue.dropped > 0 {
+            pass.hold("dropped so far because the queue was full", queue.dropped);
+        }
+        for webhook in webhooks {
+            let task = self.tasks.entry(webhook.name.clone()).or_insert_with(|| {
+                let failure = Arc::default();
+                Task {
+                    webhook: webhook.clone(),
+                    handle: tokio::spawn(serve(shared.clone(), webhook.clone(), Arc::clone(&failure))),
+                    failure,
+                }
+            });
+            if let Some(failure) = &*task.failure.lock() {
+                pass.hold(format_args!("{}: {failure}", webhook.name), 0);
+            }
+        }
+        Ok(())
+    }
+
+    async fn stand_by(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+        self.tasks.clear();
+        if !shared.metadata.leads() && self.dropped.take().is_some() {
+            metrics::gauge!(names::NOTIFICATION_QUEUE).set(0.0);
+        }
+        Ok(())
+    }
+}
+
+async fn serve(shared: Shared, webhook: Webhook, failure: Arc<Mutex<Option<String>>>) {
+    let client = match webhook::client() {
+        Ok(client) => client,
+        Err(error) => return tracing::error!(%error, "cannot set up TLS for notifications"),
+    };
+    loop {
+        match deliver_page(&shared, &client, &webhook, &failure).await {
+            Ok(true) => *failure.lock() = None,
+            Ok(false) => tokio::time::sleep(POLL).await,
+            Err(error) => {
+                error.report(JobId::Notify.name());
+                *failure.lock() = Some(chain(&error));
+                tokio::time::sleep(shared.times.repair_tick).await;
+            }
+        }
+    }
+}
+
+/// Returns whether there was a page.
+async fn deliver_page(
+    shared: &Shared,
+    client: &webhook::Client,
+    webhook: &Webhook,
+    failure: &Mutex<Option<String>>,
+) -> Result<bool, JobError> {
+    let view = shared.metadata.local();
+    let queue = queries::event_queue(&view)?;
+    let cursor = queue
+        .cursors
+        .iter()
+        .find(|cursor| cursor.endpoint == webhook.name);
+    let first = cursor.map_or(queue.next, |cursor| cursor.next.max(queue.first));
+    let next = queue.next.min(first + PAGE);
+    if first >= next {
+        return Ok(false);
+    }
+    let read = move || {
+        (first..next)
+            .map(|number| queries::events(&view, number))
+            .collect::<Result<Vec<_>, Fault>>()
+    };
+    let (rows, hasher) = (tokio::task::spawn_blocking(read).await??, RandomState::new());
+    let mut lanes = vec![Vec::new(); LANES as usize];
+    for (number, row) in (first..)
+        .zip(&rows)
+        .filter_map(|(number, row)| Some((number, row.as_ref()?)))
+    {
+        for (index, event) in row.events.iter().enumerate() {
+            if event.key.as_str().starts_with(&webhook.prefix)
+                && webhook
+                    .events
+                    .iter()
+                    .any(|pattern| selects_event(pattern, row.kind))
+            {
+                lanes[(hasher.hash_one(event.key.as_str()) % LANES) as usize].push((
+                    row,
+                    event,
+                    (number, index),
+                ));
+            }
+        }
+    }
+    let mut deliveries = Vec::new();
+    for lane in lanes {
+        deliveries.push(async move {
+            for (row, event, position) in lane {
+                let failed = |error| *failure.lock() = Some(error);
+                webhook::deliver(
+                    client,
+                    webhook,
+                    event_type(row.kind),
+                    webhook::body(row, event, position),
+                    failed,
+                )
+                .await;
+            }
+        });
+    }
+    join_all(deliveries).await;
+    let advance = vec![EventCursor {
+        endpoint: webhook.name.clone(),
+        next,
+    }];
+    shared
+        .compare_and_set(Command::AdvanceEvents(AdvanceEvents {
+            advance,
+            ..AdvanceEvents::default()
+        }))
+        .await
+}

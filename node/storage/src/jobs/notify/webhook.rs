@@ -1,0 +1,128 @@
+//! Posts one event to an endpoint, as a CloudEvent.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_lc_rs::hmac;
+use bytes::Bytes;
+use http::Request;
+use http::header::CONTENT_TYPE;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use node_common::{Webhook, chain, event_type, names};
+use raft_types::records::{Event, EventsRecord};
+use sha2::{Digest as _, Sha256};
+
+pub(super) type Client = hyper_util::client::legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+
+const LONGEST_BACKOFF: Duration = Duration::from_secs(64);
+
+pub(super) fn client() -> Result<Client, rustls::Error> {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    let tls =
+        rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+    let tls = tls
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(tls)
+        .https_or_http()
+        .enable_http1()
+        .build();
+    Ok(hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build(connector))
+}
+
+/// The same for every delivery of an event. `position` is its row in the queue and its index there.
+pub(super) fn body(row: &EventsRecord, event: &Event, position: (u64, usize)) -> Bytes {
+    let sequencer = format!("{:016x}{:02x}", position.0, position.1);
+    // A restore can repeat a position, but not with the same time.
+    let id = Sha256::digest(format!(
+        "{sequencer} {} {}/{}",
+        row.time.0,
+        row.bucket,
+        event.key.as_str()
+    ));
+    let time = jiff::Timestamp::from_millisecond(row.time.0.cast_signed()).unwrap_or_default();
+    let json = serde_json::json!({
+        "specversion": "1.0",
+        "id": format!("evt_{}", hex::encode(&id[..12])),
+        "source": "/s3-orchestrator",
+        "type": event_type(row.kind),
+        "time": time.to_string(),
+        "subject": event.key.as_str(),
+        "datacontenttype": "application/json",
+        "data": {
+            "bucket": row.bucket.as_str(),
+            "key": event.key.as_str(),
+            "size": event.etag.map(|_| event.size),
+            "etag": event.etag.map(|etag| etag.to_string()),
+            "version_id": event.version.map(|version| version.to_string()),
+            "delete_marker": event.is_marker,
+            "sequencer": sequencer,
+        },
+    });
+    json.to_string().into()
+}
+
+/// Returns when the endpoint has accepted the event or `max_retries` is reached. Reports each failure to `failed`.
+pub(super) async fn deliver(
+    client: &Client,
+    webhook: &Webhook,
+    kind: &'static str,
+    body: Bytes,
+    failed: impl Fn(String),
+) {
+    let labels = [
+        ("endpoint", webhook.name.clone()),
+        ("event_type", kind.to_owned()),
+    ];
+    let (mut backoff, mut retries) = (Duration::from_millis(500), 0);
+    loop {
+        let started = Instant::now();
+        let sent = tokio::time::timeout(webhook.timeout, post(client, webhook, body.clone())).await;
+        metrics::histogram!(names::NOTIFICATION_DURATION, "endpoint" => webhook.name.clone())
+            .record(started.elapsed());
+        let Err(error) = sent.unwrap_or_else(|_| Err("no response within the timeout".to_owned())) else {
+            return metrics::counter!(names::NOTIFICATIONS_SENT, &labels).increment(1);
+        };
+        metrics::counter!(names::NOTIFICATIONS_FAILED, &labels).increment(1);
+        let is_dropped = webhook.max_retries.is_some_and(|max| retries >= max);
+        tracing::warn!(
+            endpoint = webhook.name,
+            error,
+            is_dropped,
+            "cannot deliver an event"
+        );
+        failed(error);
+        if is_dropped {
+            return metrics::counter!(names::NOTIFICATIONS_DROPPED).increment(1);
+        }
+        (backoff, retries) = (LONGEST_BACKOFF.min(2 * backoff), retries.saturating_add(1));
+        tokio::time::sleep(backoff).await;
+    }
+}
+
+async fn post(client: &Client, webhook: &Webhook, body: Bytes) -> Result<(), String> {
+    let mut request = Request::post(&webhook.url).header(CONTENT_TYPE, "application/cloudevents+json");
+    if let Some(secret) = &webhook.secret {
+        let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), &body);
+        request = request.header(
+            "x-webhook-signature",
+            format!("sha256={}", hex::encode(signature)),
+        );
+    }
+    let request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
+    let response = client.request(request).await.map_err(|error| chain(&error))?;
+    let status = response.status();
+    // The body is read only so that the connection can be reused.
+    drop(Limited::new(response.into_body(), 64 << 10).collect().await);
+    if status.is_success() {
+        Ok(())
+    } else {
+        Err(format!("the endpoint responds with {status}"))
+    }
+}

@@ -1,0 +1,267 @@
+//! The tags, ACL, Object Lock and storage class of versions.
+
+use api::documents::Permission;
+use api::port::{
+    Caller, ChecksumAlgorithm, Error, FindObject, ObjectDescription, ObjectDetails, PartInfo, PartNumber,
+    Resource, UnixMillis, VersionId,
+};
+use raft_machine::ReadTables;
+use raft_types::commands::{ChangeObject, ObjectChange};
+use raft_types::records::{ObjectAttributes, ObjectRecord};
+use raft_types::{Command, Rejection};
+
+use super::authorize::{Basis, Guarded};
+use super::configuration::require_level;
+use super::errors::{rejected, state_fault};
+use super::gateway::Gateway;
+use super::read::Seen;
+use super::rewrite::StoredBody;
+use super::{customer_key, translate};
+use crate::metadata::RequestView;
+
+/// How often a change starts over because its version was replaced before the commit.
+const ATTEMPTS: usize = 5;
+
+/// Nodes of the first release cannot read the newer checksum algorithms.
+pub(super) fn check_algorithm(
+    tables: &impl ReadTables,
+    algorithm: Option<ChecksumAlgorithm>,
+) -> Result<(), Error> {
+    if algorithm > Some(ChecksumAlgorithm::Sha256) {
+        require_level(tables)
+    } else {
+        Ok(())
+    }
+}
+
+impl Gateway {
+    /// Authorizes the write of a new object, and returns the attributes that the request gives it.
+    pub(super) fn authorize_write(
+        &self,
+        tables: &impl ReadTables,
+        caller: &Caller,
+        guarded: &Guarded,
+        key: &str,
+    ) -> Result<ObjectAttributes, Error> {
+        let basis = self.decide(caller, guarded, Permission::PutObject, key, None)?;
+        let (request, record) = (caller.context(), &guarded.bucket.record);
+        let mut attributes = request.attributes.clone();
+        attributes.grants = self.checked_acl(attributes.grants, record.owner.as_str(), &guarded.documents)?;
+        // WRITE in a bucket's ACL includes the tags and the ACL of the new object, but a Deny of them still holds.
+        let is_included = |permission| {
+            basis == Basis::Acl
+                && guarded
+                    .documents
+                    .policy
+                    .as_ref()
+                    .is_none_or(|policy| !policy.may_deny(permission))
+        };
+        for (is_needed, permission) in [
+            (
+                !attributes.tags.is_empty() && !is_included(Permission::PutObjectTagging),
+                Permission::PutObjectTagging,
+            ),
+            (
+                !attributes.grants.is_empty() && !is_included(Permission::PutObjectAcl),
+                Permission::PutObjectAcl,
+            ),
+            (attributes.retention.is_some(), Permission::PutObjectRetention),
+            (attributes.legal_hold, Permission::PutObjectLegalHold),
+        ] {
+            if is_needed {
+                self.decide(caller, guarded, permission, key, None)?;
+            }
+        }
+        if (attributes.retention.is_some() || attributes.legal_hold) && record.lock.is_none() {
+            return Err(rejected(
+                "PutObject",
+                Rejection::NoObjectLock,
+                &Default::default(),
+            ));
+        }
+        attributes.customer_key = request
+            .customer_key
+            .as_ref()
+            .map(customer_key::new_check)
+            .transpose()?;
+        if attributes != ObjectAttributes::default() {
+            require_level(tables)?;
+        }
+        Ok(attributes)
+    }
+
+    /// What a caller who may read a version sees of its details.
+    pub(super) fn details(
+        &self,
+        caller: &Caller,
+        guarded: &Guarded,
+        key: &str,
+        object: &ObjectRecord,
+        is_current: bool,
+    ) -> ObjectDetails {
+        let mut attributes = object.attributes().cloned().unwrap_or_default();
+        let may = |permission: Permission| {
+            self.decide(
+                caller,
+                guarded,
+                permission.of_version(!is_current),
+                key,
+                Some(object),
+            )
+            .is_ok()
+        };
+        if !attributes.tags.is_empty() && !may(Permission::GetObjectTagging) {
+            attributes.tags.clear();
+        }
+        attributes.retention = attributes
+            .retention
+            .filter(|_| may(Permission::GetObjectRetention));
+        attributes.legal_hold = attributes.legal_hold && may(Permission::GetObjectLegalHold);
+        let rules = guarded.documents.lifecycle.as_ref().filter(|_| is_current);
+        let expiration =
+            rules.and_then(|rules| rules.expiry(key, object.size, object.tags(), object.modified.0));
+        ObjectDetails {
+            attributes,
+            storage_class: object.storage_class.clone(),
+            expiration: expiration.map(|(time, rule)| (UnixMillis(time), rule.to_owned())),
+        }
+    }
+
+    async fn seek_resource(
+        &self,
+        view: RequestView,
+        caller: &Caller,
+        resource: &Resource,
+    ) -> Result<(RequestView, Seen), Error> {
+        let request = FindObject {
+            bucket: resource.bucket.clone(),
+            key: resource.key.clone().ok_or(Error::Internal)?,
+            part: None,
+        };
+        self.seek(
+            view,
+            caller.clone(),
+            request,
+            resource.version.clone(),
+            resource.permission,
+        )
+        .await
+    }
+
+    pub(super) async fn do_describe_object(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        resource: Resource,
+    ) -> Result<ObjectDescription, Error> {
+        let (
+            view,
+            Seen {
+                info,
+                record,
+                guarded,
+                details,
+                ..
+            },
+        ) = self.seek_resource(view, &caller, &resource).await?;
+        let mut bodies = Vec::new();
+        if matches!(
+            resource.permission,
+            Permission::GetObject | Permission::GetObjectVersion
+        ) {
+            customer_key::unlock(record.attributes(), &caller)?;
+            bodies = view
+                .decide_on_disk(record, |view, record| {
+                    StoredBody::all_of(view.tables(), record).map_err(state_fault)
+                })
+                .await?
+                .1;
+        }
+        let part = |StoredBody { part, record }| {
+            Some(PartInfo {
+                number: PartNumber::new(part?.1.get().into())?,
+                size: record.size,
+                etag: translate::etag(&record.etag),
+                last_modified: translate::millis(record.modified),
+                checksum: record.checksums.first().and_then(translate::port_checksum),
+            })
+        };
+        Ok(ObjectDescription {
+            bucket: guarded.settings(),
+            info,
+            details,
+            parts: bodies.into_iter().filter_map(part).collect(),
+        })
+    }
+
+    pub(super) async fn do_change_object(
+        &self,
+        mut view: RequestView,
+        caller: Caller,
+        resource: Resource,
+        mut change: ObjectChange,
+    ) -> Result<Option<VersionId>, Error> {
+        let key = resource
+            .key
+            .as_ref()
+            .and_then(translate::object_key)
+            .ok_or(Error::Internal)?;
+        for _ in 0..ATTEMPTS {
+            let (
+                seen_on,
+                Seen {
+                    info,
+                    record,
+                    guarded,
+                    ..
+                },
+            ) = self.seek_resource(view, &caller, &resource).await?;
+            let is_unchanged = match &mut change {
+                ObjectChange::Tags(set) => set.tags == record.tags(),
+                ObjectChange::Acl(acl) => {
+                    acl.grants = self.checked_acl(
+                        std::mem::take(&mut acl.grants),
+                        guarded.bucket.record.owner.as_str(),
+                        &guarded.documents,
+                    )?;
+                    acl.grants
+                        == record
+                            .attributes()
+                            .map_or(&[][..], |attributes| &attributes.grants)
+                }
+                _ => false,
+            };
+            if is_unchanged {
+                return Ok(info.version);
+            }
+            seen_on
+                .decide((), |view, ()| require_level(view.tables()))
+                .await?;
+            let bypasses_governance = self.bypasses_governance(&caller, &guarded, key.as_str());
+            self.update_lock_clock(&seen_on, &guarded).await?;
+            let command = ChangeObject {
+                bucket: guarded.bucket.id,
+                key: key.clone(),
+                version: record.version,
+                change: change.clone(),
+                bypasses_governance,
+            };
+            match self.execute(Command::ChangeObject(Box::new(command))).await {
+                Err(Error::OperationAborted) => {
+                    view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;
+                }
+                other => return other.map(|()| info.version),
+            }
+        }
+        Err(Error::OperationAborted)
+    }
+
+    /// Whether a request asks to bypass governance retention and may do so.
+    pub(super) fn bypasses_governance(&self, caller: &Caller, guarded: &Guarded, key: &str) -> bool {
+        caller.context().bypasses_governance
+            && guarded.bucket.record.lock.is_some()
+            && self
+                .decide(caller, guarded, Permission::BypassGovernanceRetention, key, None)
+                .is_ok()
+    }
+}

@@ -1,0 +1,253 @@
+//! The documents, ACL and Object Lock configuration of buckets.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use api::documents::{BucketDocuments, Policy, acl_document};
+use api::port::{BucketChange, BucketName, BucketSettings, Caller, Error, Resource, Versioning};
+use api::s3::ErrorCode;
+use parking_lot::RwLock;
+use raft_machine::{ReadTables, queries};
+use raft_types::commands::{BucketTarget, ConfigureBucket};
+use raft_types::records::{
+    self, AclGrant, AclPermission, BucketDocument, BucketRecord, DocumentKind, Grantee,
+};
+use raft_types::{BucketId, Command, Feature, Outcome};
+
+use super::authorize::Guarded;
+use super::errors::{execute_failed, rejected, state_fault, unexpected};
+use super::gateway::Gateway;
+use super::translate;
+use crate::metadata::RequestView;
+
+/// Bytes of document text that are cached. Beyond them the cache starts afresh.
+const CACHED_BYTES: usize = 8 << 20;
+
+type ByRevision = HashMap<(BucketId, u64), Arc<BucketDocuments>>;
+
+/// Parsed documents by bucket and revision, and the bytes of their text.
+#[derive(Debug, Default)]
+pub(super) struct DocumentCache {
+    none: Arc<BucketDocuments>,
+    parsed: RwLock<(ByRevision, usize)>,
+}
+
+impl DocumentCache {
+    pub(super) fn get(
+        &self,
+        tables: &impl ReadTables,
+        id: BucketId,
+        record: &BucketRecord,
+    ) -> Result<Arc<BucketDocuments>, Error> {
+        let key = (id, record.documents_revision);
+        if record.documents_revision == 0 {
+            return Ok(Arc::clone(&self.none));
+        }
+        if let Some(documents) = self.parsed.read().0.get(&key) {
+            return Ok(Arc::clone(documents));
+        }
+        let stored = queries::bucket_documents(tables, id).map_err(state_fault)?;
+        let size: usize = stored.iter().map(|document| document.text.len()).sum();
+        let documents = Arc::new(
+            BucketDocuments::parse(record.name.as_str(), stored).map_err(|error| {
+                tracing::error!(bucket = %record.name, %error, "a stored document of the bucket is invalid");
+                Error::Internal
+            })?,
+        );
+        let mut parsed = self.parsed.write();
+        if parsed.1 > CACHED_BYTES {
+            *parsed = Default::default();
+        }
+        parsed.1 += size;
+        parsed.0.insert(key, Arc::clone(&documents));
+        Ok(documents)
+    }
+}
+
+pub(super) fn require_level(tables: &impl ReadTables) -> Result<(), Error> {
+    if queries::has_feature(tables, Feature::BucketConfiguration).map_err(state_fault)? {
+        return Ok(());
+    }
+    Err(Error::refused(
+        ErrorCode::NotImplemented,
+        "This feature is available once the operator runs `holdfast admin upgrade finalize`.",
+    ))
+}
+
+fn blocked() -> Error {
+    Error::refused(
+        ErrorCode::AccessDenied,
+        "Public access is blocked for this bucket or for the whole cluster.",
+    )
+}
+
+impl Guarded {
+    pub(super) fn settings(&self) -> BucketSettings {
+        let record = &self.bucket.record;
+        BucketSettings {
+            owner: translate::owner(&record.owner),
+            versioning: match record.versioning {
+                records::Versioning::Off => None,
+                records::Versioning::Enabled => Some(Versioning::Enabled),
+                records::Versioning::Suspended => Some(Versioning::Suspended),
+            },
+            lock: record.lock,
+            documents: Arc::clone(&self.documents),
+        }
+    }
+}
+
+impl Gateway {
+    pub(super) async fn do_bucket_documents(
+        &self,
+        view: &RequestView,
+        bucket: &BucketName,
+    ) -> Result<Arc<BucketDocuments>, Error> {
+        let documents = view.decide(
+            (Arc::clone(&self.documents), translate::bucket_name(bucket)),
+            |view, (cache, name)| {
+                let found = name
+                    .as_ref()
+                    .map(|name| queries::bucket_by_name(view.tables(), name))
+                    .transpose()
+                    .map_err(state_fault)?;
+                found
+                    .flatten()
+                    .map_or(Ok(Arc::clone(&cache.none)), |(id, record)| {
+                        cache.get(view.tables(), id, &record)
+                    })
+            },
+        );
+        Ok(documents.await?.1)
+    }
+
+    pub(super) async fn do_configure_bucket(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        resource: Resource,
+        change: BucketChange,
+    ) -> Result<(), Error> {
+        let Guarded { bucket, documents } = self
+            .authorized(&view, &caller, &resource.bucket, resource.permission, "")
+            .await?;
+        let (name, owner) = (resource.bucket.as_str(), bucket.record.owner.as_str());
+        match self
+            .configuring(
+                &view,
+                BucketTarget::Existing(bucket.id),
+                (name, owner),
+                &documents,
+                change,
+            )
+            .await?
+        {
+            Some(command) => self.execute(command).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The command that makes a change; `None` if the change leaves a bucket without documents as it is.
+    pub(super) async fn configuring(
+        &self,
+        view: &RequestView,
+        bucket: BucketTarget,
+        (name, owner): (&str, &str),
+        old: &BucketDocuments,
+        BucketChange {
+            document,
+            grants,
+            lock,
+        }: BucketChange,
+    ) -> Result<Option<Command>, Error> {
+        let mut documents = Vec::from_iter(document);
+        let new = BucketDocuments::parse(name, documents.clone())?;
+        if new.policy.as_ref().is_some_and(Policy::is_public) && self.block(old).block_public_policy {
+            return Err(blocked());
+        }
+        let grants = grants
+            .map(|grants| self.checked_acl(grants, owner, old))
+            .transpose()?;
+        if !new.uses_acls() && !grants.as_ref().unwrap_or(&old.grants).is_empty() {
+            return Err(Error::refused(
+                ErrorCode::InvalidBucketAcl,
+                ErrorCode::InvalidBucketAcl.message(),
+            ));
+        }
+        let text = |grants: Vec<_>| {
+            if grants.is_empty() {
+                String::new()
+            } else {
+                acl_document(owner, &grants)
+            }
+        };
+        documents.extend(grants.map(|grants| BucketDocument {
+            kind: DocumentKind::Acl,
+            text: text(grants),
+        }));
+        documents.retain(|document| !document.text.is_empty() || old.text(document.kind).is_some());
+        if documents.is_empty() && lock.is_none() {
+            return Ok(None);
+        }
+        view.decide((), |view, ()| require_level(view.tables())).await?;
+        Ok(Some(Command::ConfigureBucket(Box::new(ConfigureBucket {
+            bucket,
+            documents,
+            lock,
+        }))))
+    }
+
+    /// The ACL as it is stored, if the bucket allows it. The private ACL is empty.
+    pub(super) fn checked_acl(
+        &self,
+        grants: Vec<AclGrant>,
+        owner: &str,
+        documents: &BucketDocuments,
+    ) -> Result<Vec<AclGrant>, Error> {
+        let other_user = |grant: &AclGrant| match &grant.grantee {
+            Grantee::User(name) if name != owner => Some(name.clone()),
+            _ => None,
+        };
+        if grants.iter().all(|grant| {
+            grant.permission == AclPermission::FullControl
+                && !grant.is_public()
+                && other_user(grant).is_none()
+        }) {
+            Ok(Vec::new())
+        } else if !documents.uses_acls() {
+            Err(Error::refused(
+                ErrorCode::AclNotSupported,
+                "The bucket does not allow ACLs, because its ownership is BucketOwnerEnforced.",
+            ))
+        } else if grants.iter().any(AclGrant::is_public) && self.block(documents).block_public_acls {
+            Err(blocked())
+        } else if let Some(unknown) = grants
+            .iter()
+            .filter_map(other_user)
+            .find(|name| !self.policy().has_user(name))
+        {
+            Err(Error::refused(
+                ErrorCode::InvalidArgument,
+                format!("There is no user named {unknown:.100}."),
+            ))
+        } else {
+            Ok(grants)
+        }
+    }
+
+    /// Executes a command that has no result.
+    pub(super) async fn execute(&self, command: Command) -> Result<(), Error> {
+        let name = command.name();
+        match self
+            .parts
+            .metadata
+            .execute(command)
+            .await
+            .map_err(execute_failed)?
+        {
+            Outcome::Done => Ok(()),
+            Outcome::Rejected(rejection) => Err(rejected(name, rejection, &Default::default())),
+            other => Err(unexpected(name, &other)),
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Tags, storage classes, Object Lock and SSE-C.
+
+use api::port::Connection;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use md5::{Digest as _, Md5};
+
+use super::support::House;
+use super::support::ask::{ALICE, Answer, Ask, send};
+use super::support::xml::values;
+
+#[tokio::test]
+async fn a_copy_takes_the_tags_but_not_the_storage_class() {
+    let house = House::with_books();
+    house.gateway.add_bucket("other", "alice");
+    Ask::put("/books/a", "text")
+        .header("x-amz-tagging", "b=2&a=x%20y")
+        .header("x-amz-storage-class", "GLACIER")
+        .ask(&house)
+        .await
+        .expect(200);
+    assert_eq!(
+        Ask::head("/books/a")
+            .ask(&house)
+            .await
+            .header("x-amz-storage-class"),
+        Some("GLACIER")
+    );
+    for (target, directive, expected) in [
+        ("/books/b", "COPY", &["x y", "2"][..]),
+        ("/other/b", "COPY", &["x y", "2"]),
+        ("/books/c", "REPLACE", &[]),
+    ] {
+        Ask::put(target, "")
+            .header("x-amz-copy-source", "books/a")
+            .header("x-amz-tagging-directive", directive)
+            .ask(&house)
+            .await
+            .expect(200);
+        assert_eq!(
+            values(
+                Ask::get(&format!("{target}?tagging")).ask(&house).await.text(),
+                "Value"
+            ),
+            expected
+        );
+        assert_eq!(
+            Ask::head(target).ask(&house).await.header("x-amz-storage-class"),
+            None
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_retention_protects_a_version_unless_it_is_bypassed() {
+    let house = House::with_books();
+    let locked = |path| {
+        Ask::put(path, "text")
+            .header("x-amz-object-lock-mode", "GOVERNANCE")
+            .header("x-amz-object-lock-retain-until-date", "2100-01-01T00:00:00Z")
+    };
+    locked("/books/a")
+        .ask(&house)
+        .await
+        .expect_error(400, "InvalidRequest");
+    Ask::put("/vault", "")
+        .header("x-amz-bucket-object-lock-enabled", "true")
+        .ask(&house)
+        .await
+        .expect(200);
+    let stored = locked("/vault/a").ask(&house).await.expect(200);
+    let delete = Ask::delete(&format!(
+        "/vault/a?versionId={}",
+        stored.header("x-amz-version-id").unwrap()
+    ));
+    delete.clone().ask(&house).await.expect_error(403, "AccessDenied");
+    delete
+        .header("x-amz-bypass-governance-retention", "true")
+        .ask(&house)
+        .await
+        .expect(204);
+}
+
+fn with_key(ask: Ask, prefix: &str, key: u8) -> Ask {
+    let name = |suffix| format!("x-amz-{prefix}server-side-encryption-customer-{suffix}");
+    ask.header(&name("algorithm"), "AES256")
+        .header(&name("key"), STANDARD.encode([key; 32]))
+        .header(&name("key-md5"), STANDARD.encode(Md5::digest([key; 32])))
+}
+
+async fn over_tls(house: &House, ask: Ask) -> Answer {
+    let mut request = ask.sign(ALICE).request;
+    request.extensions_mut().insert(Connection {
+        address: None,
+        is_https: true,
+    });
+    send(&house.service, request).await
+}
+
+#[tokio::test]
+async fn sse_c_needs_tls_and_the_key_for_every_range_and_copy() {
+    let house = House::with_books();
+    let create = with_key(Ask::post("/books/a?uploads", ""), "", 1);
+    create
+        .clone()
+        .ask(&house)
+        .await
+        .expect_error(400, "InvalidArgument");
+    let upload = values(over_tls(&house, create).await.expect(200).text(), "UploadId").remove(0);
+    let mut listed = String::new();
+    for (number, body) in [(1, "a".repeat(5 << 20) + "bcd"), (2, "efgh".to_owned())] {
+        let part = Ask::put(&format!("/books/a?partNumber={number}&uploadId={upload}"), body);
+        over_tls(&house, with_key(part.clone(), "", 2)).await.expect(400);
+        let stored = over_tls(&house, with_key(part, "", 1)).await.expect(200);
+        listed += &format!(
+            "<Part><PartNumber>{number}</PartNumber><ETag>{}</ETag></Part>",
+            stored.header("etag").unwrap()
+        );
+    }
+    Ask::post(
+        &format!("/books/a?uploadId={upload}"),
+        format!("<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>"),
+    )
+    .ask(&house)
+    .await
+    .expect(200);
+    let tail = |path| Ask::get(path).header("range", "bytes=-6");
+    over_tls(&house, tail("/books/a")).await.expect(400);
+    over_tls(&house, with_key(tail("/books/a"), "", 2))
+        .await
+        .expect(403);
+    assert_eq!(
+        over_tls(&house, with_key(tail("/books/a"), "", 1)).await.body,
+        "cdefgh"
+    );
+    let copy = Ask::put("/books/b", "").header("x-amz-copy-source", "books/a");
+    over_tls(&house, copy.clone()).await.expect(400);
+    over_tls(&house, with_key(copy, "copy-source-", 1))
+        .await
+        .expect(200);
+    assert_eq!(tail("/books/b").ask(&house).await.body, "cdefgh");
+}
