@@ -294,9 +294,9 @@ async fn until_crowded(running: &Running) {
 #[tokio::test(flavor = "multi_thread")]
 async fn sec_42_sockets_that_say_nothing_keep_nobody_out_and_take_nothing_from_who_is_in() {
     let running = start(CRAMPED);
+    let opened = Instant::now();
     let mut pooled = Raw::connect(running.address).await;
     assert_eq!(pooled.get("/before").await.status(), 200);
-    let opened = Instant::now();
     let _crowd = crowd(running.address);
     until_crowded(&running).await;
     // Whoever goes on asking goes on being answered, until it has had its place for long.
