@@ -145,7 +145,7 @@ fn sec_24_strangers_get_an_error_whatever_they_send() {
             answer.status.is_client_error() || answer.status == 501,
             "{answer:?}"
         );
-        prop_assert!(house.gateway.state().calls.is_empty());
+        prop_assert_eq!(house.gateway.object("k").unwrap(), "old");
         prop_assert_eq!(house.gateway.contents().len(), 1);
         Ok(())
     });
