@@ -34,7 +34,7 @@ async fn on_its_own_port_the_console_leaves_s3_responses_alone() {
         port.address()
     );
     let cluster = Cluster::start_over(1, &[&store], &config).await;
-    let browser = cluster_tests::Client::new(port.address(), "nobody", "nothing");
+    let browser = cluster_tests::Client::new(port.address(), "unused-key", "unused-secret");
     assert_eq!(
         browser.get("/my/console").await.expect(303).header("location"),
         Some("console/")

@@ -20,8 +20,8 @@ const ADMIN: &str = "holdfast://admin/";
 pub enum Identity {
     /// A node: `holdfast://peer/NAME`.
     Peer(NodeName),
-    /// Somebody who administers the cluster: `holdfast://admin/NAME`, followed by `/viewer` or `/operator` for those
-    /// roles. A release without roles rejects these.
+    /// An admin client: `holdfast://admin/NAME`, followed by `/viewer` or `/operator` for those roles. A release
+    /// without roles rejects the two suffixes.
     Admin(AdminName),
 }
 
