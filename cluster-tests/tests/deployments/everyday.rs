@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use cluster_tests::Rng;
 use cluster_tests::tools::{self, assert_same_tree, find_or_skip, succeed_within};
+use cluster_tests::{Disk, Rng};
 use tempfile::TempDir;
 
 use crate::demo::{Demo, Ports, ports};
@@ -45,10 +45,11 @@ impl Desk {
         Some(Self { demo, home, ports })
     }
 
-    /// Runs a shell script in the home folder, with the credentials and `$ADDRESS` in its environment.
+    /// Runs a shell script in the home folder, with the credentials, `$ADDRESS` and `$ENDPOINTS` in its environment.
     fn run(&self, script: &str) {
         let mut shell = tools::command(Path::new("bash"), self.home.path());
         let address = self.ports[0].address();
+        let endpoints = [0, 1, 2].map(|node| format!("http://{}", self.ports[node].address()));
         let path = [
             std::env::var("HOLDFAST_VENV").unwrap_or_default(),
             std::env::var("PATH").unwrap(),
@@ -60,6 +61,7 @@ impl Desk {
             .env("PATH", path)
             .env("ADDRESS", address.to_string())
             .env("AWS_ENDPOINT_URL", format!("http://{address}"))
+            .env("ENDPOINTS", endpoints.join(" "))
             .env(
                 "CLIENTS",
                 Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients"),
@@ -150,13 +152,16 @@ async fn s3cmd_moves_and_signs_urls() {
     desk.assert_moved().await;
 }
 
+/// The interpreter that has the packages of `deploy/data-clients.txt`.
+fn data_python() -> String {
+    let venv = std::env::var("HOLDFAST_VENV").unwrap_or_default();
+    format!("{venv}-data/bin/python")
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn pyarrow_s3fs_and_boto3_work_with_their_defaults() {
     let test = "pyarrow_s3fs_and_boto3_work_with_their_defaults";
-    let python = format!(
-        "{}-data/bin/python",
-        std::env::var("HOLDFAST_VENV").unwrap_or_default()
-    );
+    let python = data_python();
     let Some(desk) = Desk::with(test, &python).await else {
         return;
     };
@@ -164,4 +169,56 @@ async fn pyarrow_s3fs_and_boto3_work_with_their_defaults() {
         r#"'{python}' "$CLIENTS/everyday.py" pyarrow s3fs; python3 "$CLIENTS/everyday.py" boto3"#
     ));
     desk.end().await;
+}
+
+/// Runs one function of `applications.py`, unless `python` or one of `programs` is not installed.
+async fn run_application(test: &str, function: &str, python: &str, programs: &[&str]) {
+    if programs.iter().any(|name| find_or_skip(test, name).is_none()) {
+        return;
+    }
+    let Some(desk) = Desk::with(test, python).await else {
+        return;
+    };
+    desk.run(&format!(r#"'{python}' -B "$CLIENTS/applications.py" {function}"#));
+    desk.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn opentofu_locks_its_state_under_contention() {
+    let test = "opentofu_locks_its_state_under_contention";
+    run_application(test, "opentofu", &data_python(), &["tofu"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restic_backs_up_prunes_and_restores() {
+    let test = "restic_backs_up_prunes_and_restores";
+    run_application(test, "restic", &data_python(), &["restic"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delta_lake_loses_no_commit_of_racing_writers() {
+    let test = "delta_lake_loses_no_commit_of_racing_writers";
+    run_application(test, "delta_lake", &data_python(), &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn duckdb_writes_and_queries_parquet() {
+    let test = "duckdb_writes_and_queries_parquet";
+    run_application(test, "duckdb", &data_python(), &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn s3fs_fuse_edits_survive_a_remount() {
+    let test = "s3fs_fuse_edits_survive_a_remount";
+    // The disk is only a probe for FUSE support.
+    if Disk::mount(test).is_none() {
+        return;
+    }
+    run_application(test, "s3fs_fuse", &data_python(), &["s3fs"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn browser_uploads_by_cors_and_by_form() {
+    let test = "browser_uploads_by_cors_and_by_form";
+    run_application(test, "browser", "python3", &["chromium", "playwright"]).await;
 }
