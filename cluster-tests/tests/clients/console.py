@@ -3,6 +3,7 @@
 usage: console.py smoke|all NAME PASSWORD URL [OTHER_NODE_URL LEADER_PID]
 """
 
+import json
 import os
 import signal
 import sys
@@ -118,6 +119,40 @@ def hostile_names(ui, s3):
     ui.open("logs?kind=requests&text=onerror")
     ui.sees(HOSTILE[0])
     ui.check()
+
+
+def properties(ui, s3):
+    def card(title):
+        return ui.page.locator(".card").filter(has=ui.page.get_by_role("heading", name=title, exact=True))
+
+    bucket = {"Bucket": "configured"}
+    s3.create_bucket(**bucket)
+    ui.open("browse?bucket=configured")
+    ui.follow("Properties")
+    shown = {"Tags": "storage", "Object Lock": "GOVERNANCE", "Policy": HOSTILE[0],
+             "Lifecycle rules": "expire-logs", "CORS": "https://app.example"}
+    for title in shown:
+        expect(card(title)).to_contain_text("Not set.")
+
+    s3.put_bucket_tagging(**bucket, Tagging={"TagSet": [{"Key": "team", "Value": "storage"}]})
+    s3.put_bucket_versioning(**bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.put_object_lock_configuration(**bucket, ObjectLockConfiguration={
+        "ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 1}}})
+    s3.delete_public_access_block(**bucket)
+    s3.put_bucket_policy(**bucket, Policy=json.dumps({"Version": "2012-10-17", "Statement": [{
+        "Effect": "Allow", "Principal": "*", "Action": "s3:GetObject",
+        "Resource": f"arn:aws:s3:::configured/{HOSTILE[0]}"}]}))
+    s3.put_bucket_lifecycle_configuration(**bucket, LifecycleConfiguration={"Rules": [
+        {"ID": "expire-logs", "Status": "Enabled", "Filter": {"Prefix": "logs/"}, "Expiration": {"Days": 30}}]})
+    s3.put_bucket_cors(**bucket, CORSConfiguration={"CORSRules": [
+        {"AllowedOrigins": ["https://app.example"], "AllowedMethods": ["GET"]}]})
+    ui.page.reload()
+    for title, text in shown.items():
+        expect(card(title)).to_contain_text(text)
+    expect(card("Policy")).to_contain_text("Grants public access")
+    expect(card("ACL")).not_to_contain_text("Grants public access")
+    ui.check()
+    s3.delete_bucket(**bucket)
 
 
 def active_content(ui, s3, browser):
@@ -251,6 +286,7 @@ def main(mode, name, password, url, other_node=None, leader_pid=None):
             s3 = s3_client(url, os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
             objects(ui, s3)
             hostile_names(ui, s3)
+            properties(ui, s3)
             active_content(ui, s3, browser)
             users(ui, browser)
             maintenance(ui)
