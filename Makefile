@@ -146,8 +146,8 @@ campaign: test-deps optimized
 		HOLDFAST_LANES=$(LANES) HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/campaign" HOLDFAST_REQUIRE_FUSE=1 \
 		$(PREBUILT) $(CARGO) test --locked --workspace --test campaign -- --nocapture
 
-# Benchmarks Holdfast and nginx in the same run, and writes the report to target/bench.
+# Benchmarks Holdfast beside nginx and MinIO, and writes the report to target/bench.
 bench: bench-deps optimized
 	$(PREBUILT) deploy/with-compiled-rocksdb $(CARGO) build --release --locked --package node --package raft --bin holdfast --bin raft-state-size
 	$(CARGO) build --release --locked --package cluster-tests-bench --package cluster-tests-powercut
-	"$(CARGO_TARGET_DIR)/release/holdfast-bench" suite --holdfast "$(CARGO_TARGET_DIR)/release/holdfast" --state-size "$(CARGO_TARGET_DIR)/release/raft-state-size" --out "$(CARGO_TARGET_DIR)/bench" $(BENCH_ARGS)
+	$(PREBUILT) "$(CARGO_TARGET_DIR)/release/holdfast-bench" suite --holdfast "$(CARGO_TARGET_DIR)/release/holdfast" --state-size "$(CARGO_TARGET_DIR)/release/raft-state-size" --out "$(CARGO_TARGET_DIR)/bench" $(BENCH_ARGS)

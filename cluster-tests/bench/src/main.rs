@@ -36,6 +36,9 @@ enum Command {
         /// The holdfast binary to test. The slow-disk benchmark needs holdfast-powercut in the same directory.
         #[arg(long)]
         holdfast: PathBuf,
+        /// An earlier holdfast binary, which the minio benchmark measures too.
+        #[arg(long)]
+        baseline: Option<PathBuf>,
         /// The binary that measures metadata size, from the same build.
         #[arg(long)]
         state_size: PathBuf,
@@ -69,6 +72,7 @@ enum Command {
 fn main() -> ExitCode {
     let Command::Suite {
         holdfast,
+        baseline,
         state_size,
         out,
         disk,
@@ -83,6 +87,7 @@ fn main() -> ExitCode {
     let plan = Plan {
         parts: only,
         holdfast,
+        baseline,
         state_size,
         disk: disk.join(&own),
         memory: memory.join(&own),

@@ -49,6 +49,16 @@ impl Figure {
 pub(crate) struct Report {
     /// In the order of measurement.
     pub(crate) figures: Vec<Figure>,
+    pub(crate) tables: Vec<Table>,
+}
+
+/// Figures that are compared side by side.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Table {
+    /// The first row holds the titles.
+    pub(crate) rows: Vec<Vec<String>>,
+    /// The measurements behind the cells.
+    pub(crate) detail: serde_json::Value,
 }
 
 impl Report {
@@ -62,6 +72,14 @@ impl Report {
         let mut table = String::new();
         for figure in &self.figures {
             let _ = writeln!(table, "{}", line(figure));
+        }
+        for Table { rows, .. } in &self.tables {
+            for (number, row) in rows.iter().enumerate() {
+                let _ = writeln!(table, "| {} |", row.join(" | "));
+                if number == 0 {
+                    let _ = writeln!(table, "|{}", "---|".repeat(row.len()));
+                }
+            }
         }
         table
     }

@@ -58,6 +58,8 @@ pub(crate) enum Part {
     PassThrough,
     /// Time to render the console's pages with a large bucket.
     Console,
+    /// One and three nodes over MinIO: throughput and CPU per request, compared with direct access.
+    Minio,
     /// Three nodes: commits per sync on a slow disk.
     SlowDisk,
     /// Three nodes: 4 KiB GETs, compared with nginx.
@@ -78,6 +80,8 @@ pub(crate) enum Part {
     ProviderHuge,
     /// Three nodes over s3s-fs behind a delay proxy, with one replica and with two.
     ProviderDistant,
+    /// Three nodes over two providers that sometimes stall: tail latency of GETs, and multipart read-ahead.
+    Hedging,
     /// Repair and drain, compared with rclone, and the impact of a drain on clients.
     Moves,
     /// Repair and drain behind a delay proxy.
@@ -95,11 +99,14 @@ const OF_ONE_NODE: [Part; 6] = [
 ];
 
 /// What a run is made with.
+#[derive(Clone)]
 pub(crate) struct Plan {
     /// What is measured, in the order of [`Part`]'s declaration.
     pub(crate) parts: Vec<Part>,
     /// The binary under test.
     pub(crate) holdfast: PathBuf,
+    /// Another binary to compare it with.
+    pub(crate) baseline: Option<PathBuf>,
     /// The binary that writes objects with two copies into a state of its own.
     pub(crate) state_size: PathBuf,
     /// Where logs and metadata lie: a real disk.
@@ -140,6 +147,9 @@ pub(crate) enum SuiteError {
     /// What was waited for did not come.
     #[error("the backends stay as they are: {0}")]
     Stuck(String),
+    /// MinIO is not installed.
+    #[error("minio or curl is not on PATH; `make bench` installs MinIO if micromamba is available")]
+    NoMinio,
     /// No certificates.
     #[error("no certificates were made: {0}")]
     Pki(String),

@@ -60,11 +60,20 @@ impl RealServer {
     /// # Panics
     /// The server does not start, or rejects its setup.
     pub fn start(kind: ServerKind) -> Option<Self> {
+        Self::start_in(kind, &std::env::temp_dir())
+    }
+
+    /// Like [`start`](Self::start) for a plain MinIO that keeps its data under `parent`.
+    pub fn minio_in(parent: &Path) -> Option<Self> {
+        Self::start_in(ServerKind::Minio, parent)
+    }
+
+    fn start_in(kind: ServerKind, parent: &Path) -> Option<Self> {
         if kind == ServerKind::Garage {
             return Some(Self::garage(&find_or_skip(TESTS, "garage")?));
         }
         find_or_skip(TESTS, "curl")?;
-        let server = Self::minio(&find_or_skip(TESTS, "minio")?);
+        let server = Self::minio(&find_or_skip(TESTS, "minio")?, parent);
         let has_lock = matches!(kind, ServerKind::MinioObjectLock | ServerKind::MinioRetention);
         let lock = format!("x-amz-bucket-object-lock-enabled: {has_lock}");
         server.run(
@@ -91,8 +100,8 @@ impl RealServer {
         self.configure_bucket("versioning", VERSIONING);
     }
 
-    fn minio(program: &Path) -> Self {
-        let folder = TempDir::new().expect("a folder");
+    fn minio(program: &Path, parent: &Path) -> Self {
+        let folder = TempDir::new_in(parent).expect("a folder");
         let [address] = free_addresses::<1>();
         let mut serve = isolated(program, folder.path());
         serve

@@ -2,6 +2,7 @@
 //! recovery from a node failure.
 
 mod faults;
+mod minio;
 mod nodes;
 mod providers;
 mod slow_disk;
@@ -31,6 +32,9 @@ const CONNECTIONS: usize = 1000;
 /// Measures what is wanted of these parts.
 pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     let wanted = |part| plan.parts.contains(&part);
+    if wanted(Part::Minio) {
+        minio::measure(plan, report)?;
+    }
     providers::run(plan, report)?;
     if wanted(Part::SlowDisk) {
         slow_disk::measure(plan, report)?;

@@ -1,6 +1,7 @@
 //! Benchmarks of three nodes over two `s3s-fs` buckets, compared with sending the same requests directly.
 
 mod distant;
+mod hedging;
 mod moves;
 mod near;
 mod rig;
@@ -17,6 +18,7 @@ pub(super) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
             Part::ProviderSmall => near::small_objects(plan, report)?,
             Part::ProviderHuge => near::huge_bodies(plan, report)?,
             Part::ProviderDistant => distant::measure(plan, report)?,
+            Part::Hedging => hedging::measure(plan, report)?,
             Part::Moves => moves::measure(plan, Distance::Near, report)?,
             Part::DistantMoves => moves::measure(plan, Distance::Far, report)?,
             _ => {}

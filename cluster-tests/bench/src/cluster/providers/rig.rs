@@ -44,7 +44,7 @@ impl Drop for Folders {
 /// Who is asked: the leader or a provider. Both have a bucket of the same name.
 pub(super) struct Side {
     pub(super) address: SocketAddr,
-    signer: Presigner,
+    pub(super) signer: Presigner,
 }
 
 impl Side {

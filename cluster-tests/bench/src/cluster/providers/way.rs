@@ -19,6 +19,8 @@ pub(super) enum Distance {
     Steady,
     /// Likewise, but of a hundred requests one fails and one stalls for 2 s.
     Far,
+    /// Like `Steady`, but two requests of a hundred stall for 2 s.
+    Stalling,
     /// Not at all.
     Away,
 }
@@ -55,7 +57,7 @@ impl Front for Way {
         ) {
             (Distance::Near, _) => Treatment::Pass,
             (Distance::Away, _) | (Distance::Far, 0) => Treatment::error(500, "InternalError"),
-            (Distance::Far, 1) => Treatment::Delay(STALL),
+            (Distance::Far, 1) | (Distance::Stalling, 0 | 1) => Treatment::Delay(STALL),
             _ => Treatment::Delay(Duration::from_micros(20_000 + drawn / 100 % 40_000)),
         }
     }
