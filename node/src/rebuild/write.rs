@@ -6,7 +6,7 @@ use raft_types::checksum::{Checksum, ChecksumAlgorithm, ChecksumScope};
 use raft_types::commands::{
     Adopt, CommitObject, CommitPart, NewBlob, NewObject, OrderStamp, UploadTarget, Written,
 };
-use raft_types::records::{FindingRecord, Frame, MetadataPair, Versioning};
+use raft_types::records::{FindingRecord, Frame, MetadataPair, SystemHeaders, Versioning};
 use raft_types::{BlobId, BucketId, IncarnationCounter, MillisUtc, ObjectKey, PartNumber, UploadId};
 
 use crate::objects::{headers_of_footer, versioning_of_footer};
@@ -72,6 +72,10 @@ impl Write {
     /// Its first blob, which names it.
     pub(super) fn id(&self) -> BlobId {
         BlobId(self.last.facts().place.body.0)
+    }
+
+    pub(super) fn headers(&self) -> Option<SystemHeaders> {
+        self.object.headers.clone()
     }
 
     /// The bucket's versioning state when the write began.

@@ -164,7 +164,7 @@ impl Walk<'_> {
         let (kind, mut verdict) = match part {
             Some((upload, _)) => (
                 FindingKind::Part,
-                self.open_upload(UploadTarget { bucket, key, upload })?,
+                self.open_upload(UploadTarget { bucket, key, upload }, &write)?,
             ),
             None => {
                 self.replay_versioning(&write)?;
@@ -187,15 +187,20 @@ impl Walk<'_> {
         self.draft.note(FindingKind::Skipped, finding)
     }
 
-    /// No footer tells whether an upload was completed, with which parts, or with which headers.
-    fn open_upload(&mut self, target: UploadTarget) -> Result<Result<(), Rejection>, RebuildError> {
+    /// No footer tells whether an upload was completed, with which parts, or with which headers other
+    /// than its SSE-C key check.
+    fn open_upload(
+        &mut self,
+        target: UploadTarget,
+        part: &Write,
+    ) -> Result<Result<(), Rejection>, RebuildError> {
         if queries::upload(&self.draft.view(), &target)?.is_some() {
             return Ok(Ok(()));
         }
         self.draft.offer(Adopt::Upload(Box::new(CreateUpload {
             target,
             owner: None,
-            headers: None,
+            headers: part.headers().filter(|headers| headers.attributes.is_some()),
             metadata: Vec::new(),
             storage_class: None,
             algorithm: None,

@@ -158,6 +158,7 @@ impl Gateway {
             .as_ref()
             .and_then(|headers| headers.attributes.as_deref());
         let body = Layered::new(body, customer_key::unlock(attributes, &caller)?.as_ref())?;
+        let headers = Vec::from_iter(translate::footer_customer_key(attributes));
         let number = raft_types::PartNumber::new(request.number.get()).ok_or(Error::Internal)?;
         let order = self.order(view.read_index());
         drop(view);
@@ -170,7 +171,7 @@ impl Gateway {
                 upload_id: target.upload.as_bytes().to_vec(),
                 part_number: u32::from(number.get()),
             }),
-            headers: Vec::new(),
+            headers,
             user_metadata: Vec::new(),
             order,
             computed,
