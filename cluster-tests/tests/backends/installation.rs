@@ -14,6 +14,42 @@ use tempfile::TempDir;
 
 const PATIENCE: Duration = Duration::from_secs(90);
 
+/// Configuration that a restore must bring back: the path, the subresource, its document, and a part of that.
+const DOCUMENTS: [(&str, &str, &str, &str); 5] = [
+    (
+        "/bucket/01",
+        "tagging",
+        "<Tagging><TagSet><Tag><Key>team</Key><Value>blue</Value></Tag></TagSet></Tagging>",
+        "blue",
+    ),
+    (
+        "/bucket",
+        "cors",
+        "<CORSConfiguration><CORSRule><AllowedOrigin>https://app.test</AllowedOrigin>\
+         <AllowedMethod>GET</AllowedMethod></CORSRule></CORSConfiguration>",
+        "app.test",
+    ),
+    (
+        "/bucket",
+        "lifecycle",
+        "<LifecycleConfiguration><Rule><Prefix>old/</Prefix><Status>Enabled</Status>\
+         <Expiration><Days>9</Days></Expiration></Rule></LifecycleConfiguration>",
+        "old/",
+    ),
+    (
+        "/bucket",
+        "policy",
+        r#"{"Statement": [{"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::bucket/no/*"}]}"#,
+        "bucket/no/*",
+    ),
+    (
+        "/locked/key",
+        "retention",
+        "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>2099-01-01T00:00:00Z</RetainUntilDate></Retention>",
+        "2099-01-01",
+    ),
+];
+
 struct Machine {
     name: String,
     folder: TempDir,
@@ -165,6 +201,21 @@ async fn three_machines_survive_the_loss_of_one_and_of_all_metadata() {
         )
         .await
         .expect(200);
+    s3[0]
+        .send(
+            Method::PUT,
+            "/locked",
+            &[],
+            &[("x-amz-bucket-object-lock-enabled", "true")],
+            "",
+        )
+        .await
+        .expect(200);
+    let locked = s3[0].put("/locked/key", "").await.expect(200);
+    for (path, name, document, _) in DOCUMENTS {
+        let stored = s3[0].send(Method::PUT, path, &[(name, "")], &[], document).await;
+        assert!(stored.status.is_success(), "{name}: {}", stored.text());
+    }
     objects.extend(["/bucket/parts", "/bucket/shared"].map(|path| (path.to_owned(), parts.concat())));
     for machine in &machines {
         assert!(
@@ -260,6 +311,19 @@ async fn three_machines_survive_the_loss_of_one_and_of_all_metadata() {
         .await;
     }
     s3[1].get("/bucket/later").await.expect(404);
+    for (path, name, _, expected) in DOCUMENTS {
+        let document = s3[1]
+            .send(Method::GET, path, &[(name, "")], &[], "")
+            .await
+            .expect(200)
+            .text();
+        assert!(document.contains(expected), "{name}: {document}");
+    }
+    let version = [("versionId", locked.header("x-amz-version-id").unwrap())];
+    s3[1]
+        .send(Method::DELETE, "/locked/key", &version, &[], "")
+        .await
+        .expect(403);
     s3[1].put("/bucket/again", "again").await.expect(200);
 }
 
