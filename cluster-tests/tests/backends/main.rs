@@ -10,6 +10,7 @@
 mod admin_api;
 mod automation;
 mod budgets;
+mod cache;
 mod console;
 mod conversion;
 mod copies;

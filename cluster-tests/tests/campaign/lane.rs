@@ -51,7 +51,8 @@ async fn live(nemesis: Nemesis, ledger: Arc<Ledger>, mut rng: Rng) {
         Nemesis::PowerCuts => Some(Disk::mount("a campaign").expect("a disk, as there was before")),
     };
     let places = disk.as_ref().map(|disk| disk.places(3)).unwrap_or_default();
-    let mut cluster = Cluster::prepare_in(3, "", &places).await;
+    // In memory only, so that the cache cannot hide what a crash has lost.
+    let mut cluster = Cluster::prepare_in(3, "cache: {enabled: true}\n", &places).await;
     for node in 0..cluster.size() {
         // Other tests want to see at once what is deleted. Here nobody looks, and processors are scarce.
         cluster.node(node).configure("interval: 20ms", "interval: 200ms");

@@ -8,6 +8,7 @@ use std::iter::successors;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use bytes::Bytes;
 use tokio::sync::{Mutex, Notify};
 
 use crate::body::CHANNEL_PIECES;
@@ -128,6 +129,24 @@ impl BodyMemory {
             bytes: bytes.min(self.0.all),
             levels: 0,
         }
+    }
+}
+
+impl Taken {
+    /// Holds the grant until the last slice of `bytes` is dropped.
+    pub fn attach(self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(Attached { bytes, _taken: self })
+    }
+}
+
+struct Attached {
+    bytes: Bytes,
+    _taken: Taken,
+}
+
+impl AsRef<[u8]> for Attached {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 

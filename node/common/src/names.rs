@@ -129,6 +129,12 @@ pub const REBALANCE_PENDING: &str = "s3o_rebalance_pending";
 pub const DEGRADED_READS: &str = "s3o_degraded_reads_total";
 pub const GARBAGE_STUCK: &str = "s3o_garbage_stuck";
 pub const WRITE_RETRIES: &str = "s3o_write_retries_total";
+pub const READ_HEDGES: &str = "s3o_read_hedges_total";
+pub const CACHE_HITS: &str = "s3o_cache_hits_total";
+pub const CACHE_MISSES: &str = "s3o_cache_misses_total";
+pub const CACHE_EVICTIONS: &str = "s3o_cache_evictions_total";
+pub const CACHE_SIZE: &str = "s3o_cache_size_bytes";
+pub const CACHE_ENTRIES: &str = "s3o_cache_entries";
 pub const BLOBS_SUSPECT: &str = "s3o_blobs_suspect";
 pub const BLOBS_HELD: &str = "s3o_replication_held";
 pub const MASS_SUSPICION: &str = "s3o_mass_suspicion";
@@ -581,6 +587,20 @@ pub const CATALOGUE: &[Metric] = &[
         &["backend"],
         "Replica writes retried at the same provider.",
     ),
+    counter(
+        READ_HEDGES,
+        &[],
+        "Reads sent to a second replica because the first was slow.",
+    ),
+    counter(
+        CACHE_HITS,
+        &[],
+        "Blob reads served from the cache, or by a fetch that another read had started.",
+    ),
+    counter(CACHE_MISSES, &[], "Cacheable blob reads that went to a backend."),
+    counter(CACHE_EVICTIONS, &[], "Entries evicted from the cache's memory."),
+    gauge(CACHE_SIZE, &[], "Bytes in the cache's memory."),
+    gauge(CACHE_ENTRIES, &[], "Entries in the cache's memory."),
     counter(
         CLEANUP_QUEUE_PROCESSED,
         &["status"],

@@ -13,13 +13,11 @@ enum MetricMapping {
     Differs(&'static str),
     /// Another metric provides the information.
     Instead(&'static str),
-    /// It comes with the feature that it measures.
-    Later(&'static str),
     /// Not applicable to Holdfast.
     Without(&'static str),
 }
 
-use MetricMapping::{Differs, Instead, Later, Same, Without};
+use MetricMapping::{Differs, Instead, Same, Without};
 
 const NO_RUNS: &str = "replicas are repaired continuously, not in runs";
 
@@ -151,11 +149,11 @@ const ORCHESTRATOR: &[(&str, &[&str], MetricMapping)] = &[
     ("decrypt_existing_objects_total", &["status"], Same),
     ("integrity_checks_total", &["operation"], Same),
     ("integrity_errors_total", &["operation"], Same),
-    ("cache_hits_total", &[], Later("an object cache")),
-    ("cache_misses_total", &[], Later("an object cache")),
-    ("cache_evictions_total", &[], Later("an object cache")),
-    ("cache_size_bytes", &[], Later("an object cache")),
-    ("cache_entries", &[], Later("an object cache")),
+    ("cache_hits_total", &[], Same),
+    ("cache_misses_total", &[], Same),
+    ("cache_evictions_total", &[], Same),
+    ("cache_size_bytes", &[], Same),
+    ("cache_entries", &[], Same),
     (
         "redis_operations_total",
         &["operation", "status"],
@@ -181,7 +179,7 @@ fn each_name_of_the_orchestrator_means_the_same_here_or_is_not_used() {
                 assert!(ours.labels.iter().all(|label| labels.contains(label)), "{name}");
             }
             (Same | Differs(_), None) => panic!("{name} is not served"),
-            (Instead(_) | Later(_) | Without(_), Some(_)) => panic!("{name} is served"),
+            (Instead(_) | Without(_), Some(_)) => panic!("{name} is served"),
             (Instead(other), None) => {
                 let other = other.split('`').nth(1).unwrap();
                 assert!(
@@ -189,7 +187,7 @@ fn each_name_of_the_orchestrator_means_the_same_here_or_is_not_used() {
                     "{name}: {other}"
                 );
             }
-            (Later(_) | Without(_), None) => {}
+            (Without(_), None) => {}
         }
     }
 }
@@ -206,7 +204,6 @@ pub(super) fn table() -> String {
             Same => "the same".to_owned(),
             Differs(how) => format!("the same, {how}"),
             Instead(other) => (*other).to_owned(),
-            Later(feature) => format!("not yet: requires {feature}"),
             Without(why) => format!("not applicable: {why}"),
         };
         writeln!(page, "| `s3o_{name}{labels}` | {here} |").unwrap();

@@ -78,6 +78,7 @@ pub use problem::{Problem, Problems, Warning};
 pub use reference::reference_page;
 pub use schema::access::{BucketSettings, UserSettings};
 pub use schema::backup::BackupConfig;
+pub use schema::cache::CacheConfig;
 pub use schema::cluster::ClusterConfig;
 pub use schema::jobs::{GarbageSettings, SessionSettings, UploadSettings};
 pub use schema::metadata::MetadataConfig;

@@ -43,6 +43,8 @@ pub struct NodeConfig {
     pub admin_token: Option<crate::Secret>,
     /// Where that API is served, if not on the S3 listener.
     pub admin_api_addr: Option<crate::ListenAddr>,
+    /// The read cache.
+    pub cache: crate::CacheConfig,
     /// The web console.
     pub console: crate::ConsoleConfig,
     /// Credentials for the S3 backends.

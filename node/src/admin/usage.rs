@@ -221,6 +221,11 @@ fn describe(settings: &BudgetSettings, month: u32, usage: &UsageRecord, now: u64
         stored_bytes: usage.stored_bytes,
         cost: cost(now, 1.0),
         cost_forecast: cost(end, growth),
+        saved: usage.saved.as_ref().map(traffic),
+        cost_saved: settings
+            .price
+            .zip(usage.saved)
+            .map(|(price, saved)| price.of_traffic(&saved)),
     }
 }
 

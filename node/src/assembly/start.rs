@@ -34,7 +34,9 @@ use crate::attachment::keep_attaching::{AttachParts, KeepAttaching};
 use crate::attachment::stores::ConfiguredStores;
 use crate::backup::Backup;
 use crate::backup::shipper::Shipper;
-use crate::config::{ClusterSettings, Config, EncryptionMode, ListenHost, MetadataConfig, NodeConfig};
+use crate::config::{
+    CacheConfig, ClusterSettings, Config, EncryptionMode, ListenHost, MetadataConfig, NodeConfig,
+};
 use crate::http::bind;
 use crate::identity_access::Grants;
 use crate::jobs::{JobParts, JobTimes, Jobs};
@@ -47,7 +49,7 @@ use crate::metadata::Metadata;
 use crate::metadata::Reads;
 use crate::objects::{Access, BodyBudget, Gateway, GatewayParts, Granted, ObjectLimits};
 use crate::peering::Peers;
-use crate::replicas::{Backends, BlobReader, BlobWriter, Discards, EpochLimits, Epochs};
+use crate::replicas::{Backends, BlobReader, BlobWriter, Discards, EpochLimits, Epochs, ReadCache};
 use crate::secret;
 use crate::settings::adopted::{Adopted, KeepAdopted};
 use crate::settings::agreement::{Agreed, Agreement};
@@ -336,7 +338,8 @@ impl Started<'_> {
         ));
         let (reader, suspicions) =
             BlobReader::new(identity.cluster, incarnations(&metadata)?, Arc::clone(&backends));
-        let reader = Arc::new(reader);
+        let reader = reader.with_cache(read_cache(&local.cache).await?);
+        let reader = Arc::new(reader.with_hedging(local.server.hedged_reads));
         let chunk = ChunkSize::from_bytes(u64::from(settings.encryption.chunk_size))
             .ok_or("encryption.chunk_size is not a power of two from 2^12 to 2^20")?;
         // The settings may have changed since they were read. Revision 0 makes the first lookup reload them.
@@ -660,6 +663,25 @@ fn incarnations(metadata: &Metadata) -> Result<Vec<Incarnation>, AssembleError> 
             tag: row.tag,
         })
         .collect())
+}
+
+async fn read_cache(config: &CacheConfig) -> Result<Option<ReadCache>, String> {
+    let cache = config
+        .enabled
+        .then(|| ReadCache::new(config.max_size, config.max_object_size));
+    match (cache, &config.dir) {
+        (Some(cache), Some(dir)) => cache
+            .with_disk(dir, config.disk_size)
+            .await
+            .map(Some)
+            .map_err(|error| {
+                format!(
+                    "cannot use cache.dir {}: {error}; make it writable, or remove the key",
+                    dir.display()
+                )
+            }),
+        (cache, _) => Ok(cache),
+    }
 }
 
 fn epoch_limits(settings: &ClusterSettings) -> EpochLimits {

@@ -3032,6 +3032,11 @@ pub struct BackendUsage {
     pub cost: ::core::option::Option<f64>,
     #[prost(double, optional, tag = "10")]
     pub cost_forecast: ::core::option::Option<f64>,
+    /// Reads that the nodes served from their caches instead, and their price. Unset if there were none.
+    #[prost(message, optional, tag = "11")]
+    pub saved: ::core::option::Option<Traffic>,
+    #[prost(double, optional, tag = "12")]
+    pub cost_saved: ::core::option::Option<f64>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

@@ -92,6 +92,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         remotes: super::remotes::build(root, findings),
         reconcile_every: root.reconcile.enabled.then_some(*root.reconcile.interval),
         backup: crate::BackupConfig::from_keys(&root.backup),
+        cache: crate::CacheConfig::from_keys(&root.cache),
         previous_keys,
         vault,
         rotate_every: *root.encryption.rotate_every,

@@ -1,19 +1,8 @@
 //! Schema of sections whose feature is not implemented yet or is not needed.
 
-use super::{ANY_SIZE, ANY_TIME, Form, Key, key};
+use super::{ANY_SIZE, Form, Key, key};
 
 const STREAMED: &str = "bodies are always verified while streaming, without buffering";
-
-pub(super) const CACHE: &[Key] = keys! {
-    /// Enable the cache.
-    enabled = key(Form::Flag);
-    /// Total cache size.
-    max_size = key(ANY_SIZE);
-    /// Largest object that is cached.
-    max_object_size = key(ANY_SIZE);
-    /// How long an object stays cached.
-    ttl = key(ANY_TIME);
-};
 
 pub(super) const SECURITY: &[Key] = keys! {
     /// Verify bodies against the signed hash.

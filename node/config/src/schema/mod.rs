@@ -13,6 +13,7 @@ pub(super) mod access;
 mod automation;
 pub(super) mod backup;
 pub(super) mod budgets;
+pub(super) mod cache;
 pub(super) mod cluster;
 pub(super) mod jobs;
 mod later;
@@ -34,6 +35,7 @@ use self::access::{BucketKeys, UserKeys};
 use self::automation::{LifecycleKeys, NotificationKeys};
 use self::backup::BackupKeys;
 use self::budgets::UsageFlushKeys;
+use self::cache::CacheKeys;
 use self::cluster::ClusterKeys;
 use self::jobs::{GarbageKeys, SessionKeys, UploadKeys};
 use self::later::DatabaseKeys;
@@ -390,8 +392,8 @@ section! {
         integrity: IntegrityKeys = key(Form::Section(IntegrityKeys::KEYS));
         /// The part of the monthly budgets that optional background work may use.
         housekeeping: HousekeepingKeys = key(Form::Section(HousekeepingKeys::KEYS));
-        /// In-memory object cache.
-        cache = key(Form::Section(later::CACHE)).no_effect("there is no object cache yet");
+        /// The read cache of this node.
+        cache: CacheKeys = key(Form::Section(CacheKeys::KEYS)).local();
         /// Object expiration rules.
         lifecycle: LifecycleKeys = key(Form::Section(LifecycleKeys::KEYS));
         /// Repetition of imports.

@@ -43,6 +43,8 @@ section! {
         /// fail with 503 SlowDown after 5 s. One user can take at most three quarters of it. A streaming body takes
         /// about 1.5 MiB regardless of its size and speed; a small body takes its own length.
         pub body_memory: u64 = key(Form::Size(16 << 20, 1 << 40)).default("256MiB").local();
+        /// Ask a second replica when the first is slower than usual. Adds at most 5 % to the GETs sent to backends.
+        pub hedged_reads: bool = key(Form::Flag).default("true").local();
         /// How long the node keeps serving after SIGTERM while `/health/ready` returns 503, so that load balancers
         /// can stop routing to it.
         pub shutdown_delay: Duration = key(ANY_TIME).default("0s").local();

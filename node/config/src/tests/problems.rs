@@ -335,8 +335,8 @@ fn a_problem_of_an_overlay_says_so() {
 #[test]
 fn warnings_are_shown_after_the_problems() {
     assert_eq!(
-        load("cache: {enabled: true}").unwrap_err().to_string(),
-        "backends: is required\nwarning: cache: has no effect: there is no object cache yet"
+        load("cache: {ttl: 5m}").unwrap_err().to_string(),
+        "backends: is required\nwarning: cache.ttl: has no effect: cached data is never stale, so it stays until it is evicted"
     );
 }
 

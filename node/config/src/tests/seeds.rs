@@ -137,11 +137,11 @@ fn unusable_key_sources_and_tokens_are_refused() {
 }
 
 #[test]
-fn a_section_that_has_no_effect_warns_once_and_is_still_checked() {
+fn a_key_that_has_no_effect_warns_once_and_is_still_checked() {
     let warnings = minimal("cache: {enabled: true, ttl: 5m}\n").warnings;
     assert_eq!(
         warnings[0].to_string(),
-        "cache: has no effect: there is no object cache yet"
+        "cache.ttl: has no effect: cached data is never stale, so it stays until it is evicted"
     );
     assert_eq!(
         problems_beside_minimal("cache: {ttl: 30}\n"),

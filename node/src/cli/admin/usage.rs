@@ -99,17 +99,24 @@ fn show_backends(backends: &[BackendUsage]) -> String {
         budgets.add_rows(backend.budgets.iter().map(budget_row));
         let cost = backend.cost.zip(backend.cost_forecast);
         let cost = cost.map(|(cost, forecast)| format!("; cost {cost:.2} so far, forecast {forecast:.2}"));
+        let cost_saved = backend
+            .cost_saved
+            .map(|saved| format!("; the cache saved {saved:.2}"));
+        let saved = backend.saved.map(|saved| ("saved by cache", Some(saved)));
         format!(
-            "{}: {} to {}; {} stored{}\n\n{}\n\n{}",
+            "{}: {} to {}; {} stored{}{}\n\n{}\n\n{}",
             backend.name,
             moment(backend.start_ms),
             moment(backend.end_ms),
             bytes(backend.stored_bytes),
             cost.unwrap_or_default(),
+            cost_saved.unwrap_or_default(),
             text(&budgets),
             traffic_table(
                 "TRAFFIC",
-                [("client", backend.client), ("housekeeping", backend.housekeeping)].into_iter()
+                [("client", backend.client), ("housekeeping", backend.housekeeping)]
+                    .into_iter()
+                    .chain(saved)
             ),
         )
     });

@@ -8,12 +8,16 @@ use std::task::{Context, Poll, ready};
 
 use api::port::Error;
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, StreamExt};
+use futures_util::{FutureExt, Stream};
+use node_backend::meter::charged_as_caller;
 use node_backend::{Taken, budget};
 use raft_machine::{ReadTables, queries};
 use raft_types::BlobId;
 use raft_types::records::{BlobRecord, Content};
+use tokio::task::JoinHandle;
+use tracing::Instrument;
 
 use super::errors::{read_failed, state_fault};
 use super::memory::{UserBudget, held_by};
@@ -24,6 +28,12 @@ use crate::replicas::{BlobReader, PieceRead, PieceStream, ReadError};
 
 /// Blobs of an object that are looked up at a time: a row of each is held in memory.
 const PIECES_AHEAD: usize = 16;
+
+/// Bounds of the number of blobs that are opened ahead of a read. Sixteen 8 MiB parts hide 130 ms at 1 GB/s.
+const READ_AHEAD: (usize, usize) = (4, 16);
+
+/// A blob is not opened while more than this precedes it, because its connection would be idle for too long.
+const READ_AHEAD_BYTES: u64 = 256 << 20;
 
 /// Chunks are not longer than this power of two.
 const MOST_CHUNK_LOG2: u32 = 20;
@@ -44,6 +54,8 @@ pub struct ContentSource {
     /// A blob of it that was looked up already, on the view on which the object was found.
     pub known: Option<(BlobId, BlobRecord)>,
     pub size: u64,
+    /// Whether the read cache may be used. Jobs bypass it.
+    pub(crate) may_cache: bool,
 }
 
 /// The bytes of one read. An error ends it.
@@ -64,8 +76,21 @@ struct Reading {
     keys: Arc<KeyTable>,
     pieces: VecDeque<PieceRead>,
     current: Option<PieceStream>,
+    /// The pieces between `current` and `pieces`.
+    ahead: VecDeque<Ahead>,
+    /// How many pieces to open ahead. Grows each time the read waits for a piece after its first, so a client that
+    /// disconnects early or is slower than the backend causes few requests.
+    window: Option<usize>,
+    uses_cache: bool,
     /// Bytes of the object that no looked-up piece covers yet.
     left: Range<u64>,
+}
+
+/// A piece whose get has been sent.
+struct Ahead {
+    stream: JoinHandle<Result<PieceStream, ReadError>>,
+    length: u64,
+    _memory: Taken,
 }
 
 impl ObjectBody {
@@ -111,8 +136,11 @@ impl ObjectBody {
         let length = range.end - range.start;
         let mut reading = Reading {
             keys: source.keys.current(),
+            uses_cache: source.may_cache && source.reader.caches(length),
             source,
             pieces: VecDeque::new(),
+            ahead: VecDeque::new(),
+            window: None,
             current: None,
             left: range,
         };
@@ -191,23 +219,75 @@ impl Reading {
                 }
                 continue;
             }
-            if self.pieces.is_empty() && !self.left.is_empty() {
-                let view = self.source.local_view();
-                self.look_up(&view).await?;
+            let next = self.ahead.pop_front();
+            if next.as_ref().is_none_or(|next| !next.stream.is_finished()) {
+                self.window = Some(
+                    self.window
+                        .map_or(0, |window| (window * 4).clamp(READ_AHEAD.0, READ_AHEAD.1)),
+                );
             }
-            let Some(piece) = self.pieces.pop_front() else {
-                return Ok(None);
+            let opened = if let Some(next) = next {
+                self.read_ahead(next.length).await?;
+                next.stream.await.map_err(|_| Error::Internal)?
+            } else {
+                self.refill().await?;
+                let Some(piece) = self.pieces.pop_front() else {
+                    return Ok(None);
+                };
+                let (length, opening) = (piece.range.end - piece.range.start, self.begin(piece));
+                self.read_ahead(length).await?;
+                opening.await
             };
-            self.current = Some(self.begin(piece).map_err(|error| read_failed(&error))?);
+            self.current = Some(opened.map_err(|error| read_failed(&error))?);
         }
     }
 
-    fn begin(&mut self, piece: PieceRead) -> Result<PieceStream, ReadError> {
-        let ContentSource { reader, keys, .. } = &self.source;
-        if !self.keys.knows(&piece.content) {
-            self.keys = keys.for_reading(&piece.content);
+    /// Opens pieces up to the window, as far as memory is plentiful. `current` is the length of the piece before them.
+    async fn read_ahead(&mut self, current: u64) -> Result<(), Error> {
+        while self.ahead.len() < self.window.unwrap_or(0)
+            && current + self.ahead.iter().map(|ahead| ahead.length).sum::<u64>() <= READ_AHEAD_BYTES
+            && let Some(memory) = self.source.budget.take_spare(budget::streamed_get())
+        {
+            self.refill().await?;
+            let Some(piece) = self.pieces.pop_front() else {
+                break;
+            };
+            let (length, opening) = (piece.range.end - piece.range.start, self.begin(piece));
+            let prefetch = async move { Ok(opening.await?.prefetch().await) };
+            self.ahead.push_back(Ahead {
+                stream: tokio::spawn(charged_as_caller(prefetch.in_current_span())),
+                length,
+                _memory: memory,
+            });
         }
-        Ok(reader.open(piece, self.keys.opener())?)
+        Ok(())
+    }
+
+    fn begin(&mut self, piece: PieceRead) -> BoxFuture<'static, Result<PieceStream, ReadError>> {
+        if !self.keys.knows(&piece.content) {
+            self.keys = self.source.keys.for_reading(&piece.content);
+        }
+        let (reader, keys, uses_cache) = (
+            Arc::clone(&self.source.reader),
+            Arc::clone(&self.keys),
+            self.uses_cache,
+        );
+        async move {
+            if uses_cache {
+                return Ok(reader.open_cached(piece, keys.opener()).await?);
+            }
+            Ok(reader.open(piece, keys.opener())?)
+        }
+        .boxed()
+    }
+
+    /// Looks the next blobs up if none is left.
+    async fn refill(&mut self) -> Result<(), Error> {
+        if self.pieces.is_empty() && !self.left.is_empty() {
+            let view = self.source.local_view();
+            self.look_up(&view).await?;
+        }
+        Ok(())
     }
 
     /// Looks the next blobs up.

@@ -37,12 +37,6 @@ pub struct UserBudget {
     wait: Duration,
 }
 
-/// The last bytes of an answer, whose memory is given back when the connection has sent them.
-struct Last {
-    bytes: Bytes,
-    _taken: Taken,
-}
-
 impl BodyBudget {
     pub fn new(memory: BodyMemory) -> Self {
         Self {
@@ -102,6 +96,11 @@ impl UserBudget {
         }
     }
 
+    /// Takes `bytes` only if half of this share stays free.
+    pub(super) fn take_spare(&self, bytes: u64) -> Option<Taken> {
+        (self.memory.in_use() + bytes <= self.memory.size() / 2).then(|| self.memory.try_take(bytes))?
+    }
+
     /// Takes so many bytes.
     ///
     /// # Errors
@@ -122,14 +121,8 @@ impl UserBudget {
 /// Ties the memory of an answer to its last bytes: they may wait long for a client that takes nothing.
 pub(super) fn held_by(bytes: Bytes, taken: Option<Taken>) -> Bytes {
     match taken {
-        Some(taken) if bytes.len() > UNCOUNTED => Bytes::from_owner(Last { bytes, _taken: taken }),
+        Some(taken) if bytes.len() > UNCOUNTED => taken.attach(bytes),
         _ => bytes,
-    }
-}
-
-impl AsRef<[u8]> for Last {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
     }
 }
 

@@ -175,7 +175,10 @@ impl Gateway {
         (bucket, key, record): (BucketId, &ObjectKey, ObjectRecord),
     ) -> Result<ObjectHandle, Error> {
         let external = External::of(self, view.tables(), (bucket, key, &record)).map_err(state_fault)?;
-        let source = self.content_source(&view, user, &record, None);
+        let source = ContentSource {
+            may_cache: false,
+            ..self.content_source(&view, user, &record, None)
+        };
         Ok(ObjectHandle {
             view,
             source,
@@ -202,6 +205,7 @@ impl Gateway {
             content: record.content.clone(),
             known,
             size: record.size,
+            may_cache: true,
         }
     }
 

@@ -14,6 +14,7 @@ use raft_types::address::PhysicalKey;
 use raft_types::ids::BackendId;
 use raft_types::{BackendName, MillisUtc};
 
+use super::hedge::ResponseTimes;
 use super::policy::StoragePolicy;
 use super::quotas::Quotas;
 use super::retry_budget::RetryBudget;
@@ -39,6 +40,7 @@ pub struct AttachedBackend {
     /// Whether a spent budget prevented the identity check at attachment. The guard checks before the first request.
     pub(super) is_check_deferred: bool,
     pub(super) retries: RetryBudget,
+    pub(super) response_times: ResponseTimes,
 }
 
 impl AttachedBackend {
@@ -61,6 +63,7 @@ impl AttachedBackend {
             is_cut_off: AtomicBool::new(false),
             is_check_deferred: false,
             retries: RetryBudget::default(),
+            response_times: ResponseTimes::default(),
         })
     }
 

@@ -9,12 +9,14 @@
 mod attach;
 mod attached;
 mod attempts;
+mod cache;
 mod checked;
 mod claim;
 mod commit;
 mod destination;
 mod epoch;
 mod fanout;
+mod hedge;
 mod ownership;
 mod pieces;
 mod placing;
@@ -35,6 +37,7 @@ mod writer;
 
 pub use attach::{AttachError, Attachment, enter, was_removed};
 pub use attached::{AttachedBackend, Backends};
+pub use cache::ReadCache;
 pub(crate) use checked::CheckedBody;
 pub use commit::commit;
 pub(crate) use destination::{BeginError, Destination, VerifiedReplica};

@@ -1,20 +1,26 @@
 //! Reads one piece of a blob, failing over between replicas until every chunk has been verified and returned.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use node_backend::{BackendKey, ByteRange, Class, ErrorKind, GetOptions, ReadBody};
-use node_common::CipherTime;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, select_all};
+use node_backend::meter::{charged_as_caller, cost};
+use node_backend::{BackendKey, ByteRange, Class, ErrorKind, GetOptions, Operation, ReadBody};
+use node_common::{CipherTime, names};
 use node_crypto::frame::Decoder;
 use node_crypto::keys;
 use raft_types::address::{AttemptAddress, PhysicalKey};
-use raft_types::ids::{BlobId, ClusterId, Incarnation, IncarnationCounter};
+use raft_types::ids::{BackendId, BlobId, ClusterId, Incarnation, IncarnationCounter};
 use raft_types::records::{Replica, ReplicaState};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::attached::{AttachedBackend, Backends};
+use super::cache::{CacheKey, ReadCache};
+use super::hedge::HedgeBudget;
 use super::pieces::{OpenError, PieceOpener, PieceRead};
 use crate::telemetry::sealing::{self, SealingFailure, SealingOperation};
 
@@ -57,7 +63,7 @@ pub(crate) enum ReplicaError {
     Damaged(#[from] node_crypto::frame::DecodeError),
     /// This node has not attached the backend.
     #[error("backend {0} is not attached on this node")]
-    NotAttached(raft_types::ids::BackendId),
+    NotAttached(BackendId),
     /// The incarnation that wrote the replica is unknown.
     #[error("unknown incarnation {0}")]
     UnknownIncarnation(IncarnationCounter),
@@ -97,6 +103,9 @@ pub struct BlobReader {
     incarnations: Vec<Incarnation>,
     backends: Arc<Backends>,
     suspicions: mpsc::Sender<Suspicion>,
+    cache: Option<ReadCache>,
+    /// `None` if reads are not hedged.
+    hedges: Option<HedgeBudget>,
 }
 
 /// One piece being read.
@@ -111,6 +120,10 @@ pub struct PieceStream {
     tried: Vec<AttemptAddress>,
     reopenings: u32,
     has_second_try: bool,
+    /// The stored bytes from the cache that have not been decoded yet.
+    cached: Option<Bytes>,
+    /// Collects the stored bytes for the cache.
+    recording: Option<Vec<u8>>,
     source: Option<Source>,
     last: Option<ReplicaError>,
 }
@@ -122,8 +135,15 @@ struct Source {
     /// Stored bytes that have been received but not decoded yet.
     buffered: Bytes,
     asked: Instant,
-    /// Whether this source has returned at least one chunk.
-    has_served: bool,
+    /// Whether the connection may have been idle: it has returned a chunk, or was opened ahead of the read.
+    may_have_idled: bool,
+}
+
+/// A get that has no response yet.
+struct Get {
+    replica: Replica,
+    asked: Instant,
+    response: BoxFuture<'static, Result<ReadBody, ReplicaError>>,
 }
 
 impl BlobReader {
@@ -140,9 +160,31 @@ impl BlobReader {
                 incarnations,
                 backends,
                 suspicions,
+                cache: None,
+                hedges: None,
             },
             receiver,
         )
+    }
+
+    /// Serves clients' reads from `cache`, if there is one.
+    #[must_use]
+    pub fn with_cache(self, cache: Option<ReadCache>) -> Self {
+        Self { cache, ..self }
+    }
+
+    /// Sets whether a slow read is also sent to a second replica.
+    #[must_use]
+    pub fn with_hedging(self, is_on: bool) -> Self {
+        Self {
+            hedges: is_on.then(HedgeBudget::default),
+            ..self
+        }
+    }
+
+    /// Whether a client's read of `length` bytes uses the cache.
+    pub(crate) fn caches(&self, length: u64) -> bool {
+        self.cache.as_ref().is_some_and(|cache| cache.admits(length))
     }
 
     /// Starts reading a piece. Replicas that are being removed are tried too, because a long-running read may have no
@@ -173,22 +215,72 @@ impl BlobReader {
             tried: Vec::new(),
             reopenings: 0,
             has_second_try: true,
+            cached: None,
+            recording: None,
             source: None,
             last: None,
         })
     }
 
-    async fn get(
-        &self,
-        blob: BlobId,
-        address: &AttemptAddress,
-        range: std::ops::Range<u64>,
-    ) -> Result<ReadBody, ReplicaError> {
-        let (attached, key) = self.locate(blob, address)?;
+    /// Like [`open`](Self::open), through the cache. A piece that cannot be cached now is read from its replicas.
+    pub(crate) async fn open_cached(
+        self: &Arc<Self>,
+        piece: PieceRead,
+        opener: PieceOpener<'_>,
+    ) -> Result<PieceStream, OpenError> {
+        let mut stream = self.open(piece, opener)?;
+        let Some(cache) = &self.cache else {
+            return Ok(stream);
+        };
+        let (key, whole) = stream.cache_keys();
+        let mut cached = cache.in_memory(&key, &whole);
+        if cached.is_none() {
+            let fetch = Box::pin(self.open(stream.piece.clone(), opener)?.stored_bytes());
+            cached = Box::pin(cache.load(&key, stream.piece.content.frame.sealing.is_some(), fetch)).await;
+        }
+        if cached.as_ref().is_some_and(|cached| cached.is_hit)
+            && let Some(account) = stream
+                .untried
+                .last()
+                .and_then(|best| self.backends.account(best.backend))
+        {
+            account.note_saved(cost(Operation::Get, key.stored.end - key.stored.start));
+        }
+        stream.cached = cached.map(|cached| cached.bytes);
+        Ok(stream)
+    }
+
+    fn get(&self, blob: BlobId, replica: Replica, range: &Range<u64>) -> Get {
+        let located = self.locate(blob, &replica.address());
         let options = GetOptions {
             range: ByteRange::new(range.start, range.end - range.start),
         };
-        Ok(attached.backend.get(&key, options).await?.body)
+        let asked = Instant::now();
+        let response = Box::pin(async move {
+            let (attached, key) = located?;
+            let body = attached.backend.get(&key, options).await?.body;
+            attached.response_times.record(asked.elapsed());
+            Ok(body)
+        });
+        Get {
+            replica,
+            asked,
+            response,
+        }
+    }
+
+    /// Completes when a get that is sent to `first` now should also be sent to `second`.
+    async fn until_hedge(&self, first: BackendId, second: Option<&Replica>) {
+        if let Some(budget) = &self.hedges
+            && let Some(attached) = self.backends.get(first)
+            && second.is_some_and(|second| {
+                second.state == ReplicaState::Present && self.backends.is_usable(second.backend)
+            })
+        {
+            attached.response_times.until_hedge(budget).await;
+            return metrics::counter!(names::READ_HEDGES).increment(1);
+        }
+        std::future::pending::<()>().await;
     }
 
     pub(super) fn locate(
@@ -236,6 +328,9 @@ impl PieceStream {
     /// # Errors
     /// Every replica failed. The bytes already returned are valid.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, ReadError> {
+        if let Some(bytes) = self.next_cached() {
+            return Ok(Some(bytes));
+        }
         loop {
             let mut source = match self.source.take() {
                 Some(source) => source,
@@ -246,7 +341,7 @@ impl PieceStream {
             };
             match self.advance(&mut source).await {
                 Ok(Some(bytes)) => {
-                    source.has_served = true;
+                    source.may_have_idled = true;
                     self.source = Some(source);
                     raft::failpoint::reach(&["cp_p10"]).await;
                     return Ok(Some(bytes));
@@ -255,6 +350,66 @@ impl PieceStream {
                 Err(error) => self.note_break(source, error),
             }
         }
+    }
+
+    /// Sends the get before the piece is read. A failure is reported by [`next`](Self::next).
+    pub(crate) async fn prefetch(mut self) -> Self {
+        if self.cached.is_none() {
+            match self.next_source().await {
+                Ok(source) => {
+                    self.source = source.map(|source| Source {
+                        may_have_idled: true,
+                        ..source
+                    });
+                }
+                Err(ReadError::Replicas { last, .. }) => self.last = last,
+                Err(ReadError::Open(_)) => {}
+            }
+        }
+        self
+    }
+
+    /// The cache keys of this piece and of its whole blob.
+    fn cache_keys(&self) -> (CacheKey, CacheKey) {
+        let (blob, map) = (self.piece.blob, self.decoder.map());
+        (
+            CacheKey {
+                blob,
+                stored: map.stored(),
+            },
+            CacheKey {
+                blob,
+                stored: map.layout().whole().stored(),
+            },
+        )
+    }
+
+    /// Reads and verifies the piece, and returns it as it is stored.
+    async fn stored_bytes(mut self) -> Option<Vec<u8>> {
+        let stored = self.decoder.map().stored();
+        self.recording = Some(Vec::with_capacity((stored.end - stored.start) as usize));
+        while self.next().await.ok()?.is_some() {}
+        self.recording
+    }
+
+    /// The next plaintext from the cache. After a damaged entry, the read continues with the replicas.
+    fn next_cached(&mut self) -> Option<Bytes> {
+        let cached = self.cached.as_mut()?;
+        match self.cipher_time.measure(|| self.decoder.push(cached)) {
+            Ok(Some(bytes)) => return Some(bytes),
+            Ok(None) => {}
+            Err(error) => {
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "dropping a damaged cache entry"
+                );
+                let (cache, (key, whole)) = (self.reader.cache.as_ref()?, self.cache_keys());
+                cache.remove(&key);
+                cache.remove(&whole);
+            }
+        }
+        self.cached = None;
+        None
     }
 
     /// Adds newly discovered replicas. Returns whether any of them has not been tried yet.
@@ -284,26 +439,51 @@ impl PieceStream {
                     return Ok(None);
                 }
             }
+            if let Some(recording) = &mut self.recording {
+                recording.extend_from_slice(&source.buffered);
+            }
         }
     }
 
-    /// Opens the next replica where the last one left off; `None` when nothing is left to read.
+    /// Opens the next replica where the last one left off, or a second one if that responds first; `None` when nothing is left to read.
     async fn next_source(&mut self) -> Result<Option<Source>, ReadError> {
         let Some(range) = self.decoder.resume() else {
             return Ok(None);
         };
-        while let Some(replica) = self.untried.pop() {
-            let address = replica.address();
-            self.tried.push(address);
-            let asked = Instant::now();
-            match self.reader.get(self.piece.blob, &address, range.clone()).await {
+        if let Some(recording) = &mut self.recording {
+            // Drops what the last source sent beyond its last good chunk.
+            recording.truncate((range.start - self.decoder.map().stored().start) as usize);
+        }
+        self.reader.hedges.iter().for_each(HedgeBudget::deposit);
+        let mut gets = Vec::new();
+        while !gets.is_empty() || self.send_next(&range, &mut gets) {
+            let hedge = self.untried.last().filter(|_| gets.len() == 1);
+            let hedge = self.reader.until_hedge(gets[0].replica.backend, hedge);
+            let first = select_all(gets.iter_mut().map(|get| &mut get.response))
+                .map(|(result, index, _)| (result, index));
+            let finished = tokio::select! {
+                biased;
+                finished = first => Some(finished),
+                () = hedge => None,
+            };
+            let Some((result, index)) = finished else {
+                self.send_next(&range, &mut gets);
+                continue;
+            };
+            let Get { replica, asked, .. } = gets.remove(index);
+            match result {
                 Ok(body) => {
+                    if let Some(slower) = gets.pop() {
+                        // It runs until its response, so that the circuit breaker learns how slow its backend is.
+                        tokio::spawn(charged_as_caller(slower.response.map(drop)));
+                        self.untried.push(slower.replica);
+                    }
                     return Ok(Some(Source {
                         replica,
                         body,
                         buffered: Bytes::new(),
                         asked,
-                        has_served: false,
+                        may_have_idled: false,
                     }));
                 }
                 Err(error) => self.note_refusal(replica, error, asked.elapsed()),
@@ -313,6 +493,16 @@ impl PieceStream {
             blob: self.piece.blob,
             last: self.last.take(),
         })
+    }
+
+    /// Adds a get for the best untried replica, if there is one.
+    fn send_next(&mut self, range: &Range<u64>, gets: &mut Vec<Get>) -> bool {
+        let Some(replica) = self.untried.pop() else {
+            return false;
+        };
+        self.tried.push(replica.address());
+        gets.push(self.reader.get(self.piece.blob, replica, range));
+        true
     }
 
     /// Providers return a 500 for one request in a few hundred and expect a retry. One replica per piece is
@@ -335,7 +525,7 @@ impl PieceStream {
     /// connections that a slow client leaves idle. That replica is retried after the others. An earlier break counts
     /// as a refusal.
     fn note_break(&mut self, source: Source, error: ReplicaError) {
-        if !source.has_served {
+        if !source.may_have_idled {
             return self.note_refusal(source.replica, error, source.asked.elapsed());
         }
         let may_pass = matches!(&error, ReplicaError::Backend(error) if error.class() == Class::Retry);

@@ -66,6 +66,10 @@ pub struct Options {
     pub budget: BodyBudget,
     /// Users and their rights; without it, every caller may do everything.
     pub access: Option<Arc<dyn AccessPolicy>>,
+    /// Whether reads are cached.
+    pub cached: bool,
+    /// Whether slow reads are hedged.
+    pub hedged: bool,
 }
 
 impl Default for Options {
@@ -90,6 +94,8 @@ impl Default for Options {
             clock_behind: Duration::ZERO,
             budget: BodyBudget::new(BodyMemory::unbounded()),
             access: None,
+            cached: false,
+            hedged: false,
         }
     }
 }
@@ -277,7 +283,10 @@ impl World {
         });
         let lives = lives.collect();
         let (reader, suspicions) = BlobReader::new(identity.cluster, lives, Arc::clone(&attached));
-        let reader = Arc::new(reader);
+        let cache = options
+            .cached
+            .then(|| crate::replicas::ReadCache::new(1 << 20, 100_000));
+        let reader = Arc::new(reader.with_cache(cache).with_hedging(options.hedged));
         let granted = || Granted {
             revision: u64::MAX,
             policy: options

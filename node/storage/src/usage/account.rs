@@ -55,8 +55,10 @@ struct State {
 struct Month {
     client: Counts,
     housekeeping: Counts,
-    /// The two totals as last reported.
-    reported: (Counts, Counts),
+    /// Traffic that the read cache has saved.
+    saved: Counts,
+    /// The three totals as last reported.
+    reported: (Counts, Counts, Counts),
     /// What may be spent without asking. Only limited resources have a balance.
     balance: Counts,
     /// Whether the log may hold a grant that a report would return.
@@ -74,7 +76,7 @@ impl Month {
     }
 
     fn is_settled(&self) -> bool {
-        !self.has_grant && self.reported == (self.client, self.housekeeping)
+        !self.has_grant && self.reported == (self.client, self.housekeeping, self.saved)
     }
 }
 
@@ -137,6 +139,7 @@ impl State {
                 *month = Month {
                     client: month.client - month.reported.0,
                     housekeeping: month.housekeeping - month.reported.1,
+                    saved: month.saved - month.reported.2,
                     ..Month::default()
                 };
             }
@@ -199,6 +202,14 @@ impl Account {
                 .is_none(),
             _ => true,
         })
+    }
+
+    /// Counts a request that the read cache has made unnecessary.
+    pub(crate) fn note_saved(&self, cost: Counts) {
+        let mut state = self.state.lock();
+        let month = *state.months_at(SystemClock.now().0).end();
+        let month = state.months.entry(month).or_default();
+        month.saved = month.saved + cost;
     }
 
     fn note_refusal(&self, budget: &Budget) {
@@ -332,12 +343,17 @@ impl Account {
                 serial: *serial,
                 client: own.client,
                 housekeeping: own.housekeeping,
+                saved: Some(own.saved).filter(|saved| !saved.is_zero()),
                 need,
                 wish,
                 limits,
             }
         };
-        let reported = (command.client, command.housekeeping);
+        let reported = (
+            command.client,
+            command.housekeeping,
+            command.saved.unwrap_or_default(),
+        );
         let granted = match session.execute(Command::ReportUsage(Box::new(command))).await? {
             Outcome::Granted(granted) => *granted,
             outcome => return Err(ReportError::Unexpected(Box::new(outcome))),

@@ -32,6 +32,7 @@ pub(super) fn report<T: ReadTables>(
         serial,
         client,
         housekeeping,
+        saved,
         ..
     } = *command;
     let grant_key = GrantKey {
@@ -47,6 +48,9 @@ pub(super) fn report<T: ReadTables>(
     let mut usage = existing(context, &key)?;
     usage.client = usage.client - before.client + client;
     usage.housekeeping = usage.housekeeping - before.housekeeping + housekeeping;
+    if let Some(saved) = saved {
+        usage.saved = Some(usage.saved.unwrap_or_default() - before.saved.unwrap_or_default() + saved);
+    }
     usage.committed = usage.committed - before.granted + client + housekeeping;
     let extra = grant(
         command,
@@ -71,6 +75,7 @@ pub(super) fn report<T: ReadTables>(
             client,
             housekeeping,
             granted,
+            saved,
         },
     );
     Ok(Outcome::Granted(Box::new(extra)))

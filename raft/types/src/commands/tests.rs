@@ -388,6 +388,7 @@ fn the_encoding_of_usage_and_cordons_is_stable() {
         serial: 3,
         client: counts(4),
         housekeeping: counts(5),
+        saved: None,
         need: counts(6),
         wish: Counts::from_fn(|resource| u64::from(resource.number()) + 1),
         limits: vec![Limit::new([Resource::Get], 7)],
@@ -640,4 +641,51 @@ fn an_object_of_two_copies_costs_less_than_400_bytes_of_rows() {
         blob.encoded_len(),
     ];
     assert!(rows.iter().sum::<usize>() < 340, "{rows:?}");
+}
+
+#[test]
+fn the_encoding_of_bucket_configuration_is_fixed() {
+    let (bucket, key, version) = (BucketId(1), "k".parse::<crate::ObjectKey>().unwrap(), version());
+    let configure = ConfigureBucket {
+        bucket: BucketTarget::Existing(bucket),
+        documents: Vec::new(),
+        lock: None,
+    };
+    let change = ChangeObject {
+        bucket,
+        key: key.clone(),
+        version,
+        change: ObjectChange::LegalHold(true),
+        bypasses_governance: true,
+    };
+    let target = ExpireTarget {
+        key,
+        version,
+        is_current: true,
+        tags: Vec::new(),
+    };
+    let commands = [
+        Command::ConfigureBucket(Box::new(configure)),
+        Command::ChangeObject(Box::new(change)),
+        Command::ExpireObjects(ExpireObjects {
+            bucket,
+            documents_revision: 2,
+            targets: vec![target],
+        }),
+        Command::AdvanceLockClock(AdvanceLockClock {
+            to: crate::MillisUtc(3),
+        }),
+        Command::AdvanceEvents(AdvanceEvents {
+            add: vec!["a".to_owned()],
+            advance: Vec::new(),
+            remove: vec!["b".to_owned()],
+        }),
+    ];
+    assert_eq!(
+        commands.each_ref().map(|command| hex::encode(command.encode())),
+        ["", "", "", "", ""]
+    );
+    for command in commands {
+        assert_eq!(Command::decode(command.encode()).unwrap(), command);
+    }
 }

@@ -22,6 +22,8 @@ record! {
         7 => wish: Counts,
         /// The budgets. The settings are sealed, so apply cannot look them up.
         8 => limits: Vec<Limit>,
+        /// The traffic that its read cache has saved.
+        9 => saved: Option<Counts>,
     }
 }
 

@@ -166,6 +166,8 @@ record! {
         6 => since: MillisUtc,
         /// The last report of each day (UTC), oldest first. Backends only.
         7 => days: Vec<UsageSample>,
+        /// Reported traffic that read caches have saved. Backends only.
+        8 => saved: Option<Counts>,
     }
 }
 
@@ -191,5 +193,7 @@ record! {
         3 => housekeeping: Counts,
         /// The total up to which it may spend, including the traffic above.
         4 => granted: Counts,
+        /// The traffic that its read cache has saved.
+        5 => saved: Option<Counts>,
     }
 }

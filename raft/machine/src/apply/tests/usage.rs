@@ -25,6 +25,7 @@ fn report(serial: u64, used: u64, need: u64, wish: u64) -> Command {
         serial,
         client: puts(used),
         housekeeping: Counts::default(),
+        saved: None,
         need: puts(need),
         wish: puts(wish),
         limits: vec![Limit::new(Resource::REQUESTS, 1_000)],

@@ -1,5 +1,6 @@
 //! Reads: failover between replicas at any offset, slow reads, and concurrent deletion.
 
+mod acceleration;
 mod failover;
 mod late;
 
