@@ -61,9 +61,9 @@ cluster:
   keysSecret: ""
   # A cert-manager issuer for the CA in ca.crt. If set, it issues POD.crt and POD.key.
   issuerRef: {}
-  # The metadata volume of each node.
+  # The metadata volume of each node: 10Gi, plus 1Gi per million object versions. See docs/guides/sizing.md.
   storage:
-    size: 10Gi
+    size: 20Gi
     className: ""
 
 # TLS for the S3 port. Without enabled or existingSecret, the port serves plain HTTP.
