@@ -59,8 +59,8 @@ deb: release
 tarball: release
 	@deploy/package/build "$(CARGO_TARGET_DIR)/release/holdfast" "$(CARGO_TARGET_DIR)/dist" tarball
 
-# Installs, upgrades and purges packages of the debug binary in private namespaces, checks the Helm chart, and runs
-# the Nomad job.
+# Installs, upgrades and purges packages of the debug binary in private namespaces, forms and restores a cluster of three
+# machines there, checks the Helm chart, and runs the Nomad job.
 test-deploy: build-deps
 	@$(WITH_TOOLS) deploy/install-build-deps deb
 	@$(WITH_TOOLS) deploy/install-build-deps deploy
