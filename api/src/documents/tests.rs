@@ -138,6 +138,18 @@ fn xml_is_bounded_and_strict() {
 }
 
 #[test]
+fn namespace_declaration_in_text_is_kept() {
+    let tags = vec![MetadataPair {
+        name: format!(" xmlns=\"{}\"", crate::s3::NAMESPACE),
+        value: format!("é xmlns='{}'", crate::s3::NAMESPACE),
+    }];
+    for start in ["", "\u{feff}<?xml version='1.0'?>\n"] {
+        let text = format!("{start}{}", tags_document(&tags));
+        assert_eq!(parse_tags(&text, 10).unwrap(), tags);
+    }
+}
+
+#[test]
 fn lifecycle_rules_survive_rewriting_and_round_to_midnight() {
     let rules = |filter| {
         format!(

@@ -24,9 +24,23 @@ pub(super) fn malformed<T>(reason: impl std::fmt::Display) -> Result<T, Invalid>
 
 /// Parses a document whose root element is `root`. Document types are refused, so there are no entities to expand.
 pub(super) fn parse<T: DeserializeOwned>(text: &str, root: &str) -> Result<T, Invalid> {
+    // The reader would skip a byte order mark without counting its bytes.
+    let text = text.trim_start_matches('\u{feff}');
     let (mut reader, mut depth, mut roots) = (Reader::from_str(text), 0, 0);
+    let declarations = ['"', '\''].map(|quote| format!(" xmlns={quote}{NAMESPACE}{quote}"));
+    let mut stripped = String::with_capacity(text.len());
     loop {
+        let before = reader.buffer_position() as usize;
         let event = reader.read_event().or_else(malformed)?;
+        let Some(markup) = text.get(before..reader.buffer_position() as usize) else {
+            return malformed("a character is incomplete");
+        };
+        // Only the local names count. Removing the namespace from tags lets the types refuse unknown fields.
+        if matches!(event, Event::Start(_) | Event::Empty(_)) {
+            stripped += &markup.replace(&declarations[0], "").replace(&declarations[1], "");
+        } else {
+            stripped += markup;
+        }
         if let (Event::Start(start) | Event::Empty(start), 0) = (&event, depth) {
             roots += 1;
             if roots > 1 || start.local_name().as_ref() != root {
@@ -42,11 +56,7 @@ pub(super) fn parse<T: DeserializeOwned>(text: &str, root: &str) -> Result<T, In
             _ => {}
         }
     }
-    // Only the local names count. Removing the namespace lets the types refuse unknown fields.
-    let text = text
-        .replace(&format!(" xmlns=\"{NAMESPACE}\""), "")
-        .replace(&format!(" xmlns='{NAMESPACE}'"), "");
-    quick_xml::de::from_str(&text).or_else(malformed)
+    quick_xml::de::from_str(&stripped).or_else(malformed)
 }
 
 pub(super) fn write(root: &str, value: &impl Serialize) -> String {
