@@ -1,5 +1,5 @@
 # make demo · make test · make test-all · make verify (never writes) · make fix · make release · make bench
-# make deb · make tarball · make test-deploy · make screenshot
+# make deb · make tarball · make test-deploy · make screenshot · make fuzz FUZZ_SECONDS=120
 # make campaign BUDGET=3600 · make crash-points · make mutants · make test-upgrade FROM=COMMIT · make test-backends
 #
 # Every target installs the system packages it needs (see deploy/install-build-deps), so a fresh Debian machine needs
@@ -116,6 +116,23 @@ crash-points: test-deps
 mutants: test-deps
 	binary=$$(CARGO="$(CARGO)" $(PREBUILT) $(MUTANTS) build) && $(MUTANTS) judge "$$binary"
 
+# Runs each of FUZZ_TARGETS for FUZZ_SECONDS. The flags are those of `cargo fuzz --sanitizer none`, which stable Rust
+# accepts. --target keeps them away from build scripts.
+.PHONY: fuzz
+FUZZ_SECONDS ?= 120
+FUZZ_TARGETS ?= $(notdir $(wildcard cluster-tests/fuzz/seeds/*))
+FUZZ_FEATURE = --features cluster-tests-fuzz/libfuzzer
+FUZZ_FLAGS = -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
+	$(addprefix -Cllvm-args=-sanitizer-coverage-,inline-8bit-counters pc-table trace-compares)
+FUZZ_HOST = $(shell rustc --print host-tuple)
+fuzz: build-deps
+	RUSTFLAGS="$(FUZZ_FLAGS)" $(CARGO) build --locked --profile fuzz --target $(FUZZ_HOST) --package cluster-tests-fuzz $(FUZZ_FEATURE)
+	set -e; for target in $(FUZZ_TARGETS); do \
+		corpus="$(CARGO_TARGET_DIR)/fuzz-corpus/$$target"; mkdir -p "$$corpus"; \
+		"$(CARGO_TARGET_DIR)/$(FUZZ_HOST)/fuzz/$$target" -max_total_time=$(FUZZ_SECONDS) -timeout=10 \
+			-dict=cluster-tests/fuzz/tokens.dict -artifact_prefix="$$corpus-" "$$corpus" cluster-tests/fuzz/seeds/$$target; \
+	done
+
 # Runs the conformance suite and a cluster against MinIO, Garage and moto, and updates the table in docs/reference/backends.md.
 test-backends: test-deps
 	@HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) deploy/test-backends
@@ -126,12 +143,12 @@ verify: test-deps
 	@deploy/install-build-deps lint
 	deploy/lint-javascript/run "$(CACHE)/lint-javascript"
 	$(CARGO) fmt --all --check
-	$(PREBUILT) $(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+	$(PREBUILT) $(CARGO) clippy --locked --workspace --all-targets $(FUZZ_FEATURE) -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(PREBUILT) $(CARGO) doc --locked --workspace --no-deps --quiet
 	$(PREBUILT) $(CARGO) test --locked --workspace --test house --quiet
 
 fix: build-deps
-	$(PREBUILT) $(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+	$(PREBUILT) $(CARGO) clippy --workspace --all-targets $(FUZZ_FEATURE) --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 	UPDATE_REFERENCE=1 $(PREBUILT) $(CARGO) test --workspace --lib --quiet reference_page
 

@@ -96,6 +96,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     (KIT, &[]),
+    ("cluster-tests-fuzz", &["api", "node-crypto", "raft-types", KIT]),
     ("cluster-tests-powercut", &[]),
     ("cluster-tests-provider", &[]),
     (
