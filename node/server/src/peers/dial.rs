@@ -212,6 +212,9 @@ impl Dialling {
             .await
             .map_err(|_| timed_out("the TCP connect", connect))??;
         socket::prepare(&stream)?;
+        if !self.client.alpn_protocols.is_empty() {
+            socket::detect_silence(&stream)?;
+        }
         let connector = TlsConnector::from(Arc::clone(&self.client));
         let stream = timeout(handshake, connector.connect(self.host.clone(), stream))
             .await

@@ -21,3 +21,11 @@ pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
         .with_interval(KEEPALIVE_EVERY);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
+
+/// Ends a connection whose peer takes no data and answers no probe for five seconds. For protocols without heartbeats,
+/// whose requests would otherwise wait for their own timeout after a machine has lost its power or network.
+pub(super) fn detect_silence(stream: &TcpStream) -> io::Result<()> {
+    let (socket, probe) = (SockRef::from(stream), Duration::from_secs(2));
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(probe).with_interval(probe / 2))?;
+    socket.set_tcp_user_timeout(Some(Duration::from_secs(5)))
+}
