@@ -49,8 +49,7 @@ pub(super) enum DeclaredPayload {
     UnsignedChunks,
 }
 
-/// A payload that is not framed in chunks: the only kind of a request that no signed header
-/// introduces, because framing and the chain of signatures begin with one.
+/// A payload that is not framed in chunks: the only kind that a presigned request can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WholePayload {
     Unsigned,

@@ -54,6 +54,8 @@ enum Scheme<'r> {
     Presigned(SignedRequest<'r>, WholePayload),
     PresignedV2(PresignedV2, WholePayload),
     Anonymous(WholePayload),
+    /// `STREAMING-UNSIGNED-PAYLOAD-TRAILER`, which SDKs send over HTTPS with or without credentials.
+    AnonymousChunks,
 }
 
 /// What a signature covers, and the signature.
@@ -101,6 +103,14 @@ pub fn parse<'r>(
         (true, SignedQuery::No) => signed_by_header(parts, query, config, now),
         (false, SignedQuery::VersionFour) => presigned(parts, query, config, now),
         (false, SignedQuery::VersionTwo) => Err(AuthError::VersionTwo),
+        (false, SignedQuery::No)
+            if header::single(&parts.headers, "x-amz-content-sha256")?
+                .map(DeclaredPayload::parse)
+                .transpose()?
+                == Some(DeclaredPayload::UnsignedChunks) =>
+        {
+            Ok(AuthRequest(Scheme::AnonymousChunks))
+        }
         (false, SignedQuery::No) => Ok(AuthRequest(Scheme::Anonymous(whole_payload(parts)?))),
     }
 }
@@ -124,7 +134,7 @@ impl AuthRequest<'_> {
         match &self.0 {
             Scheme::Header(signed, _) | Scheme::Presigned(signed, _) => Some(signed.credential.access_key()),
             Scheme::PresignedV2(signed, _) => Some(&signed.access_key),
-            Scheme::Anonymous(_) => None,
+            Scheme::Anonymous(_) | Scheme::AnonymousChunks => None,
         }
     }
 
@@ -134,7 +144,7 @@ impl AuthRequest<'_> {
         match self.0 {
             Scheme::Header(..) => AuthScheme::Header,
             Scheme::Presigned(..) | Scheme::PresignedV2(..) => AuthScheme::Presigned,
-            Scheme::Anonymous(_) => AuthScheme::Anonymous,
+            Scheme::Anonymous(_) | Scheme::AnonymousChunks => AuthScheme::Anonymous,
         }
     }
 
@@ -162,6 +172,7 @@ impl AuthRequest<'_> {
                 (*payload).into()
             }
             Scheme::Anonymous(payload) => (*payload).into(),
+            Scheme::AnonymousChunks => PayloadMode::UnsignedChunks,
         };
         Ok(VerifiedAuth {
             scheme: self.scheme(),

@@ -383,7 +383,7 @@ fn a_payload_is_declared_in_one_of_the_known_ways() {
 }
 
 #[test]
-fn sec_2_chunks_need_a_signature_in_the_header() {
+fn sec_2_chunks_never_pass_as_signed_without_a_signature_in_the_header() {
     for value in [
         "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",
         "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER",
@@ -399,7 +399,12 @@ fn sec_2_chunks_need_a_signature_in_the_header() {
         let in_query = draft.query("X-Amz-Content-Sha256", value).presign("60");
         assert_eq!(verify(&in_query), Err(AuthError::StreamingNotSigned), "{value}");
         let nobody = anonymous().add("x-amz-content-sha256", value);
-        assert_eq!(verify(&nobody), Err(AuthError::StreamingNotSigned), "{value}");
+        let expected = if value.contains("UNSIGNED") {
+            Ok(AuthScheme::Anonymous)
+        } else {
+            Err(AuthError::StreamingNotSigned)
+        };
+        assert_eq!(verify(&nobody), expected, "{value}");
     }
 }
 
