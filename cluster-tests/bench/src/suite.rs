@@ -60,6 +60,10 @@ pub(crate) enum Part {
     Console,
     /// One and three nodes over MinIO: throughput and CPU per request, compared with direct access.
     Minio,
+    /// CPU of idle nodes with every job enabled.
+    Idle,
+    /// Latency and memory with a tenth of --objects and with all of them.
+    Scale,
     /// Three nodes: commits per sync on a slow disk.
     SlowDisk,
     /// Three nodes: 4 KiB GETs, compared with nginx.

@@ -5,6 +5,7 @@ mod faults;
 mod minio;
 mod nodes;
 mod providers;
+mod scale;
 mod slow_disk;
 
 use std::net::SocketAddr;
@@ -34,6 +35,12 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     let wanted = |part| plan.parts.contains(&part);
     if wanted(Part::Minio) {
         minio::measure(plan, report)?;
+    }
+    if wanted(Part::Idle) {
+        scale::idle(plan, report)?;
+    }
+    if wanted(Part::Scale) {
+        scale::measure(plan, report)?;
     }
     providers::run(plan, report)?;
     if wanted(Part::SlowDisk) {
