@@ -44,10 +44,8 @@ impl Gauges {
             memory,
         } = parts;
         Self(tokio::spawn(async move {
-            let mut ticks = tokio::time::interval(INTERVAL);
             let mut drains = HashMap::new();
             loop {
-                ticks.tick().await;
                 if let Err(error) = set(&metadata, &backends, &mut drains) {
                     tracing::warn!(
                         error = &error as &dyn std::error::Error,
@@ -67,6 +65,7 @@ impl Gauges {
                 }
                 metrics::gauge!(names::BODY_MEMORY).set(memory.in_use() as f64);
                 metrics::gauge!(names::ENCRYPTION_KEYS_LOCKED).set(keys.locked() as f64);
+                crate::jobs::next_tick(INTERVAL).await;
             }
         }))
     }

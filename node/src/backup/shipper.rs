@@ -102,7 +102,8 @@ impl Shipper {
     async fn run(self) {
         let (mut tail, mut delay) = (None, TICK);
         loop {
-            tokio::time::sleep(delay).await;
+            tokio::time::sleep(delay - TICK).await;
+            crate::jobs::next_tick(TICK).await;
             let failure = Box::pin(self.step(&mut tail))
                 .await
                 .err()

@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 
 use crate::backup::Backup;
 use crate::config::{ClusterSettings, Problems, SettingChange};
+use crate::jobs::next_tick;
 use crate::jobs::{SettingsStatus, SharedSettingsStatus};
 use crate::lifecycle::chain;
 use crate::node_report::Drift;
@@ -203,7 +204,7 @@ impl KeepAdopted {
                     tracing::error!(error = why, "cannot apply the cluster settings on this node");
                 }
                 told = failed;
-                tokio::time::sleep(INTERVAL).await;
+                next_tick(INTERVAL).await;
             }
         }))
     }

@@ -9,9 +9,10 @@ use raft_types::{BackendId, Command, Outcome, Rejection, SessionId};
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, Shared};
+use crate::jobs::next_tick;
 
 /// How often the leader looks for a backend that waits.
-const INTERVAL: Duration = Duration::from_millis(200);
+const INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) struct ActivateBackends;
 
@@ -19,7 +20,7 @@ impl Job for ActivateBackends {
     const SCOPE: Scope = Scope::Leader("activate");
 
     async fn wait(&mut self, _: &Shared) {
-        tokio::time::sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
     }
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {

@@ -6,6 +6,7 @@ use raft_machine::queries;
 
 use super::JobError;
 use super::runner::{Job, Scope, Turn};
+use crate::jobs::next_tick;
 
 /// The most time that the clock loses, besides the downtime, when all nodes stop.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
@@ -16,7 +17,7 @@ impl Job for KeepLockClock {
     const SCOPE: Scope = Scope::EveryNode("keep_lock_clock");
 
     async fn wait(&mut self, shared: &super::Shared) {
-        tokio::time::sleep(shared.times.repair_tick).await;
+        next_tick(shared.times.repair_tick).await;
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {

@@ -45,6 +45,7 @@ mod sweep;
 mod sweep_range;
 #[cfg(test)]
 mod tests;
+mod tick;
 mod transfer;
 mod watch_backends;
 
@@ -56,6 +57,7 @@ pub use repair::RebalancePlan;
 pub(crate) use status_registry::JobStatusRegistry;
 #[cfg(any(test, feature = "testing"))]
 pub use steps::Steps;
+pub use tick::next_tick;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};

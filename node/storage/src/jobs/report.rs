@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, Shared};
+use crate::jobs::next_tick;
 use crate::node_report::{About, NodeReport};
 
 /// How often. Deletions wait for it, and a backend that is being attached.
@@ -18,7 +19,7 @@ impl Job for SendReports {
     const SCOPE: Scope = Scope::EveryNode("report");
 
     async fn wait(&mut self, shared: &Shared) {
-        tokio::time::sleep(INTERVAL.min(shared.times.tick)).await;
+        next_tick(INTERVAL.min(shared.times.tick)).await;
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {

@@ -7,6 +7,7 @@ use node_common::{UsageFlush, names};
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, Shared};
+use crate::jobs::next_tick;
 use crate::usage::Account;
 
 /// How soon new limits are reported against and idle grants are returned.
@@ -28,7 +29,7 @@ impl Job for ReportUsage {
     const SCOPE: Scope = Scope::EveryNode("usage");
 
     async fn wait(&mut self, _: &Shared) {
-        tokio::time::sleep(TICK).await;
+        next_tick(TICK).await;
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {

@@ -11,6 +11,7 @@ use raft_types::{Command, Feature, Outcome};
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Progress, Shared, millis, now};
+use crate::jobs::next_tick;
 use crate::keys::{BucketKeyState, count_rewrapped};
 
 /// How often the buckets are checked, which finds writes that were in flight during the last run.
@@ -25,7 +26,7 @@ impl Job for Rewrap {
     const SCOPE: Scope = Scope::Controlled(JobId::Rewrap);
 
     async fn wait(&mut self, shared: &Shared) {
-        tokio::time::sleep(shared.times.repair_tick).await;
+        next_tick(shared.times.repair_tick).await;
     }
 
     async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {

@@ -24,7 +24,10 @@ impl Job for FollowMasters {
     const SCOPE: Scope = Scope::EveryNode("master-keys");
 
     async fn wait(&mut self, _: &Shared) {
-        tokio::time::sleep(if self.has_failed { RETRY_AFTER } else { INTERVAL }).await;
+        if self.has_failed {
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+        super::next_tick(INTERVAL).await;
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
@@ -56,7 +59,10 @@ impl Job for RotateMasters {
     const SCOPE: Scope = Scope::Leader("master-rotation");
 
     async fn wait(&mut self, _: &Shared) {
-        tokio::time::sleep(if self.has_failed { RETRY_AFTER } else { INTERVAL }).await;
+        if self.has_failed {
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+        super::next_tick(INTERVAL).await;
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {

@@ -8,10 +8,10 @@ use std::time::Duration;
 use raft_trace::{Instrument, Span};
 use raft_types::BackendId;
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 use super::per_backend::PerBackend;
 use super::{JobError, JobId, Shared};
+use crate::jobs::next_tick;
 
 /// How often a waiting job checks for an operator's run request: one lookup each time.
 const REQUEST_POLL: Duration = Duration::from_millis(250);
@@ -36,7 +36,7 @@ pub(super) trait Job: Send + Sized + 'static {
 
     /// Completes when the next step is due. It is dropped on shutdown and on a run request.
     fn wait(&mut self, shared: &Shared) -> impl Future<Output = ()> + Send {
-        sleep(shared.times.tick)
+        next_tick(shared.times.tick)
     }
 
     /// Does the work that is due. A long step checks `turn.stopped` between batches.
@@ -134,7 +134,7 @@ async fn run_request(scope: Scope, shared: &Shared) {
         return std::future::pending().await;
     };
     loop {
-        sleep(REQUEST_POLL).await;
+        next_tick(REQUEST_POLL).await;
         if shared.take_run_request(id) {
             return;
         }

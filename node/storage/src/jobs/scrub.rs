@@ -9,6 +9,7 @@ use raft_types::records::{ReplicaState, Resource};
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Progress, Shared};
+use crate::jobs::next_tick;
 use crate::replicas::{Depth, Verification};
 
 pub(super) struct Scrub;
@@ -17,7 +18,7 @@ impl Job for Scrub {
     const SCOPE: Scope = Scope::Controlled(JobId::Scrub);
 
     async fn wait(&mut self, shared: &Shared) {
-        tokio::time::sleep(shared.times.repair_tick).await;
+        next_tick(shared.times.repair_tick).await;
     }
 
     async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {

@@ -13,9 +13,10 @@ use raft_types::{Command, Outcome, SessionId};
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, Shared};
+use crate::jobs::next_tick;
 
 /// How often the leader looks for a key that waits: an upload waits with it.
-const INTERVAL: Duration = Duration::from_millis(100);
+const INTERVAL: Duration = Duration::from_millis(250);
 /// A session that has not reported for so long is away. Reports come twice a second.
 const SILENT_AFTER: Duration = Duration::from_millis(2500);
 
@@ -29,7 +30,7 @@ impl Job for SkipUnreachable {
     const SCOPE: Scope = Scope::Leader("excuse");
 
     async fn wait(&mut self, _: &Shared) {
-        tokio::time::sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
     }
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {

@@ -10,10 +10,11 @@ use raft_types::{BackendId, SessionId};
 use super::per_backend::PerBackend;
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, Shared};
+use crate::jobs::next_tick;
 use crate::node_report::NodeReport;
 
 /// How often circuits are asked whether a probe is due: small beside the jitter of the default timeout.
-const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How often the leader is asked for the reports of the others, which come twice a second.
 const HINT_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,7 +30,7 @@ impl Job for ProbeBackends {
     const SCOPE: Scope = Scope::EveryNode("probe");
 
     async fn wait(&mut self, _: &Shared) {
-        tokio::time::sleep(PROBE_INTERVAL).await;
+        next_tick(PROBE_INTERVAL).await;
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
@@ -54,7 +55,7 @@ impl Job for FollowHints {
 
     /// Fetches the reports here, so that an unresponsive leader does not delay shutdown.
     async fn wait(&mut self, shared: &Shared) {
-        tokio::time::sleep(HINT_INTERVAL).await;
+        next_tick(HINT_INTERVAL).await;
         self.0 = shared
             .metadata
             .handle()

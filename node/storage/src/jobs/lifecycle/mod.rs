@@ -15,6 +15,7 @@ pub use scan::{Expired, ExpiredItem, ExpiryScan};
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Pass, Progress, Shared, now};
+use crate::jobs::next_tick;
 
 /// How often a run saves its place for the next leader.
 const SAVE_EVERY: Duration = Duration::from_secs(30);
@@ -30,7 +31,7 @@ impl Job for Lifecycle {
     const TRACES_STEPS: bool = false;
 
     async fn wait(&mut self, shared: &Shared) {
-        tokio::time::sleep(shared.times.repair_tick).await;
+        next_tick(shared.times.repair_tick).await;
     }
 
     async fn step(

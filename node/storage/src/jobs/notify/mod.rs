@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Shared};
+use crate::jobs::next_tick;
 
 /// Rows of the queue that are delivered before the cursor moves.
 const PAGE: u64 = 200;
@@ -52,7 +53,7 @@ impl Job for Notify {
     const SCOPE: Scope = Scope::Controlled(JobId::Notify);
 
     async fn wait(&mut self, shared: &Shared) {
-        tokio::time::sleep(shared.times.repair_tick).await;
+        next_tick(shared.times.repair_tick).await;
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
@@ -129,11 +130,11 @@ async fn serve(shared: Shared, webhook: Webhook, failure: Arc<Mutex<Option<Strin
     loop {
         match deliver_page(&shared, &client, &webhook, &failure).await {
             Ok(true) => *failure.lock() = None,
-            Ok(false) => tokio::time::sleep(POLL).await,
+            Ok(false) => next_tick(POLL).await,
             Err(error) => {
                 error.report(JobId::Notify.name());
                 *failure.lock() = Some(chain(&error));
-                tokio::time::sleep(shared.times.repair_tick).await;
+                next_tick(shared.times.repair_tick).await;
             }
         }
     }

@@ -19,6 +19,7 @@ use tokio::time::sleep_until;
 
 use super::claims::Claims;
 use super::worker_pool::WorkerPool;
+use crate::jobs::next_tick;
 use crate::jobs::runner::{Job, Scope, Turn};
 use crate::jobs::{JobError, JobId, Pass, Progress, Shared};
 use crate::replicas::Backends;
@@ -75,7 +76,7 @@ impl Job for Rebalance {
     const SCOPE: Scope = Scope::Controlled(JobId::Rebalance);
 
     async fn wait(&mut self, shared: &Shared) {
-        tokio::time::sleep(shared.times.repair_tick).await;
+        next_tick(shared.times.repair_tick).await;
     }
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {

@@ -20,6 +20,7 @@ use super::forecast::Forecast;
 use super::safety_stop;
 use super::scan::{Scan, show_held};
 use super::worker_pool::WorkerPool;
+use crate::jobs::next_tick;
 use crate::jobs::runner::{Job, Scope, Turn};
 use crate::jobs::{JobError, JobId, Pass, Shared};
 
@@ -48,7 +49,7 @@ impl Job for Walk {
     const SCOPE: Scope = Scope::Controlled(JobId::Replicate);
 
     async fn wait(&mut self, shared: &Shared) {
-        tokio::time::sleep(shared.times.repair_tick).await;
+        next_tick(shared.times.repair_tick).await;
     }
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {

@@ -13,6 +13,7 @@ use super::claims::Claims;
 use super::safety_stop::SafetyStop;
 use super::scan::{Scan, show_held};
 use super::worker_pool::WorkerPool;
+use crate::jobs::next_tick;
 use crate::jobs::runner::{Job, Scope, Turn};
 use crate::jobs::{JobError, JobId, Pass, Shared};
 
@@ -47,7 +48,7 @@ impl Job for Repair {
             return;
         };
         tokio::select! {
-            () = tokio::time::sleep(shared.times.repair_tick) => {}
+            () = next_tick(shared.times.repair_tick) => {}
             () = work_announced(effects, self.due), if self.pool.context.may_run() => {}
         }
     }

@@ -11,10 +11,10 @@ use raft_machine::{Fault, queries};
 use raft_types::keys::TransferKey;
 use raft_types::records::{BackendState, TransferPhase, TransferRecord};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Shared, millis, now};
+use crate::jobs::next_tick;
 use run::Run;
 
 /// The least delay before a run is repeated for objects that it has skipped.
@@ -31,7 +31,7 @@ impl Job for Transfers {
     const TRACES_STEPS: bool = false;
 
     async fn wait(&mut self, shared: &Shared) {
-        sleep(shared.times.repair_tick).await;
+        next_tick(shared.times.repair_tick).await;
     }
 
     async fn step(
