@@ -69,28 +69,23 @@ impl Found {
     }
 
     fn items(&mut self, old: &[Section], new: &[Section], path: &str, key: &Key) {
-        let find = |items: &[Section], name: &str| items.iter().find(|item| name_of(item) == name).cloned();
-        for item in old {
-            let name = name_of(item);
+        let (old, new) = (named(old), named(new));
+        let find = |items: &[Named<'_>], name: &str| items.iter().position(|(other, _)| other == name);
+        for (name, item) in &old {
             let path = format!("{path}[{name}]");
-            match find(new, name) {
-                Some(other) => self.sections(item, &other, &path, Some(key)),
+            match find(&new, name) {
+                Some(place) => self.sections(item, new[place].1, &path, Some(key)),
                 None => self.add(path, Some(summary(item)), None, key),
             }
         }
-        for item in new.iter().filter(|item| find(old, name_of(item)).is_none()) {
-            self.add(
-                format!("{path}[{}]", name_of(item)),
-                None,
-                Some(summary(item)),
-                key,
-            );
+        for (name, item) in new.iter().filter(|(name, _)| find(&old, name).is_none()) {
+            self.add(format!("{path}[{name}]"), None, Some(summary(item)), key);
         }
-        let order = |items: &[Section], others: &[Section]| -> Vec<String> {
-            let common = items.iter().filter(|item| find(others, name_of(item)).is_some());
-            common.map(|item| name_of(item).to_owned()).collect()
+        let order = |items: &[Named<'_>], others: &[Named<'_>]| -> Vec<String> {
+            let names = items.iter().map(|(name, _)| name.clone());
+            names.filter(|name| find(others, name).is_some()).collect()
         };
-        let (before, after) = (order(old, new), order(new, old));
+        let (before, after) = (order(&old, &new), order(&new, &old));
         if before != after {
             let told = |names: &[String]| Some(shortened(format!("in the order {}", names.join(", "))));
             self.add(path.to_owned(), told(&before), told(&after), key);
@@ -107,13 +102,20 @@ impl Found {
     }
 }
 
-/// What an item of a list is known by.
-fn name_of(item: &Section) -> &str {
-    ["name", "access_key_id"]
-        .into_iter()
-        .filter(|name| item.keys.iter().any(|key| key.name == *name))
-        .find_map(|name| item.text(name))
-        .unwrap_or_default()
+type Named<'a> = (String, &'a Section);
+
+/// The items of a list, each with its name or, if it has none, its index.
+fn named(items: &[Section]) -> Vec<Named<'_>> {
+    let name_of = |item: &Section| {
+        ["name", "access_key_id"]
+            .into_iter()
+            .filter(|name| item.keys.iter().any(|key| key.name == *name))
+            .find_map(|name| item.text(name).map(str::to_owned))
+    };
+    let items = items.iter().enumerate();
+    items
+        .map(|(index, item)| (name_of(item).unwrap_or_else(|| index.to_string()), item))
+        .collect()
 }
 
 /// An item in one line.

@@ -37,6 +37,20 @@ fn settings_that_say_the_same_have_no_differences() {
 }
 
 #[test]
+fn items_without_a_name_are_matched_by_position() {
+    let rules = |days| {
+        format!(
+            "lifecycle: {{rules: [{{prefix: a/, expiration_days: 1}}, {{prefix: b/, expiration_days: {days}}}]}}\n"
+        )
+    };
+    assert_eq!(told(&rules(1), &rules(1)), [""; 0]);
+    assert_eq!(
+        told(&rules(1), &rules(9)),
+        ["lifecycle.rules[1].expiration_days 1 9 now"]
+    );
+}
+
+#[test]
 fn every_key_that_differs_is_named_with_both_values_and_no_secret() {
     let one = format!("{USERS}server: {{region: here}}\ngarbage: {{min_age: 1s}}\n");
     let other = "users: [{access_key: ann, secret_key: canary-2, allowed_buckets: [one]}, \
