@@ -205,6 +205,13 @@ impl Rule {
             "Expiration takes only one of Date, Days and ExpiredObjectDeleteMarker."
         } else if has_tags && (*marker == Some(true) || abort.is_some()) {
             "Delete markers and incomplete uploads cannot be filtered by tag."
+        } else if self.filters().any(|filter| {
+            filter
+                .object_size_greater_than
+                .zip(filter.object_size_less_than)
+                .is_some_and(|(above, below)| above >= below)
+        }) {
+            "ObjectSizeLessThan must be greater than ObjectSizeGreaterThan."
         } else {
             return Ok(());
         };

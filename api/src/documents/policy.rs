@@ -30,6 +30,9 @@ const UNUSED_ACTIONS: &[&str] = &[
     "s3:RestoreObject",
 ];
 
+/// Actions that are authorized without reading the object's tags.
+const UNTAGGED: [&str; 3] = ["s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"];
+
 /// A parsed policy.
 #[derive(Debug)]
 pub struct Policy {
@@ -225,17 +228,47 @@ impl Statement {
         let mut conditions = Vec::new();
         for (operator, keys) in raw.condition.into_iter().flat_map(|operators| operators.0) {
             for (key, values) in keys.0 {
+                if raw.effect == Effect::Deny
+                    && key.to_ascii_lowercase().starts_with("s3:existingobjecttag/")
+                    && let Some(action) = UNTAGGED
+                        .iter()
+                        .find(|action| actions.selects(|name| name.eq_ignore_ascii_case(action)))
+                    && !actions.is_negated
+                {
+                    return Err(format!(
+                        "{key} is not known for {action}; protect objects by prefix or with Object Lock"
+                    ));
+                }
                 conditions.push(Condition::parse(&operator, &key, texts(values)?)?);
             }
         }
-        let permissions = Permission::ALL
+        let permissions: Vec<_> = Permission::ALL
             .iter()
             .copied()
-            .filter(|permission| actions.selects(|pattern| names(pattern, permission.name())));
+            .filter(|permission| actions.selects(|pattern| names(pattern, permission.name())))
+            .collect();
+        let may_match = |permission: &Permission| {
+            resources
+                .items
+                .iter()
+                .any(|resource| match permission.is_on_object() {
+                    true => resource.contains(['/', '*']),
+                    false => !resource.contains('/'),
+                })
+        };
+        if raw.effect == Effect::Deny
+            && !resources.is_negated
+            && !permissions.is_empty()
+            && !permissions.iter().any(may_match)
+        {
+            return Err(format!(
+                "a Deny applies to none of its resources; objects are {ARN}{bucket}/*, and the bucket is {ARN}{bucket}"
+            ));
+        }
         Ok(Self {
             effect: raw.effect,
             principals,
-            permissions: permissions.collect(),
+            permissions,
             resources,
             conditions,
         })

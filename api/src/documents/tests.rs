@@ -109,7 +109,17 @@ fn what_cannot_be_enforced_is_refused() {
             "{condition}"
         );
     }
-    assert!(policy(r#"{"Effect":"Deny","Principal":"*","Action":"s3:DeletObject","Resource":"*"}"#).is_err());
+    for rest in [
+        r#""Action":"s3:DeletObject","Resource":"*""#,
+        r#""Action":"s3:GetObject","Resource":"arn:aws:s3:::b""#,
+        r#""Action":"s3:ListBucket","Resource":"arn:aws:s3:::b/*""#,
+        r#""Action":"s3:DeleteObject","Resource":"*","Condition":{"StringEquals":{"s3:ExistingObjectTag/keep":"1"}}"#,
+    ] {
+        assert!(
+            policy(&format!(r#"{{"Effect":"Deny","Principal":"*",{rest}}}"#)).is_err(),
+            "{rest}"
+        );
+    }
     assert!(
         policy(r#"{"Effect":"Deny","Principal":"*","Action":"*","Resource":"arn:aws:s3:::other/*"}"#)
             .is_err()

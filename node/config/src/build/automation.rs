@@ -43,7 +43,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> AutomationSe
         {
             findings.warning(
                 rule.prefix.path(),
-                "is matched against `bucket/key`, and does not start with a name from `buckets`",
+                "is matched against `bucket/key`, so make sure that it starts with a bucket's name; `buckets` lists no such bucket",
             );
         }
         settings.rules.push((prefix, days));

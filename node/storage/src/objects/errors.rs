@@ -158,7 +158,8 @@ pub(crate) fn rejected(command: &'static str, rejection: Rejection, conditions: 
         },
         Rejection::Locked => Error::refused(
             ErrorCode::AccessDenied,
-            "Object Lock protects this version with a retention or a legal hold.",
+            "Object Lock protects this version with a retention or a legal hold; HeadObject shows which. A governance \
+             retention can be overridden with x-amz-bypass-governance-retention.",
         ),
         Rejection::NoObjectLock => Error::refused(
             ErrorCode::InvalidRequest,
