@@ -1,7 +1,6 @@
-//! The read cache: stored bytes of blobs, in memory and optionally on disk.
+//! The read cache: verified plaintext in memory, and optionally ciphertext on disk.
 //!
-//! A blob never changes, so no entry is ever stale. Entries are verified before they are cached and decoded again on
-//! every read, exactly like bytes from a backend.
+//! A blob never changes, so no entry is ever stale. Bytes from disk are verified exactly like bytes from a backend.
 
 use std::io;
 use std::ops::Range;
@@ -24,11 +23,11 @@ const ENTRY_OVERHEAD: u64 = 384;
 /// The disk tier is a ring of files, each held open: at most this many, of at least this size.
 const DISK_FILES: (usize, usize) = (256, 16 << 20);
 
-/// A range of a blob's stored bytes.
+/// A range of a blob's plaintext that consists of whole chunks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct CacheKey {
     pub(super) blob: BlobId,
-    pub(super) stored: Range<u64>,
+    pub(super) range: Range<u64>,
 }
 
 /// Caches what clients read.
@@ -47,6 +46,24 @@ pub(super) struct Cached {
     pub(super) bytes: Bytes,
     /// Whether this read got them without a request to a backend.
     pub(super) is_hit: bool,
+}
+
+/// How a missing entry is to be read.
+pub(super) enum Fill {
+    /// From these stored bytes or, where they are damaged, from the replicas.
+    Decode(Bytes),
+    /// From the replicas.
+    Fetch {
+        /// Whether the stored bytes are wanted too.
+        records: bool,
+    },
+}
+
+/// The result of a [`Fill`].
+pub(super) struct Filled {
+    pub(super) plaintext: Vec<u8>,
+    pub(super) stored: Option<Vec<u8>>,
+    pub(super) used_backend: bool,
 }
 
 impl ReadCache {
@@ -96,42 +113,56 @@ impl ReadCache {
         length <= self.max_read
     }
 
-    /// The entry for `key` if it is in memory, by itself or as a part of `whole`, the entry of its whole blob.
-    pub(super) fn in_memory(&self, key: &CacheKey, whole: &CacheKey) -> Option<Cached> {
-        let bytes = match self.memory.get(whole) {
-            Some(entry) => entry.slice(key.stored.start as usize..key.stored.end as usize),
+    /// The bytes of `key` if they are in memory, by themselves or as a part of their whole blob of `size` bytes.
+    pub(super) fn in_memory(&self, key: &CacheKey, size: u64) -> Option<Cached> {
+        let bytes = match self.memory.get(&CacheKey {
+            range: 0..size,
+            ..*key
+        }) {
+            Some(whole) => whole.slice(key.range.start as usize..key.range.end as usize),
             None => self.memory.get(key)?.value().clone(),
         };
         metrics::counter!(names::CACHE_HITS).increment(1);
         Some(Cached { bytes, is_hit: true })
     }
 
-    /// Loads an entry from disk or with `fetch`, once for all concurrent callers. `None` if the fetch fails or there is
-    /// no memory for it.
-    pub(super) async fn load(
+    /// Loads an entry with `fill`, once for all concurrent callers. `None` if that fails or there is no memory for it.
+    pub(super) async fn load<F: Future<Output = Option<Filled>> + Send>(
         &self,
         key: &CacheKey,
         is_encrypted: bool,
-        fetch: impl Future<Output = Option<Vec<u8>>> + Send + 'static,
+        fill: impl FnOnce(Fill) -> F + Send + 'static,
     ) -> Option<Cached> {
         let has_fetched = Arc::new(AtomicBool::new(false));
         let load = {
             let (key, alive, has_fetched) = (key.clone(), self.alive.clone(), Arc::clone(&has_fetched));
             let disk = self.disk.clone().filter(|_| is_encrypted);
             async move {
-                let taken = alive.try_take(key.weight())?;
-                if let Some(disk) = &disk
-                    && let Ok(Some(entry)) = disk.get(&key).await
-                    && entry.len() as u64 == key.stored.end - key.stored.start
-                {
-                    return Some(taken.attach(entry.value().clone()));
+                let for_plaintext = alive.try_take(key.weight())?;
+                let for_stored = alive.try_take(if disk.is_some() { key.weight() } else { 0 })?;
+                let on_disk = match &disk {
+                    Some(disk) => disk
+                        .get(&key)
+                        .await
+                        .ok()
+                        .flatten()
+                        .map(|entry| entry.value().clone()),
+                    None => None,
+                };
+                let filled = fill(on_disk.map_or(
+                    Fill::Fetch {
+                        records: disk.is_some(),
+                    },
+                    Fill::Decode,
+                ))
+                .await?;
+                has_fetched.store(filled.used_backend, Ordering::Relaxed);
+                match (disk, filled.stored) {
+                    (Some(disk), Some(stored)) => drop(disk.insert(key, for_stored.attach(stored.into()))),
+                    (Some(disk), None) if filled.used_backend => disk.remove(&key),
+                    _ => {}
                 }
-                has_fetched.store(true, Ordering::Relaxed);
-                let bytes = taken.attach(fetch.await?.into());
-                if let Some(disk) = disk {
-                    disk.insert(key, bytes.clone());
-                }
-                Some(bytes)
+                Some(for_plaintext.attach(filled.plaintext.into()))
             }
         };
         let load = || async { load.await.ok_or(io::Error::from(io::ErrorKind::NotFound)) }.in_current_span();
@@ -150,32 +181,25 @@ impl ReadCache {
             is_hit,
         })
     }
-
-    pub(super) fn remove(&self, key: &CacheKey) {
-        self.memory.remove(key);
-        if let Some(disk) = &self.disk {
-            disk.remove(key);
-        }
-    }
 }
 
 impl CacheKey {
     fn weight(&self) -> u64 {
-        self.stored.end - self.stored.start + ENTRY_OVERHEAD
+        self.range.end - self.range.start + ENTRY_OVERHEAD
     }
 }
 
 impl Code for CacheKey {
     fn encode(&self, writer: &mut impl io::Write) -> foyer::Result<()> {
         u128::from_le_bytes(self.blob.0).encode(writer)?;
-        self.stored.start.encode(writer)?;
-        self.stored.end.encode(writer)
+        self.range.start.encode(writer)?;
+        self.range.end.encode(writer)
     }
 
     fn decode(reader: &mut impl io::Read) -> foyer::Result<Self> {
         Ok(Self {
             blob: BlobId(u128::decode(reader)?.to_le_bytes()),
-            stored: u64::decode(reader)?..u64::decode(reader)?,
+            range: u64::decode(reader)?..u64::decode(reader)?,
         })
     }
 
@@ -206,14 +230,28 @@ mod tests {
     fn key(number: u8) -> CacheKey {
         CacheKey {
             blob: BlobId([number; 16]),
-            stored: 0..ENTRY,
+            range: 0..ENTRY,
         }
     }
 
     async fn read(cache: &ReadCache, number: u8, is_encrypted: bool) -> Option<Cached> {
-        let (key, fetch) = (key(number), async move { Some(vec![number; ENTRY as usize]) });
-        match cache.in_memory(&key, &key) {
-            None => cache.load(&key, is_encrypted, fetch).await,
+        let fill = move |fill| async move {
+            let plaintext = vec![number; ENTRY as usize];
+            Some(match fill {
+                Fill::Decode(stored) => Filled {
+                    plaintext: stored.into(),
+                    stored: None,
+                    used_backend: false,
+                },
+                Fill::Fetch { records } => Filled {
+                    stored: records.then(|| plaintext.clone()),
+                    plaintext,
+                    used_backend: true,
+                },
+            })
+        };
+        match cache.in_memory(&key(number), ENTRY) {
+            None => cache.load(&key(number), is_encrypted, fill).await,
             found => found,
         }
     }

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::attached::{AttachedBackend, Backends};
-use super::cache::{CacheKey, ReadCache};
+use super::cache::{CacheKey, Fill, Filled, ReadCache};
 use super::hedge::HedgeBudget;
 use super::pieces::{OpenError, PieceOpener, PieceRead};
 use crate::telemetry::sealing::{self, SealingFailure, SealingOperation};
@@ -34,6 +34,9 @@ const REOPENINGS: u32 = 8;
 
 /// A get that fails within this time was refused or reset, not timed out, so the client can wait for a retry.
 const QUICK_FAILURE: Duration = Duration::from_secs(1);
+
+/// Cached bytes are returned in pieces of this size, because a copy or SSE-C duplicates each piece.
+const CACHED_PIECE: usize = 256 << 10;
 
 /// Why a piece could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -120,7 +123,7 @@ pub struct PieceStream {
     tried: Vec<AttemptAddress>,
     reopenings: u32,
     has_second_try: bool,
-    /// The stored bytes from the cache that have not been decoded yet.
+    /// The rest of the plaintext, if it comes from the cache.
     cached: Option<Bytes>,
     /// Collects the stored bytes for the cache.
     recording: Option<Vec<u8>>,
@@ -232,11 +235,23 @@ impl BlobReader {
         let Some(cache) = &self.cache else {
             return Ok(stream);
         };
-        let (key, whole) = stream.cache_keys();
-        let mut cached = cache.in_memory(&key, &whole);
+        let (piece, map) = (&stream.piece, *stream.decoder.map());
+        let (size, chunk) = (piece.content.size, map.layout().chunk().bytes() as u64);
+        let key = CacheKey {
+            blob: piece.blob,
+            range: piece.range.start / chunk * chunk..piece.range.end.next_multiple_of(chunk).min(size),
+        };
+        let mut cached = cache.in_memory(&key, size);
         if cached.is_none() {
-            let fetch = Box::pin(self.open(stream.piece.clone(), opener)?.stored_bytes());
-            cached = Box::pin(cache.load(&key, stream.piece.content.frame.sealing.is_some(), fetch)).await;
+            let chunks = Box::new(self.open(
+                PieceRead {
+                    range: key.range.clone(),
+                    ..piece.clone()
+                },
+                opener,
+            )?);
+            let is_encrypted = piece.content.frame.sealing.is_some();
+            cached = Box::pin(cache.load(&key, is_encrypted, |fill| chunks.fill(fill))).await;
         }
         if cached.as_ref().is_some_and(|cached| cached.is_hit)
             && let Some(account) = stream
@@ -244,9 +259,10 @@ impl BlobReader {
                 .last()
                 .and_then(|best| self.backends.account(best.backend))
         {
-            account.note_saved(cost(Operation::Get, key.stored.end - key.stored.start));
+            account.note_saved(cost(Operation::Get, map.stored().end - map.stored().start));
         }
-        stream.cached = cached.map(|cached| cached.bytes);
+        let wanted = map.skip()..map.skip() + (piece.range.end - piece.range.start) as usize;
+        stream.cached = cached.map(|cached| cached.bytes.slice(wanted));
         Ok(stream)
     }
 
@@ -328,8 +344,10 @@ impl PieceStream {
     /// # Errors
     /// Every replica failed. The bytes already returned are valid.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, ReadError> {
-        if let Some(bytes) = self.next_cached() {
-            return Ok(Some(bytes));
+        if let Some(cached) = &mut self.cached {
+            return Ok(
+                Some(cached.split_to(cached.len().min(CACHED_PIECE))).filter(|bytes| !bytes.is_empty())
+            );
         }
         loop {
             let mut source = match self.source.take() {
@@ -369,47 +387,28 @@ impl PieceStream {
         self
     }
 
-    /// The cache keys of this piece and of its whole blob.
-    fn cache_keys(&self) -> (CacheKey, CacheKey) {
-        let (blob, map) = (self.piece.blob, self.decoder.map());
-        (
-            CacheKey {
-                blob,
-                stored: map.stored(),
-            },
-            CacheKey {
-                blob,
-                stored: map.layout().whole().stored(),
-            },
-        )
-    }
-
-    /// Reads and verifies the piece, and returns it as it is stored.
-    async fn stored_bytes(mut self) -> Option<Vec<u8>> {
-        let stored = self.decoder.map().stored();
-        self.recording = Some(Vec::with_capacity((stored.end - stored.start) as usize));
-        while self.next().await.ok()?.is_some() {}
-        self.recording
-    }
-
-    /// The next plaintext from the cache. After a damaged entry, the read continues with the replicas.
-    fn next_cached(&mut self) -> Option<Bytes> {
-        let cached = self.cached.as_mut()?;
-        match self.cipher_time.measure(|| self.decoder.push(cached)) {
-            Ok(Some(bytes)) => return Some(bytes),
-            Ok(None) => {}
-            Err(error) => {
-                tracing::warn!(
-                    error = &error as &dyn std::error::Error,
-                    "dropping a damaged cache entry"
-                );
-                let (cache, (key, whole)) = (self.reader.cache.as_ref()?, self.cache_keys());
-                cache.remove(&key);
-                cache.remove(&whole);
+    /// Reads the whole piece for the cache.
+    async fn fill(mut self: Box<Self>, fill: Fill) -> Option<Filled> {
+        let (range, stored) = (&self.piece.range, self.decoder.map().stored());
+        let mut plaintext = Vec::with_capacity((range.end - range.start) as usize);
+        match fill {
+            Fill::Decode(mut stored) => {
+                while let Ok(Some(bytes)) = self.decoder.push(&mut stored) {
+                    plaintext.extend_from_slice(&bytes);
+                }
+            }
+            Fill::Fetch { records } => {
+                self.recording = records.then(|| Vec::with_capacity((stored.end - stored.start) as usize))
             }
         }
-        self.cached = None;
-        None
+        while let Some(bytes) = self.next().await.ok()? {
+            plaintext.extend_from_slice(&bytes);
+        }
+        Some(Filled {
+            plaintext,
+            used_backend: !self.tried.is_empty(),
+            stored: self.recording,
+        })
     }
 
     /// Adds newly discovered replicas. Returns whether any of them has not been tried yet.

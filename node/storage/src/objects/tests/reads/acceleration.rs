@@ -45,6 +45,22 @@ async fn cached_objects_and_their_ranges_need_no_backend() {
 }
 
 #[tokio::test]
+async fn a_cached_range_serves_other_ranges_of_the_same_chunks() {
+    let body = bytes(1, 200_000);
+    let world = cached(Options::default(), &body).await;
+    let read = async |from: usize, to: usize| {
+        let read = world.open("k", from as u64..to as u64).await.unwrap();
+        assert!(collect(read).await.unwrap() == body.slice(from..to));
+    };
+    read(5_000, 9_000).await;
+    let rule = on_reads(&world, 0, When::Always, DENIED);
+    read(CHUNK as usize, 3 * CHUNK as usize).await;
+    read(8_191, 8_193).await;
+    world.backends[0].script.end(rule);
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn reads_over_the_size_limit_are_not_cached() {
     let world = cached(Options::default(), &bytes(1, 100_001)).await;
     world.get("k").await.unwrap();
