@@ -78,12 +78,12 @@ holdfast: warning: redis: has no effect: Holdfast uses no Redis; nodes share usa
 #[test]
 fn warnings_go_to_standard_error_and_a_missing_file_is_refused() {
     let folder = TempDir::new().unwrap();
-    let path = file(&folder, &format!("{WHOLE}cache: {{enabled: true}}\n"));
+    let path = file(&folder, &format!("{WHOLE}cache: {{ttl: 5m}}\n"));
     let (code, printed, words) = output(&["config", "check", &path]);
     assert_eq!((code, printed.as_str()), (Some(0), "ok\n"));
     assert_eq!(
         words,
-        "holdfast: warning: cache: has no effect: there is no object cache yet\n"
+        "holdfast: warning: cache.ttl: has no effect: cached data is never stale, so it stays until it is evicted\n"
     );
     let (code, _, words) = output(&["serve", "--config", "/nowhere/holdfast.yaml"]);
     assert_eq!(code, Some(1));

@@ -40,6 +40,7 @@ const PRINTED: &str = r#"server:
   max_header_bytes: 64KiB
   max_connections: 4096
   body_memory: 256MiB
+  hedged_reads: true
   shutdown_delay: 1m30s
   drain_timeout: 20s
   presigned_v2: true
@@ -139,6 +140,11 @@ integrity:
   scrubber_mode: auto
 housekeeping:
   share: 0.05
+cache:
+  enabled: false
+  max_size: 256MiB
+  max_object_size: 10MiB
+  disk_size: 10GiB
 lifecycle:
   interval: 1h
 reconcile:

@@ -683,7 +683,13 @@ fn the_encoding_of_bucket_configuration_is_fixed() {
     ];
     assert_eq!(
         commands.each_ref().map(|command| hex::encode(command.encode())),
-        ["", "", "", "", ""]
+        [
+            "a20b040a020801",
+            "aa0b1d080112016b1a100000000100000000000003e800000002220228012801",
+            "ba0b1d080110021a170a016b12100000000100000000000003e8000000021801",
+            "c20b020803",
+            "ca0b060a01611a0162"
+        ]
     );
     for command in commands {
         assert_eq!(Command::decode(command.encode()).unwrap(), command);
