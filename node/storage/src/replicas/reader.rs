@@ -398,7 +398,7 @@ impl PieceStream {
                 }
             }
             Fill::Fetch { records } => {
-                self.recording = records.then(|| Vec::with_capacity((stored.end - stored.start) as usize))
+                self.recording = records.then(|| Vec::with_capacity((stored.end - stored.start) as usize));
             }
         }
         while let Some(bytes) = self.next().await.ok()? {
