@@ -398,13 +398,13 @@ fn sec_2_chunks_never_pass_as_signed_without_a_signature_in_the_header() {
         assert_eq!(verify(&in_header), Err(AuthError::StreamingNotSigned), "{value}");
         let in_query = draft.query("X-Amz-Content-Sha256", value).presign("60");
         assert_eq!(verify(&in_query), Err(AuthError::StreamingNotSigned), "{value}");
-        let nobody = anonymous().add("x-amz-content-sha256", value);
+        let unsigned = anonymous().add("x-amz-content-sha256", value);
         let expected = if value.contains("UNSIGNED") {
             Ok(AuthScheme::Anonymous)
         } else {
             Err(AuthError::StreamingNotSigned)
         };
-        assert_eq!(verify(&nobody), expected, "{value}");
+        assert_eq!(verify(&unsigned), expected, "{value}");
     }
 }
 
