@@ -178,6 +178,11 @@ fn lifecycle_rules_survive_rewriting_and_round_to_midnight() {
     }
     // Ignoring a misspelled filter would expire the whole bucket.
     assert!(Lifecycle::parse(&rules("<prefix>log</prefix>")).is_err());
+    let sizes = "<And><ObjectSizeGreaterThan>5</ObjectSizeGreaterThan><ObjectSizeLessThan>5</ObjectSizeLessThan></And>";
+    assert_eq!(
+        Lifecycle::parse(&rules(sizes)).unwrap_err().code,
+        ErrorCode::InvalidArgument
+    );
 }
 
 proptest! {
