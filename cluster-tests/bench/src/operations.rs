@@ -52,16 +52,10 @@ impl<'a> Subject<'a> {
     /// `yaml` follows the keys of the `encryption` section.
     fn start(plan: &'a Plan, name: &str, key: &str, yaml: &str) -> Result<Self, SuiteError> {
         let folder = plan.disk.join(name);
+        let storage = format!("{yaml}\n{}", directory(&plan.memory.join(name))?);
         let node = Holdfast::start(&HoldfastSetup {
-            binary: &plan.holdfast,
-            folder: &folder,
-            storage: &format!("{yaml}\n{}", directory(&plan.memory.join(name))?),
-            access_key: ACCESS_KEY,
-            secret_key: SECRET_KEY,
-            address: None,
-            data: None,
             master_key: Some(&folder.join(key)),
-            extra: "",
+            ..HoldfastSetup::new(&plan.holdfast, &folder, &storage)
         })?;
         Ok(Self { plan, node, folder })
     }

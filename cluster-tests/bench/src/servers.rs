@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 use cluster_tests_kit::process::{Process, signal};
 use cluster_tests_kit::wait;
 
+use crate::suite::{ACCESS_KEY, SECRET_KEY};
+
 /// How long a server may take until it answers.
 const START_LIMIT: Duration = Duration::from_secs(120);
 /// How long a server may take to stop after SIGTERM before the benchmark fails.
@@ -95,10 +97,6 @@ pub(crate) struct HoldfastSetup<'a> {
     pub(crate) folder: &'a Path,
     /// Lines of YAML that name its backends.
     pub(crate) storage: &'a str,
-    /// Credentials of its only user.
-    pub(crate) access_key: &'a str,
-    /// See `access_key`.
-    pub(crate) secret_key: &'a str,
     /// Where it serves; on a free port by default.
     pub(crate) address: Option<SocketAddr>,
     /// The folder of its metadata; in `folder` by default.
@@ -107,6 +105,21 @@ pub(crate) struct HoldfastSetup<'a> {
     pub(crate) master_key: Option<&'a Path>,
     /// Further lines of YAML.
     pub(crate) extra: &'a str,
+}
+
+impl<'a> HoldfastSetup<'a> {
+    /// A node on a free port that keeps everything in `folder`.
+    pub(crate) fn new(binary: &'a Path, folder: &'a Path, storage: &'a str) -> Self {
+        Self {
+            binary,
+            folder,
+            storage,
+            address: None,
+            data: None,
+            master_key: None,
+            extra: "",
+        }
+    }
 }
 
 impl Holdfast {
@@ -134,7 +147,7 @@ impl Holdfast {
              logging:\n  level: warn\n\
              encryption:\n  enabled: true\n  master_key_file: {key}\n\
              {storage}\
-             users:\n  - access_key_id: {access}\n    secret_access_key: {secret}\n    allowed_buckets: [\"*\"]\n\
+             users:\n  - access_key_id: {ACCESS_KEY}\n    secret_access_key: {SECRET_KEY}\n    allowed_buckets: [\"*\"]\n\
              {extra}",
             data = setup
                 .data
@@ -142,8 +155,6 @@ impl Holdfast {
                 .display(),
             key = key.display(),
             storage = setup.storage,
-            access = setup.access_key,
-            secret = setup.secret_key,
             extra = setup.extra,
         );
         Self::launch_with(setup.binary, folder, address, &configuration)

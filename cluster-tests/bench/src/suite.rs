@@ -568,17 +568,8 @@ impl<'a> Suite<'a> {
 }
 
 fn start(plan: &Plan) -> Result<Holdfast, ServerError> {
-    Holdfast::start(&HoldfastSetup {
-        binary: &plan.holdfast,
-        folder: &plan.disk,
-        storage: &directory(&plan.memory.join("backend"))?,
-        access_key: ACCESS_KEY,
-        secret_key: SECRET_KEY,
-        address: None,
-        data: None,
-        master_key: None,
-        extra: "",
-    })
+    let storage = directory(&plan.memory.join("backend"))?;
+    Holdfast::start(&HoldfastSetup::new(&plan.holdfast, &plan.disk, &storage))
 }
 
 fn signer(node: &Holdfast) -> Presigner {

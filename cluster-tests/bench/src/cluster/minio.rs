@@ -15,7 +15,7 @@ use crate::load::{Outcome, Until};
 use crate::presign::Presigner;
 use crate::report::{Report, Table, median};
 use crate::servers::{Holdfast, HoldfastSetup};
-use crate::suite::{ACCESS_KEY, KIB_4, MIB, Plan, SECRET_KEY, SuiteError, checked, noise};
+use crate::suite::{KIB_4, MIB, Plan, SuiteError, checked, noise};
 
 /// Longer rounds would fill the tmpfs with 1 MiB objects.
 const MAX_SECONDS: u64 = 2;
@@ -137,17 +137,7 @@ impl Side<'_> {
                 &[],
             ),
             1 => {
-                let node = Holdfast::start(&HoldfastSetup {
-                    binary: self.binary,
-                    folder: &plan.disk,
-                    storage: &storage,
-                    access_key: ACCESS_KEY,
-                    secret_key: SECRET_KEY,
-                    address: None,
-                    data: None,
-                    master_key: None,
-                    extra: "",
-                })?;
+                let node = Holdfast::start(&HoldfastSetup::new(self.binary, &plan.disk, &storage))?;
                 run_workloads(&plan, node.address, &signer(), &[node.pid()])
             }
             _ => {

@@ -11,7 +11,7 @@ use cluster_tests_kit::wait;
 use crate::servers::{
     Holdfast, HoldfastSetup, ServerError, directory, free_address, output, write_master_key,
 };
-use crate::suite::{ACCESS_KEY, Plan, SECRET_KEY, SuiteError};
+use crate::suite::{Plan, SuiteError};
 
 /// How long the nodes may take until one of them leads.
 const ELECTION_LIMIT: Duration = Duration::from_secs(60);
@@ -125,8 +125,6 @@ impl<'a> Nodes<'a> {
             binary: &self.plan.holdfast,
             folder: &folder.join(&own),
             storage: &self.storage,
-            access_key: ACCESS_KEY,
-            secret_key: SECRET_KEY,
             address: Some(self.addresses[number]),
             data: Some(&self.data[number]),
             master_key: Some(&folder.join("master.key")),

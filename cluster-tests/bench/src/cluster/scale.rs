@@ -12,9 +12,7 @@ use crate::cpu::{self, CpuClock};
 use crate::load::Until;
 use crate::report::{Figure, Goal, Report};
 use crate::servers::{Holdfast, HoldfastSetup, directory};
-use crate::suite::{
-    ACCESS_KEY, BUCKET, KIB_4, MIB, Plan, SECRET_KEY, SuiteError, checked, million_key, noise,
-};
+use crate::suite::{BUCKET, KIB_4, MIB, Plan, SuiteError, checked, million_key, noise};
 
 /// Objects that are written at a time.
 const BATCH: usize = 50_000;
@@ -29,16 +27,10 @@ const ALL_JOBS: &str = "backup: {enabled: true}\nintegrity: {enabled: true}\nreb
     notifications: {endpoints: [{url: 'http://127.0.0.1:9/', events: [lifecycle.delete]}]}\n";
 
 fn start(plan: &Plan, name: &str, extra: &str) -> Result<Holdfast, SuiteError> {
+    let storage = directory(&plan.memory.join(name))?;
     Ok(Holdfast::start(&HoldfastSetup {
-        binary: &plan.holdfast,
-        folder: &plan.disk.join(name),
-        storage: &directory(&plan.memory.join(name))?,
-        access_key: ACCESS_KEY,
-        secret_key: SECRET_KEY,
-        address: None,
-        data: None,
-        master_key: None,
         extra: &format!("buckets: [{{name: {BUCKET}}}]\n{extra}"),
+        ..HoldfastSetup::new(&plan.holdfast, &plan.disk.join(name), &storage)
     })?)
 }
 
