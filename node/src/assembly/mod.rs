@@ -8,6 +8,7 @@ mod fatal_startup;
 mod gauges;
 mod inventory;
 mod pass_through;
+mod raft_node;
 mod read_probe;
 mod running;
 mod start;

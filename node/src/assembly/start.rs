@@ -1,6 +1,5 @@
 //! The node's startup sequence.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,32 +10,26 @@ use node_backend::BodyMemory;
 use node_crypto::EncryptionDisabled;
 use node_crypto::frame::ChunkSize;
 use parking_lot::Mutex;
-use raft::{
-    Admission, CompactionLimits, Condition, Fatal, MetadataHandle, NodeOptions, OpenOptions,
-    OpenSessionError, Peering, Session, SessionOptions, Store, TOLERANCE, Witness,
-};
+use raft::{Admission, TOLERANCE};
 use raft_machine::{Fault, queries};
-use raft_types::commands::RegisterNode;
-use raft_types::records::{BackendState, Identity};
-use raft_types::{Command, Feature, Incarnation, Outcome};
+use raft_types::Incarnation;
+use raft_types::records::BackendState;
 use tokio::sync::watch;
 
 use super::digests::Digests;
 use super::fatal_startup;
 use super::gauges::{GaugeParts, Gauges, clock_ahead};
 use super::inventory::Inventory;
+use super::raft_node::{enter_cluster, fatal, introduce, open_session, open_store, unless_failed};
 use super::read_probe::ReadProbe;
 use super::running::{Parts, RunningNode};
 use crate::admin::{AdminServers, AdminService, Administrator, Console};
 use crate::attachment::access::BackendAccess;
-use crate::attachment::existing_cluster::ExistingClusterCheck;
 use crate::attachment::keep_attaching::{AttachParts, KeepAttaching};
 use crate::attachment::stores::ConfiguredStores;
 use crate::backup::Backup;
 use crate::backup::shipper::Shipper;
-use crate::config::{
-    CacheConfig, ClusterSettings, Config, EncryptionMode, ListenHost, MetadataConfig, NodeConfig,
-};
+use crate::config::{CacheConfig, ClusterSettings, Config, EncryptionMode, ListenHost, NodeConfig};
 use crate::http::bind;
 use crate::identity_access::Grants;
 use crate::jobs::{JobParts, JobTimes, Jobs};
@@ -57,13 +50,8 @@ use crate::settings::buckets;
 use crate::settings::storage_policy;
 use crate::settings::validator::SettingsValidator;
 
-/// Timeout for replaying the log at startup. A slow disk may need minutes.
-const RECOVERY_LIMIT: Duration = Duration::from_secs(300);
-
 /// How long startup waits for the other nodes to verify a new backend's identity.
 const ACTIVE_LIMIT: Duration = Duration::from_secs(10);
-/// Effectively no timeout: a node waits indefinitely for its peers.
-const NO_LIMIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Assembles a node from its configuration.
 pub struct NodeAssembly {
@@ -124,7 +112,7 @@ impl NodeAssembly {
             failed: failed.clone(),
             began,
             administrator,
-            admission: peers.as_ref().map_or_else(nobody_joins, Peers::admission),
+            admission: peers.as_ref().map_or_else(no_admission, Peers::admission),
         };
         match unless_failed(failed, Box::pin(started.around(&node, self.observer))).await {
             Ok((s3, parts)) => Ok((s3, Arc::new(parts.running(node, peers, admins)))),
@@ -155,7 +143,7 @@ struct Started<'a> {
 }
 
 /// A placeholder for a node without peers, which receives no join requests.
-fn nobody_joins() -> watch::Sender<Admission> {
+fn no_admission() -> watch::Sender<Admission> {
     watch::Sender::new(Admission::Undecided)
 }
 
@@ -495,54 +483,6 @@ fn s3_address(local: &NodeConfig) -> String {
     }
 }
 
-/// Registers this node's address and name with the cluster. The name can have changed while the node ran alone.
-async fn introduce(
-    metadata: &Metadata,
-    local: &NodeConfig,
-    identity: &Identity,
-) -> Result<(), AssembleError> {
-    let Some(cluster) = &local.cluster else {
-        return Ok(());
-    };
-    let own = metadata.handle().identity().clone();
-    let nodes = queries::nodes(&metadata.local())?;
-    let known = nodes.iter().find(|(node, _)| *node == own.node);
-    let is_known = known
-        .is_some_and(|(_, record)| record.name == local.name && record.address == cluster.advertise_addr);
-    // Other nodes may run an earlier release, which cannot decode the command.
-    if is_known || (!identity.feature_level.has(Feature::NodeAddresses) && nodes.len() > 1) {
-        return Ok(());
-    }
-    let register = Command::RegisterNode(RegisterNode {
-        name: local.name.clone(),
-        disk: own.disk,
-        address: cluster.advertise_addr.clone(),
-    });
-    match metadata.execute(register).await? {
-        Outcome::NodeRegistered(node) if node == own.node => Ok(()),
-        outcome => {
-            let mut why = "the cluster rejected this node's name and address".to_owned();
-            if let Outcome::Rejected(rejection) = outcome {
-                why = format!("{why} ({})", rejection.variant_name());
-            }
-            let why = format!("{why}: check `node_name` against `holdfast admin nodes list`");
-            Err(Failure::ForOperator(why).into())
-        }
-    }
-}
-
-/// Opens a session, retrying until there is a leader.
-async fn open_session(handle: &MetadataHandle) -> Result<Session, OpenSessionError> {
-    loop {
-        match Session::open(handle, SessionOptions::of(handle)).await {
-            Err(OpenSessionError::NoAnswer(error)) => {
-                tracing::warn!(%error, "cannot open a session yet: no leader");
-            }
-            opened => return opened,
-        }
-    }
-}
-
 /// Waits until the backends are active, which requires every node to read their identity. Skips backends that this node
 /// cannot use, and times out if other nodes are unreachable.
 async fn wait_until_active(metadata: &Metadata, backends: &Backends) -> Result<(), Fault> {
@@ -561,97 +501,6 @@ async fn wait_until_active(metadata: &Metadata, backends: &Backends) -> Result<(
         }
     };
     tokio::time::timeout(ACTIVE_LIMIT, active).await.unwrap_or(Ok(()))
-}
-
-/// Opens the data directory.
-async fn open_store(local: &NodeConfig, fatal: Fatal) -> Result<Store, AssembleError> {
-    let options = OpenOptions {
-        path: local.data_dir.clone(),
-        node_name: local.name.clone(),
-        fatal,
-    };
-    Ok(tokio::task::spawn_blocking(move || Store::open(options)).await??)
-}
-
-/// Creates a cluster if there is none, and replays the log. With peers, waits until a majority is reachable.
-async fn enter_cluster(
-    config: &Config,
-    store: Store,
-    peers: Option<Peering>,
-    access: &BackendAccess,
-    backends: &Arc<Backends>,
-) -> Result<raft::Node, AssembleError> {
-    let local = &config.node;
-    let cluster_check = ExistingClusterCheck::on_backends_of(config, access, backends);
-    let running = NodeOptions {
-        compaction: compaction(&local.metadata),
-        leader_wait: local
-            .cluster
-            .as_ref()
-            .map_or(NodeOptions::default().leader_wait, |cluster| cluster.leader_wait),
-        ..NodeOptions::default()
-    };
-    let recovery = if peers.is_some() { NO_LIMIT } else { RECOVERY_LIMIT };
-    let node = match (peers, store.condition()) {
-        (Some(mut peering), _) => {
-            peering.join = joining::request(local, &store, &cluster_check).await?;
-            peering.witness = Some(Arc::new(cluster_check));
-            store.join_peers(peering, running).await?
-        }
-        (None, Condition::Pristine) => match cluster_check.objection().await {
-            Some(why) => return Err(Failure::ForOperator(why).into()),
-            None => store.bootstrap(running).await?,
-        },
-        (None, Condition::HalfBootstrapped(_)) => store.bootstrap(running).await?,
-        (None, Condition::Member(_)) => store.start(running).await?,
-    };
-    // Until the jobs run, no learner is known to be able to serve.
-    node.handle().set_serving(BTreeSet::new());
-    node.wait_until_recovered(recovery).await?;
-    Ok(node)
-}
-
-pub(super) fn compaction(metadata: &MetadataConfig) -> CompactionLimits {
-    CompactionLimits {
-        snapshot_entries: metadata.snapshot_entries,
-        snapshot_bytes: metadata.snapshot_size,
-        snapshot_interval: metadata.snapshot_interval,
-        keep_entries: metadata.log_entries,
-        keep_bytes: metadata.log_size,
-        check_interval: metadata.check_interval,
-        ..CompactionLimits::default()
-    }
-}
-
-/// Creates the fatal error handler. It logs the cause and signals the process to exit without waiting for other tasks.
-fn fatal() -> (Fatal, watch::Receiver<Option<Failure>>) {
-    let (sender, receiver) = watch::channel(None);
-    let fatal = Fatal::with(move |cause| {
-        tracing::error!(%cause, "fatal error; the process cannot continue");
-        sender.send_replace(Some(fatal_startup::failure(cause)));
-    });
-    (fatal, receiver)
-}
-
-/// Runs `work`, but returns a fatal metadata error as soon as one occurs. Otherwise `work` would wait in vain and
-/// report a misleading timeout.
-async fn unless_failed<T>(
-    mut failed: watch::Receiver<Option<Failure>>,
-    work: impl Future<Output = Result<T, AssembleError>>,
-) -> Result<T, AssembleError> {
-    let cause = async move {
-        let found = failed.wait_for(Option::is_some).await.map(|cause| cause.clone());
-        match found {
-            Ok(Some(failure)) => failure,
-            // The sender was dropped without an error.
-            Ok(None) | Err(_) => std::future::pending().await,
-        }
-    };
-    tokio::select! {
-        biased;
-        cause = cause => Err(cause.into()),
-        result = work => result,
-    }
 }
 
 fn incarnations(metadata: &Metadata) -> Result<Vec<Incarnation>, AssembleError> {

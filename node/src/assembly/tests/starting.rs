@@ -235,6 +235,6 @@ fn the_default_compaction_limits_are_those_of_the_raft_crate() {
         .text("test", "backends: [{name: disk, path: /srv/holdfast}]")
         .load()
         .unwrap();
-    let limits = crate::assembly::start::compaction(&loaded.config.node.metadata);
+    let limits = crate::assembly::raft_node::compaction(&loaded.config.node.metadata);
     assert_eq!(limits, raft::CompactionLimits::default());
 }

@@ -1,0 +1,168 @@
+//! Startup steps of the Raft node: open the data directory, enter the cluster, open a session and register.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft::{
+    CompactionLimits, Condition, Fatal, MetadataHandle, NodeOptions, OpenOptions, OpenSessionError, Peering,
+    Session, SessionOptions, Store, Witness,
+};
+use raft_machine::queries;
+use raft_types::commands::RegisterNode;
+use raft_types::records::Identity;
+use raft_types::{Command, Feature, Outcome};
+use tokio::sync::watch;
+
+use super::fatal_startup;
+use crate::attachment::access::BackendAccess;
+use crate::attachment::existing_cluster::ExistingClusterCheck;
+use crate::config::{Config, MetadataConfig, NodeConfig};
+use crate::joining;
+use crate::lifecycle::{AssembleError, Failure};
+use crate::metadata::Metadata;
+use crate::replicas::Backends;
+
+/// Timeout for replaying the log at startup. A slow disk may need minutes.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(300);
+/// Effectively no timeout: a node waits indefinitely for its peers.
+const NO_LIMIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+/// Opens the data directory.
+pub(super) async fn open_store(local: &NodeConfig, fatal: Fatal) -> Result<Store, AssembleError> {
+    let options = OpenOptions {
+        path: local.data_dir.clone(),
+        node_name: local.name.clone(),
+        fatal,
+    };
+    Ok(tokio::task::spawn_blocking(move || Store::open(options)).await??)
+}
+
+/// Creates a cluster if there is none, and replays the log. With peers, waits until a majority is reachable.
+pub(super) async fn enter_cluster(
+    config: &Config,
+    store: Store,
+    peers: Option<Peering>,
+    access: &BackendAccess,
+    backends: &Arc<Backends>,
+) -> Result<raft::Node, AssembleError> {
+    let local = &config.node;
+    let cluster_check = ExistingClusterCheck::on_backends_of(config, access, backends);
+    let running = NodeOptions {
+        compaction: compaction(&local.metadata),
+        leader_wait: local
+            .cluster
+            .as_ref()
+            .map_or(NodeOptions::default().leader_wait, |cluster| cluster.leader_wait),
+        ..NodeOptions::default()
+    };
+    let recovery = if peers.is_some() { NO_LIMIT } else { RECOVERY_LIMIT };
+    let node = match (peers, store.condition()) {
+        (Some(mut peering), _) => {
+            peering.join = joining::request(local, &store, &cluster_check).await?;
+            peering.witness = Some(Arc::new(cluster_check));
+            store.join_peers(peering, running).await?
+        }
+        (None, Condition::Pristine) => match cluster_check.objection().await {
+            Some(why) => return Err(Failure::ForOperator(why).into()),
+            None => store.bootstrap(running).await?,
+        },
+        (None, Condition::HalfBootstrapped(_)) => store.bootstrap(running).await?,
+        (None, Condition::Member(_)) => store.start(running).await?,
+    };
+    // Until the jobs run, no learner is known to be able to serve.
+    node.handle().set_serving(BTreeSet::new());
+    node.wait_until_recovered(recovery).await?;
+    Ok(node)
+}
+
+pub(super) fn compaction(metadata: &MetadataConfig) -> CompactionLimits {
+    CompactionLimits {
+        snapshot_entries: metadata.snapshot_entries,
+        snapshot_bytes: metadata.snapshot_size,
+        snapshot_interval: metadata.snapshot_interval,
+        keep_entries: metadata.log_entries,
+        keep_bytes: metadata.log_size,
+        check_interval: metadata.check_interval,
+        ..CompactionLimits::default()
+    }
+}
+
+/// Creates the fatal error handler. It logs the cause and signals the process to exit without waiting for other tasks.
+pub(super) fn fatal() -> (Fatal, watch::Receiver<Option<Failure>>) {
+    let (sender, receiver) = watch::channel(None);
+    let fatal = Fatal::with(move |cause| {
+        tracing::error!(%cause, "fatal error; the process cannot continue");
+        sender.send_replace(Some(fatal_startup::failure(cause)));
+    });
+    (fatal, receiver)
+}
+
+/// Runs `work`, but returns a fatal metadata error as soon as one occurs. Otherwise `work` would wait in vain and
+/// report a misleading timeout.
+pub(super) async fn unless_failed<T>(
+    mut failed: watch::Receiver<Option<Failure>>,
+    work: impl Future<Output = Result<T, AssembleError>>,
+) -> Result<T, AssembleError> {
+    let cause = async move {
+        let found = failed.wait_for(Option::is_some).await.map(|cause| cause.clone());
+        match found {
+            Ok(Some(failure)) => failure,
+            // The sender was dropped without an error.
+            Ok(None) | Err(_) => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        biased;
+        cause = cause => Err(cause.into()),
+        result = work => result,
+    }
+}
+
+/// Registers this node's address and name with the cluster. The name can have changed while the node ran alone.
+pub(super) async fn introduce(
+    metadata: &Metadata,
+    local: &NodeConfig,
+    identity: &Identity,
+) -> Result<(), AssembleError> {
+    let Some(cluster) = &local.cluster else {
+        return Ok(());
+    };
+    let own = metadata.handle().identity().clone();
+    let nodes = queries::nodes(&metadata.local())?;
+    let known = nodes.iter().find(|(node, _)| *node == own.node);
+    let is_known = known
+        .is_some_and(|(_, record)| record.name == local.name && record.address == cluster.advertise_addr);
+    // Other nodes may run an earlier release, which cannot decode the command.
+    if is_known || (!identity.feature_level.has(Feature::NodeAddresses) && nodes.len() > 1) {
+        return Ok(());
+    }
+    let register = Command::RegisterNode(RegisterNode {
+        name: local.name.clone(),
+        disk: own.disk,
+        address: cluster.advertise_addr.clone(),
+    });
+    match metadata.execute(register).await? {
+        Outcome::NodeRegistered(node) if node == own.node => Ok(()),
+        outcome => {
+            let mut why = "the cluster rejected this node's name and address".to_owned();
+            if let Outcome::Rejected(rejection) = outcome {
+                why = format!("{why} ({})", rejection.variant_name());
+            }
+            let why = format!("{why}: check `node_name` against `holdfast admin nodes list`");
+            Err(Failure::ForOperator(why).into())
+        }
+    }
+}
+
+/// Opens a session, retrying until there is a leader.
+pub(super) async fn open_session(handle: &MetadataHandle) -> Result<Session, OpenSessionError> {
+    loop {
+        match Session::open(handle, SessionOptions::of(handle)).await {
+            Err(OpenSessionError::NoAnswer(error)) => {
+                tracing::warn!(%error, "cannot open a session yet: no leader");
+            }
+            opened => return opened,
+        }
+    }
+}
