@@ -108,7 +108,7 @@ impl ReadCache {
         Ok(self)
     }
 
-    /// Whether a read of so many bytes uses the cache.
+    /// Whether a read of `length` bytes uses the cache.
     pub(crate) fn admits(&self, length: u64) -> bool {
         length <= self.max_read
     }

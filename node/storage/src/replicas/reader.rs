@@ -1,5 +1,7 @@
 //! Reads one piece of a blob, failing over between replicas until every chunk has been verified and returned.
 
+mod cached;
+
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select_all};
-use node_backend::meter::{charged_as_caller, cost};
-use node_backend::{BackendKey, ByteRange, Class, ErrorKind, GetOptions, Operation, ReadBody};
+use node_backend::meter::charged_as_caller;
+use node_backend::{BackendKey, ByteRange, Class, ErrorKind, GetOptions, ReadBody};
 use node_common::{CipherTime, names};
 use node_crypto::frame::Decoder;
 use node_crypto::keys;
@@ -19,7 +21,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::attached::{AttachedBackend, Backends};
-use super::cache::{CacheKey, Fill, Filled, ReadCache};
+use super::cache::ReadCache;
 use super::hedge::HedgeBudget;
 use super::pieces::{OpenError, PieceOpener, PieceRead};
 use crate::telemetry::sealing::{self, SealingFailure, SealingOperation};
@@ -185,11 +187,6 @@ impl BlobReader {
         }
     }
 
-    /// Whether a client's read of `length` bytes uses the cache.
-    pub(crate) fn caches(&self, length: u64) -> bool {
-        self.cache.as_ref().is_some_and(|cache| cache.admits(length))
-    }
-
     /// Starts reading a piece. Replicas that are being removed are tried too, because a long-running read may have no
     /// other.
     ///
@@ -223,47 +220,6 @@ impl BlobReader {
             source: None,
             last: None,
         })
-    }
-
-    /// Like [`open`](Self::open), through the cache. A piece that cannot be cached now is read from its replicas.
-    pub(crate) async fn open_cached(
-        self: &Arc<Self>,
-        piece: PieceRead,
-        opener: PieceOpener<'_>,
-    ) -> Result<PieceStream, OpenError> {
-        let mut stream = self.open(piece, opener)?;
-        let Some(cache) = &self.cache else {
-            return Ok(stream);
-        };
-        let (piece, map) = (&stream.piece, *stream.decoder.map());
-        let (size, chunk) = (piece.content.size, map.layout().chunk().bytes() as u64);
-        let key = CacheKey {
-            blob: piece.blob,
-            range: piece.range.start / chunk * chunk..piece.range.end.next_multiple_of(chunk).min(size),
-        };
-        let mut cached = cache.in_memory(&key, size);
-        if cached.is_none() {
-            let chunks = Box::new(self.open(
-                PieceRead {
-                    range: key.range.clone(),
-                    ..piece.clone()
-                },
-                opener,
-            )?);
-            let is_encrypted = piece.content.frame.sealing.is_some();
-            cached = Box::pin(cache.load(&key, is_encrypted, |fill| chunks.fill(fill))).await;
-        }
-        if cached.as_ref().is_some_and(|cached| cached.is_hit)
-            && let Some(account) = stream
-                .untried
-                .last()
-                .and_then(|best| self.backends.account(best.backend))
-        {
-            account.note_saved(cost(Operation::Get, map.stored().end - map.stored().start));
-        }
-        let wanted = map.skip()..map.skip() + (piece.range.end - piece.range.start) as usize;
-        stream.cached = cached.map(|cached| cached.bytes.slice(wanted));
-        Ok(stream)
     }
 
     fn get(&self, blob: BlobId, replica: Replica, range: &Range<u64>) -> Get {
@@ -387,30 +343,6 @@ impl PieceStream {
         self
     }
 
-    /// Reads the whole piece for the cache.
-    async fn fill(mut self: Box<Self>, fill: Fill) -> Option<Filled> {
-        let (range, stored) = (&self.piece.range, self.decoder.map().stored());
-        let mut plaintext = Vec::with_capacity((range.end - range.start) as usize);
-        match fill {
-            Fill::Decode(mut stored) => {
-                while let Ok(Some(bytes)) = self.decoder.push(&mut stored) {
-                    plaintext.extend_from_slice(&bytes);
-                }
-            }
-            Fill::Fetch { records } => {
-                self.recording = records.then(|| Vec::with_capacity((stored.end - stored.start) as usize));
-            }
-        }
-        while let Some(bytes) = self.next().await.ok()? {
-            plaintext.extend_from_slice(&bytes);
-        }
-        Some(Filled {
-            plaintext,
-            used_backend: !self.tried.is_empty(),
-            stored: self.recording,
-        })
-    }
-
     /// Adds newly discovered replicas. Returns whether any of them has not been tried yet.
     pub(crate) fn add_replicas(&mut self, mut replicas: Vec<Replica>) -> bool {
         replicas.retain(|replica| !self.tried.contains(&replica.address()));
@@ -444,7 +376,8 @@ impl PieceStream {
         }
     }
 
-    /// Opens the next replica where the last one left off, or a second one if that responds first; `None` when nothing is left to read.
+    /// Opens the next replica where the last one left off, or a second one if that responds first; `None` when
+    /// nothing is left to read.
     async fn next_source(&mut self) -> Result<Option<Source>, ReadError> {
         let Some(range) = self.decoder.resume() else {
             return Ok(None);

@@ -1,0 +1,84 @@
+//! Reads a piece through the read cache.
+
+use std::sync::Arc;
+
+use node_backend::Operation;
+use node_backend::meter::cost;
+
+use super::{BlobReader, PieceStream};
+use crate::replicas::cache::{CacheKey, Fill, Filled};
+use crate::replicas::pieces::{OpenError, PieceOpener, PieceRead};
+
+impl BlobReader {
+    /// Whether a client's read of `length` bytes uses the cache.
+    pub(crate) fn caches(&self, length: u64) -> bool {
+        self.cache.as_ref().is_some_and(|cache| cache.admits(length))
+    }
+
+    /// Like [`open`](Self::open), through the cache. A piece that cannot be cached now is read from its replicas.
+    pub(crate) async fn open_cached(
+        self: &Arc<Self>,
+        piece: PieceRead,
+        opener: PieceOpener<'_>,
+    ) -> Result<PieceStream, OpenError> {
+        let mut stream = self.open(piece, opener)?;
+        let Some(cache) = &self.cache else {
+            return Ok(stream);
+        };
+        let (piece, map) = (&stream.piece, *stream.decoder.map());
+        let (size, chunk) = (piece.content.size, map.layout().chunk().bytes() as u64);
+        let key = CacheKey {
+            blob: piece.blob,
+            range: piece.range.start / chunk * chunk..piece.range.end.next_multiple_of(chunk).min(size),
+        };
+        let mut cached = cache.in_memory(&key, size);
+        if cached.is_none() {
+            let chunks = Box::new(self.open(
+                PieceRead {
+                    range: key.range.clone(),
+                    ..piece.clone()
+                },
+                opener,
+            )?);
+            let is_encrypted = piece.content.frame.sealing.is_some();
+            cached = Box::pin(cache.load(&key, is_encrypted, |fill| chunks.fill(fill))).await;
+        }
+        if cached.as_ref().is_some_and(|cached| cached.is_hit)
+            && let Some(account) = stream
+                .untried
+                .last()
+                .and_then(|best| self.backends.account(best.backend))
+        {
+            account.note_saved(cost(Operation::Get, map.stored().end - map.stored().start));
+        }
+        let wanted = map.skip()..map.skip() + (piece.range.end - piece.range.start) as usize;
+        stream.cached = cached.map(|cached| cached.bytes.slice(wanted));
+        Ok(stream)
+    }
+}
+
+impl PieceStream {
+    /// Reads the whole piece for the cache.
+    async fn fill(mut self: Box<Self>, fill: Fill) -> Option<Filled> {
+        let (range, stored) = (&self.piece.range, self.decoder.map().stored());
+        let mut plaintext = Vec::with_capacity((range.end - range.start) as usize);
+        match fill {
+            Fill::Decode(mut stored) => {
+                while let Ok(Some(bytes)) = self.decoder.push(&mut stored) {
+                    plaintext.extend_from_slice(&bytes);
+                }
+            }
+            Fill::Fetch { records } => {
+                self.recording = records.then(|| Vec::with_capacity((stored.end - stored.start) as usize));
+            }
+        }
+        while let Some(bytes) = self.next().await.ok()? {
+            plaintext.extend_from_slice(&bytes);
+        }
+        Some(Filled {
+            plaintext,
+            used_backend: !self.tried.is_empty(),
+            stored: self.recording,
+        })
+    }
+}
