@@ -71,6 +71,7 @@ impl Grants {
                 );
                 continue;
             };
+            let may_write = key.actions.is_empty() || key.actions.contains(&Action::Write);
             let grant = Grant {
                 credential: Arc::new(Credential {
                     access_key: key.id.as_str().into(),
@@ -78,7 +79,7 @@ impl Grants {
                     secret: SecretKey::new(String::from_utf8_lossy(&opened).into_owned()),
                 }),
                 buckets: buckets.clone(),
-                creation: if user.create_buckets {
+                creation: if user.create_buckets && may_write {
                     BucketCreation::Allowed
                 } else {
                     BucketCreation::Denied
