@@ -1,9 +1,12 @@
 //! RocksDB's settings for the state.
 //!
-//! Sized for a node with a million objects in 512 MiB: two memtables of 16 MiB in the ordinary case,
+//! Sized for a node in 512 MiB: two memtables of 16 MiB in the ordinary case,
 //! 96 MiB of block cache with the indexes and filters in it.
 
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel, Options, WriteOptions};
+use rocksdb::{
+    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel,
+    LruCacheOptions, Options, WriteOptions,
+};
 
 /// WAL after which the memtable is written out and another WAL begun, by our own hand: see
 /// [`super::generation::Generation::write`]. Bounds the replay at the next start, too.
@@ -11,6 +14,9 @@ pub(crate) const WAL_BYTES: u64 = 16 << 20;
 
 /// Blocks, indexes and filters of the generation in use.
 const BLOCK_CACHE_BYTES: usize = 96 << 20;
+/// A block that is larger than its shard is never cached, and the filter of a file that 0.1.0 wrote is one block of
+/// up to a few MiB.
+const BLOCK_CACHE_SHARD_BITS: i32 = 3;
 /// Where RocksDB would begin another memtable by itself. Far above [`WAL_BYTES`] with the largest
 /// batch on top, so that it never does.
 const MEMTABLE_BYTES: usize = 192 << 20;
@@ -52,8 +58,15 @@ pub(crate) fn database() -> Options {
     options.set_keep_log_file_num(INFO_LOG_FILES);
     options.set_stats_dump_period_sec(0);
 
+    let mut cache = LruCacheOptions::default();
+    cache.set_capacity(BLOCK_CACHE_BYTES);
+    cache.set_num_shard_bits(BLOCK_CACHE_SHARD_BITS);
     let mut table = BlockBasedOptions::default();
-    table.set_block_cache(&Cache::new_lru_cache(BLOCK_CACHE_BYTES));
+    table.set_block_cache(&Cache::new_lru_cache_opts(&cache));
+    // The filters of millions of objects outgrow the cache. Partitioned, a miss reads 4 KiB instead of a whole filter.
+    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    table.set_partition_filters(true);
+    table.set_pin_top_level_index_and_filter(true);
     table.set_block_size(BLOCK_BYTES);
     table.set_bloom_filter(FILTER_BITS_PER_KEY, false);
     table.set_optimize_filters_for_memory(true);
