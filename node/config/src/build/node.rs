@@ -92,7 +92,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         remotes: super::remotes::build(root, findings),
         reconcile_every: root.reconcile.enabled.then_some(*root.reconcile.interval),
         backup: crate::BackupConfig::from_keys(&root.backup),
-        cache: crate::CacheConfig::from_keys(&root.cache),
+        cache: cache(root, findings),
         previous_keys,
         vault,
         rotate_every: *root.encryption.rotate_every,
@@ -117,6 +117,25 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         backend_secrets,
         cluster,
     })
+}
+
+fn cache(root: &RootKeys, findings: &mut Diagnostics) -> crate::CacheConfig {
+    let keys = &root.cache;
+    let config = crate::CacheConfig::from_keys(keys);
+    if !keys.enabled.is_given() && (keys.max_size.is_given() || keys.dir.is_given()) {
+        findings.warning(keys.path(), "has no effect without `enabled: true`");
+    } else if config.enabled && config.max_size.min(config.max_object_size) == 0 {
+        findings.warning(
+            keys.path(),
+            "has no effect while max_size or max_object_size is 0",
+        );
+    } else if keys.max_object_size.is_given() && config.max_object_size > config.max_size / 4 {
+        findings.warning(keys.max_object_size.path(), "is limited to a quarter of max_size");
+    }
+    if keys.disk_size.is_given() && !keys.dir.is_given() {
+        findings.warning(keys.disk_size.path(), "has no effect without cache.dir");
+    }
+    config
 }
 
 fn request_labels(root: &RootKeys, findings: &mut Diagnostics) -> RequestLabels {

@@ -137,6 +137,30 @@ fn unusable_key_sources_and_tokens_are_refused() {
 }
 
 #[test]
+fn ineffective_cache_settings_warn() {
+    for (keys, expected) in [
+        ("dir: /cache", "cache: has no effect without `enabled: true`"),
+        (
+            "enabled: true, max_size: 0",
+            "cache: has no effect while max_size or max_object_size is 0",
+        ),
+        (
+            "enabled: true, max_object_size: 1GiB",
+            "cache.max_object_size: is limited to a quarter of max_size",
+        ),
+        (
+            "enabled: true, disk_size: 1GiB",
+            "cache.disk_size: has no effect without cache.dir",
+        ),
+    ] {
+        assert_eq!(
+            minimal(&format!("cache: {{{keys}}}\n")).warnings[0].to_string(),
+            expected
+        );
+    }
+}
+
+#[test]
 fn a_key_that_has_no_effect_warns_once_and_is_still_checked() {
     let warnings = minimal("cache: {enabled: true, ttl: 5m}\n").warnings;
     assert_eq!(
