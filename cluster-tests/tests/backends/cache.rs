@@ -44,7 +44,7 @@ async fn hits_need_no_provider_and_survive_a_restart() {
             .unwrap()
             .map(|file| fs::read(file.unwrap().path()).unwrap());
         files
-            .filter(|file| file[..8192].iter().any(|byte| *byte != 0))
+            .filter(|file| file.get(..8192).is_some_and(|start| start != [0; 8192]))
             .collect::<Vec<_>>()
             .concat()
     };

@@ -525,7 +525,7 @@ async fn read_cache(config: &CacheConfig) -> Result<Option<ReadCache>, String> {
             .map(Some)
             .map_err(|error| {
                 format!(
-                    "cannot use cache.dir {}: {error}; make it writable, or remove the key",
+                    "cannot use cache.dir {}: {error}; set it to a writable directory that only this node uses",
                     dir.display()
                 )
             }),

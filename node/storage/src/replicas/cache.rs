@@ -2,6 +2,7 @@
 //!
 //! A blob never changes, so no entry is ever stale. Bytes from disk are verified exactly like bytes from a backend.
 
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -22,6 +23,10 @@ use tracing::Instrument;
 const ENTRY_OVERHEAD: u64 = 384;
 /// The disk tier is a ring of files, each held open: at most this many, of at least this size.
 const DISK_FILES: (usize, usize) = (256, 16 << 20);
+/// How foyer names these files.
+const DISK_FILE_PREFIX: &str = "foyer-storage-direct-fs-";
+/// Locked by the node that uses the directory. Holds the size that the files were made for.
+const LOCK_FILE: &str = "holdfast-cache.lock";
 
 /// A range of a blob's plaintext that consists of whole chunks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -36,6 +41,7 @@ pub struct ReadCache {
     memory: Cache<CacheKey, Bytes>,
     /// Used for its disk tier alone, so that every entry in memory is charged to `alive`.
     disk: Option<HybridCache<CacheKey, Bytes>>,
+    disk_lock: Option<File>,
     /// Covers the entries in `memory`, those being fetched, and evicted ones that slow clients still hold.
     alive: BodyMemory,
     max_read: u64,
@@ -80,6 +86,7 @@ impl ReadCache {
         Self {
             memory,
             disk: None,
+            disk_lock: None,
             alive: BodyMemory::new(size.saturating_add(size / 2)),
             max_read,
         }
@@ -88,10 +95,9 @@ impl ReadCache {
     /// Adds a tier of `size` bytes in `directory`, with the entries that an earlier process left there.
     ///
     /// # Errors
-    /// The directory is not writable.
+    /// The directory is not writable, or another node uses it.
     pub async fn with_disk(mut self, directory: &Path, size: u64) -> io::Result<Self> {
-        // foyer panics if it cannot create the directory.
-        std::fs::create_dir_all(directory)?;
+        self.disk_lock = Some(claim(directory, size)?);
         let device = FsDeviceBuilder::new(directory)
             .with_capacity(size as usize)
             .build()
@@ -100,7 +106,9 @@ impl ReadCache {
             BlockEngineConfig::new(device).with_block_size((size as usize / DISK_FILES.0).max(DISK_FILES.1));
         let disk = HybridCache::builder()
             .with_policy(HybridCachePolicy::WriteOnInsertion)
-            .memory(0)
+            // No entry fits. foyer would log a warning about a capacity of 0.
+            .memory(1)
+            .with_weighter(|_: &CacheKey, _: &Bytes| 2)
             .with_shards(1)
             .storage()
             .with_engine_config(engine);
@@ -157,6 +165,8 @@ impl ReadCache {
                 ))
                 .await?;
                 has_fetched.store(filled.used_backend, Ordering::Relaxed);
+                // Counted here, because the load goes on if its caller disconnects.
+                metrics::counter!(names::CACHE_MISSES).increment(filled.used_backend.into());
                 match (disk, filled.stored) {
                     (Some(disk), Some(stored)) => drop(disk.insert(key, for_stored.attach(stored.into()))),
                     (Some(disk), None) if filled.used_backend => disk.remove(&key),
@@ -168,12 +178,8 @@ impl ReadCache {
         let load = || async { load.await.ok_or(io::Error::from(io::ErrorKind::NotFound)) }.in_current_span();
         let entry = self.memory.get_or_fetch(key, load).await.ok();
         let is_hit = entry.is_some() && !has_fetched.load(Ordering::Relaxed);
-        metrics::counter!(if is_hit {
-            names::CACHE_HITS
-        } else {
-            names::CACHE_MISSES
-        })
-        .increment(1);
+        metrics::counter!(names::CACHE_HITS).increment(is_hit.into());
+        metrics::counter!(names::CACHE_MISSES).increment(entry.is_none().into());
         metrics::gauge!(names::CACHE_SIZE).set(self.memory.usage() as f64);
         metrics::gauge!(names::CACHE_ENTRIES).set(self.memory.entries() as f64);
         Some(Cached {
@@ -181,6 +187,30 @@ impl ReadCache {
             is_hit,
         })
     }
+}
+
+/// Creates and locks `directory`. Empties it if the size has changed, because foyer would leave surplus files behind.
+fn claim(directory: &Path, size: u64) -> io::Result<File> {
+    fs::create_dir_all(directory).map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => io::ErrorKind::NotADirectory.into(),
+        _ => error,
+    })?;
+    let path = directory.join(LOCK_FILE);
+    let lock = File::options().create(true).append(true).open(&path)?;
+    lock.try_lock().map_err(|error| match error {
+        TryLockError::WouldBlock => io::Error::other("another node is using it"),
+        TryLockError::Error(error) => error,
+    })?;
+    if fs::read(&path)? != size.to_string().as_bytes() {
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            if entry.file_name().to_string_lossy().starts_with(DISK_FILE_PREFIX) {
+                fs::remove_file(entry.path())?;
+            }
+        }
+        fs::write(&path, size.to_string())?;
+    }
+    Ok(lock)
 }
 
 impl CacheKey {
@@ -256,6 +286,27 @@ mod tests {
         }
     }
 
+    async fn close(cache: ReadCache) {
+        cache.disk.unwrap().close().await.unwrap();
+        // A process that another test is spawning may hold a copy of the descriptor.
+        cache.disk_lock.unwrap().unlock().unwrap();
+    }
+
+    #[tokio::test]
+    async fn the_directory_has_one_user_and_shrinks_with_its_size() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = |size| ReadCache::new(20 * ENTRY, ENTRY).with_disk(folder.path(), size);
+        fs::write(folder.path().join("unrelated"), "").unwrap();
+        let cache = open(256 << 20).await.unwrap();
+        assert_eq!(
+            open(256 << 20).await.unwrap_err().to_string(),
+            "another node is using it"
+        );
+        close(cache).await;
+        close(open(128 << 20).await.unwrap()).await;
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 128 / 16 + 2);
+    }
+
     #[tokio::test]
     async fn a_scan_does_not_evict_the_hot_set() {
         let cache = ReadCache::new(20 * ENTRY, 2 * ENTRY);
@@ -285,7 +336,7 @@ mod tests {
         let cache = open().await.unwrap();
         read(&cache, 1, true).await.unwrap();
         read(&cache, 2, false).await.unwrap();
-        cache.disk.unwrap().close().await.unwrap();
+        close(cache).await;
         let cache = open().await.unwrap();
         let encrypted = read(&cache, 1, true).await.unwrap();
         assert!(encrypted.is_hit && encrypted.bytes == vec![1; ENTRY as usize]);
