@@ -11,6 +11,7 @@ mod pass_through;
 mod presign;
 mod report;
 mod servers;
+mod single_node;
 mod suite;
 mod wire;
 
