@@ -342,9 +342,7 @@ async fn insist(s3: &Client, method: Method, key: &str, body: &str) -> cluster_t
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_migration_under_writes_deletes_and_a_leader_kill_matches_the_model() {
-    // Enough for the kill to come between two listing pages. If the client's node takes over as leader, the throttle
-    // may allow only five copies a second, and the migration must still end within `PATIENCE`.
-    const OBJECTS: usize = 2_000;
+    const OBJECTS: usize = 10_000;
     let Some(server) = RealServer::start(ServerKind::Minio) else {
         return;
     };
