@@ -99,7 +99,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: holdfast
-          image: "holdfast:0.1.0"
+          image: "holdfast:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - serve
