@@ -1,5 +1,5 @@
 # make demo · make test · make test-all · make verify (never writes) · make fix · make release · make bench
-# make deb · make tarball · make test-deploy · make screenshot · make fuzz FUZZ_SECONDS=120
+# make deb · make tarball · make test-deploy · make screenshot · make fuzz FUZZ_SECONDS=120 · make check-api FROM=COMMIT
 # make campaign BUDGET=3600 · make crash-points · make mutants · make test-upgrade FROM=COMMIT · make test-backends
 #
 # Every target installs the system packages it needs (see deploy/install-build-deps), so a fresh Debian machine needs
@@ -106,6 +106,11 @@ test-all: test-deps
 # checkout is based on). LD_LIBRARY_PATH is set because a 0.1.0 binary cannot locate a prebuilt RocksDB.
 test-upgrade: test-deps
 	@$(PREBUILT) sh -c 'LD_LIBRARY_PATH=$$ROCKSDB_LIB_DIR exec deploy/test-upgrade $(FROM)'
+
+# Fails if this checkout breaks the public Rust API of FROM, normally the last release. See CONTRIBUTING.md.
+.PHONY: check-api
+check-api: build-deps
+	@CARGO="$(CARGO)" HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) .ci/check-api $(FROM)
 
 # Tests every crash point in every mode, or only those in POINTS, for example POINTS=p5,r1:partition.
 crash-points: test-deps
