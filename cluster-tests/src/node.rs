@@ -138,7 +138,11 @@ impl Node {
 
     /// Starts the process.
     pub fn run(&mut self) {
-        let mut command = Command::new(self.binary.clone().unwrap_or_else(binary));
+        self.run_with(Command::new(self.binary.clone().unwrap_or_else(binary)));
+    }
+
+    /// Starts the process from a `holdfast` command without arguments, which may set a working directory.
+    pub fn run_with(&mut self, mut command: Command) {
         command
             .arg("serve")
             .arg("--config")

@@ -1,0 +1,334 @@
+//! The data directory, Raft log and backups of each release open in this one, with that release's features in use.
+//!
+//! `cluster-tests/tools/write_golden_release.py` writes the fixtures in `cluster-tests/golden/releases`: an archive, and
+//! a JSON file with requests and the release's responses. Never change an existing archive.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use cluster_tests::node::binary;
+use cluster_tests::port::Port;
+use cluster_tests::s3::etag_of;
+use cluster_tests::tools::succeed;
+use cluster_tests::{Client, Node, NodeConfig, backend, say, wait};
+use http::Method;
+use serde::Deserialize;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Where the node gets its metadata from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    /// The data directory as a SIGKILL left it.
+    DataDirectory,
+    /// The same with the state from before the first S3 request, so that every later command is replayed.
+    RaftLog,
+    BackupFile,
+    AutomaticBackups,
+}
+
+#[derive(Deserialize)]
+struct Expected {
+    /// Part of the `--json` output of each admin command.
+    admin: BTreeMap<String, Value>,
+    s3: Vec<Exchange>,
+    /// The id of the multipart upload to `/uploads/open`.
+    upload: String,
+    /// The address for which events are queued.
+    webhook: String,
+    /// The type and subject of each queued event.
+    events: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Exchange {
+    method: String,
+    target: String,
+    headers: BTreeMap<String, String>,
+    body: String,
+    /// The access key id and its secret.
+    key: (String, String),
+    status: u16,
+    response: Response,
+}
+
+#[derive(Deserialize)]
+struct Response {
+    headers: BTreeMap<String, String>,
+    /// The texts of an XML body's leaf elements.
+    elements: BTreeMap<String, Vec<String>>,
+    /// The digest of any other body.
+    sha256: Option<String>,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_data_directories_open() {
+    check_releases(Source::DataDirectory).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_raft_logs_replay() {
+    check_releases(Source::RaftLog).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_backup_files_restore() {
+    check_releases(Source::BackupFile).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_automatic_backups_restore() {
+    check_releases(Source::AutomaticBackups).await;
+}
+
+async fn check_releases(source: Source) {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/releases");
+    let files: Vec<_> = fs::read_dir(folder)
+        .expect("the fixtures")
+        .map(|entry| entry.expect("an entry").path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "json"))
+        .collect();
+    assert!(!files.is_empty(), "no fixture found");
+    for file in files {
+        let json = fs::read(&file).expect("the expected responses");
+        let expected: Expected = serde_json::from_slice(&json).expect("valid JSON");
+        let archive = file.with_extension("tar.gz");
+        say(&format!("checking {source:?} of {}", archive.display()));
+        Box::pin(check_release(&archive, &expected, source)).await;
+    }
+}
+
+async fn check_release(archive: &Path, expected: &Expected, source: Source) {
+    let mut fixture = Fixture::unpack(archive);
+    fixture.prepare_metadata(source);
+    fixture.start().await;
+    // Before any S3 request, which would add to the usage counters and expire those older than two years.
+    assert_admin_output(&fixture.node, expected).await;
+    assert_s3_responses(&fixture.node, expected).await;
+    let late = fixture.node.client().get("/uploads/after-backup").await;
+    late.expect(if source == Source::BackupFile { 404 } else { 200 });
+
+    admin(&fixture.node, "upgrade finalize").await;
+    fixture.node.kill();
+    fixture.start().await;
+    let node = &fixture.node;
+    assert_s3_responses(node, expected).await;
+    assert_events_delivered(node, expected).await;
+    assert_upload_completes(&node.client(), &expected.upload).await;
+    assert_placement_holds(node).await;
+
+    // The backend's counters include the imported original, so the audit passes only once that is deleted.
+    node.client().delete("/transfers/imported").await.expect(204);
+    admin(node, "import commit --bucket transfers --yes").await;
+    if matches!(source, Source::BackupFile | Source::AutomaticBackups) {
+        admin(node, "quarantine end 1 --yes").await;
+    }
+    let node_disk = node.folder().join("node-disk");
+    let cordoned = node.folder().join("cordoned");
+    let backends = [node.backend(), node_disk.as_path(), cordoned.as_path()];
+    node.assert_no_orphans_in(&backends).await;
+}
+
+/// A node whose config file, keys and data come from an archive.
+struct Fixture {
+    node: Node,
+    peer_port: Port,
+    admin_port: Port,
+}
+
+impl Fixture {
+    fn unpack(archive: &Path) -> Self {
+        let fixture = Self {
+            node: Node::prepare(&NodeConfig::default()),
+            peer_port: Port::reserve(),
+            admin_port: Port::reserve(),
+        };
+        let folder = fixture.node.folder();
+        succeed(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(folder));
+        // Certificates expire, so the archive has none.
+        succeed(fixture.command().args(["pki", "init", "--dir", "pki"]));
+        succeed(fixture.command().args(["pki", "issue", "node-1", "--dir", "pki"]));
+        fixture
+    }
+
+    /// The archive's config file takes its addresses from the environment and its paths from the working directory.
+    fn command(&self) -> Command {
+        let mut command = Command::new(binary().canonicalize().expect("the binary"));
+        command
+            .current_dir(self.node.folder())
+            .env("S3_ADDR", self.node.address().to_string())
+            .env("PEER_ADDR", self.peer_port.address().to_string())
+            .env("ADMIN_ADDR", self.admin_port.address().to_string());
+        command
+    }
+
+    fn prepare_metadata(&self, source: Source) {
+        match source {
+            Source::DataDirectory => {}
+            Source::RaftLog => {
+                let state = self.node.data_dir().join("state");
+                fs::remove_dir_all(&state).expect("the final state");
+                fs::rename(self.node.folder().join("early-state"), state).expect("the early state");
+            }
+            Source::BackupFile => self.restore(Some("manual.backup")),
+            Source::AutomaticBackups => self.restore(None),
+        }
+    }
+
+    fn restore(&self, file: Option<&str>) {
+        fs::remove_dir_all(self.node.data_dir()).expect("the data directory");
+        succeed(
+            self.command()
+                .args(["restore", "--config", "holdfast.yaml"])
+                .args(file),
+        );
+    }
+
+    async fn start(&mut self) {
+        let command = self.command();
+        self.node.run_with(command);
+        self.node.ready().await;
+    }
+}
+
+/// Runs an admin command until it succeeds: some are refused until the node has reported its status.
+async fn admin(node: &Node, command: &str) -> String {
+    let arguments: Vec<_> = command.split(' ').collect();
+    wait::until(command, TIMEOUT, || node.admin(&arguments)).await
+}
+
+async fn assert_admin_output(node: &Node, expected: &Expected) {
+    for (command, wanted) in &expected.admin {
+        // After a restore, the key states settle only once the keyring has been written again.
+        wait::until(command, TIMEOUT, || async move {
+            let output = admin(node, &format!("--json {command}")).await;
+            let found: Value = serde_json::from_str(&output).expect("JSON output");
+            includes(&found, wanted)
+                .then_some(())
+                .ok_or_else(|| format!("{found} does not include {wanted}"))
+        })
+        .await;
+    }
+}
+
+/// Whether the values are equal, apart from fields that only `found` has.
+fn includes(found: &Value, wanted: &Value) -> bool {
+    match (found, wanted) {
+        (Value::Object(found), Value::Object(wanted)) => wanted
+            .iter()
+            .all(|(name, wanted)| found.get(name).is_some_and(|found| includes(found, wanted))),
+        (Value::Array(found), Value::Array(wanted)) => {
+            found.len() == wanted.len()
+                && found
+                    .iter()
+                    .zip(wanted)
+                    .all(|(found, wanted)| includes(found, wanted))
+        }
+        _ => found == wanted,
+    }
+}
+
+async fn assert_s3_responses(node: &Node, expected: &Expected) {
+    for exchange in &expected.s3 {
+        let target = exchange.target.as_str();
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let query: Vec<_> = query
+            .split_terminator('&')
+            .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+            .collect();
+        let headers: Vec<_> = exchange
+            .headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
+            .collect();
+        let method: Method = exchange.method.parse().expect("a method");
+        let (key_id, secret) = &exchange.key;
+        let request = format!("{method} {target} by {key_id}");
+        let client = Client::new(node.address(), key_id, secret);
+        let found = client
+            .send(method, path, &query, &headers, exchange.body.clone())
+            .await;
+
+        assert_eq!(
+            found.status.as_u16(),
+            exchange.status,
+            "{request}: {}",
+            found.text()
+        );
+        for (name, value) in &exchange.response.headers {
+            assert_eq!(found.header(name), Some(value.as_str()), "{request}: {name}");
+        }
+        for (name, texts) in &exchange.response.elements {
+            assert_eq!(found.elements(name), *texts, "{request}: {name}");
+        }
+        if let Some(digest) = &exchange.response.sha256 {
+            assert_eq!(hex::encode(Sha256::digest(&found.body)), *digest, "{request}");
+        }
+    }
+}
+
+/// The tests take turns at the webhook's fixed address. Delivery is paused in the archive, so a node sends events only
+/// while its test holds that address.
+async fn assert_events_delivered(node: &Node, expected: &Expected) {
+    let address = expected.webhook.as_str();
+    let listener = wait::until("a free webhook address", TIMEOUT, || async move {
+        TcpListener::bind(address)
+            .await
+            .map_err(|error| error.to_string())
+    })
+    .await;
+    admin(node, "jobs resume notify").await;
+    for wanted in &expected.events {
+        let event = wait::within(wanted, TIMEOUT, receive_event(&listener)).await;
+        let kind = event["type"].as_str().expect("a type");
+        let subject = event["subject"].as_str().expect("a subject");
+        assert_eq!(format!("{kind} {subject}"), *wanted);
+    }
+    admin(node, "jobs pause notify").await;
+}
+
+async fn receive_event(listener: &TcpListener) -> Value {
+    let (stream, _) = listener.accept().await.expect("a connection");
+    let mut stream = BufReader::new(stream);
+    let mut length: usize = 0;
+    loop {
+        let mut line = String::new();
+        stream.read_line(&mut line).await.expect("a header");
+        if line.trim().is_empty() {
+            break;
+        }
+        if let Some(value) = line.to_ascii_lowercase().strip_prefix("content-length:") {
+            length = value.trim().parse().expect("a length");
+        }
+    }
+    let mut body = vec![0_u8; length];
+    stream.read_exact(&mut body).await.expect("the body");
+    let response = b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n";
+    stream.write_all(response).await.expect("a sent response");
+    serde_json::from_slice(&body).expect("an event")
+}
+
+async fn assert_upload_completes(s3: &Client, upload: &str) {
+    let etag = etag_of(b"a part");
+    let part = format!("<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>");
+    let list = format!("<CompleteMultipartUpload>{part}</CompleteMultipartUpload>");
+    let query = [("uploadId", upload)];
+    s3.send(Method::POST, "/uploads/open", &query, &[], list)
+        .await
+        .expect(200);
+    assert_eq!(s3.get("/uploads/open").await.expect(200).text(), "a part");
+}
+
+/// The bucket's policy names two backends, which hold one replica each. The cordoned one gets no more.
+async fn assert_placement_holds(node: &Node) {
+    node.client().put("/placed/new", "new").await.expect(200);
+    assert_eq!(backend::attempts(&node.folder().join("node-disk")).len(), 2);
+    assert_eq!(backend::attempts(&node.folder().join("cordoned")).len(), 1);
+}
