@@ -1,9 +1,9 @@
 # A single node that stores encrypted objects in one directory. Metadata and object data are durable
 # before a write is acknowledged.
 #
-#   openssl rand -base64 32 | install -m 0640 -g holdfast /dev/stdin /etc/holdfast/master.key
-#   holdfast config check /etc/holdfast/holdfast.yaml
-#   holdfast serve --config /etc/holdfast/holdfast.yaml
+#   openssl rand -base64 32 | install -m 0640 -g holdfast /dev/stdin /etc/holdfast/keys/master.key
+#   holdfast config check /etc/holdfast/config.yaml
+#   holdfast serve --config /etc/holdfast/config.yaml
 #
 # Secrets come from the environment, for example from EnvironmentFile=/etc/default/holdfast.
 
@@ -20,7 +20,7 @@ backends:
 
 encryption:
   enabled: true
-  master_key_file: /etc/holdfast/master.key
+  master_key_file: /etc/holdfast/keys/master.key
 
 users:
   - name: admin

@@ -8,8 +8,8 @@ server:
   shutdown_delay: 10s
   drain_timeout: 60s
   tls:
-    cert_file: /etc/holdfast/tls/cert.pem
-    key_file: /etc/holdfast/tls/key.pem
+    cert_file: /etc/holdfast/keys/s3.crt
+    key_file: /etc/holdfast/keys/s3.key
     min_version: "1.2"
 
 data_dir: /var/lib/holdfast/metadata
@@ -21,7 +21,7 @@ backends:
 
 encryption:
   enabled: true
-  master_key_file: /etc/holdfast/master.key
+  master_key_file: /etc/holdfast/keys/master.key
 
 # These credentials can access only this bucket. The bucket is created at first start.
 buckets:

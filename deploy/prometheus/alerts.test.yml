@@ -4,6 +4,23 @@ rule_files: [alerts.yml, legacy-names.yml]
 evaluation_interval: 1m
 
 tests:
+  - name: a status problem clears, then one stays and is reported by two nodes
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_status_problems{job="holdfast",instance="a"}', values: 1x8 0 2x14 0x5}
+      - {series: 'holdfast_status_problems{job="holdfast",instance="b"}', values: 0x14 2x9 0x5}
+    alert_rule_test:
+      - {alertname: HoldfastStatusProblems, eval_time: 8m, exp_alerts: []}
+      - {alertname: HoldfastStatusProblems, eval_time: 19m, exp_alerts: []}
+      - alertname: HoldfastStatusProblems
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: holdfast, severity: warning}
+            exp_annotations:
+              summary: The cluster has problems; run `holdfast admin status`
+              runbook: docs/guides/alerts.md#holdfaststatusproblems
+      - {alertname: HoldfastStatusProblems, eval_time: 25m, exp_alerts: []}
+
   - name: error rate of 4%, then 10%
     interval: 1m
     input_series:
@@ -172,7 +189,9 @@ tests:
       - *up
       - *quorum
       - {series: 's3o_data_dir_size_bytes{job="holdfast",instance="a"}', values: 100x20}
-      - {series: 's3o_data_dir_free_bytes{job="holdfast",instance="a"}', values: 11x9 9x10}
+      - {series: 's3o_data_dir_free_bytes{job="holdfast",instance="a"}', values: 26x9 24x10}
+      - {series: 's3o_data_dir_size_bytes{job="holdfast",instance="b"}', values: 100000000000x20}
+      - {series: 's3o_data_dir_free_bytes{job="holdfast",instance="b"}', values: 1100000000x9 1000000000x10}
       - {series: 's3o_usage_budget_ratio{job="holdfast",instance="a",backend="x",budget="egress"}', values: 0.89x9 0.91x10}
       - {series: 's3o_blobs_lost{job="holdfast",instance="a"}', values: 0x9 1x10}
       - {series: 's3o_mass_suspicion{job="holdfast",instance="a"}', values: 0x9 1x10}
@@ -182,6 +201,7 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: '{alertname="HoldfastDiskNearlyFull",instance="a"}', value: 1}
+          - {labels: '{alertname="HoldfastDiskNearlyFull",instance="b"}', value: 1}
           - {labels: '{alertname="HoldfastBudgetNearlySpent",backend="x",budget="egress"}', value: 1}
           - {labels: '{alertname="HoldfastBlobsLost"}', value: 1}
           - {labels: '{alertname="HoldfastRepairStopped"}', value: 1}

@@ -1,6 +1,17 @@
 # Alert rules for a cluster scraped as job `holdfast`. The runbook is docs/guides/alerts.md.
 # Test with `promtool test rules alerts.test.yml`.
 groups:
+  - name: holdfast-status
+    rules:
+      # Every node reports the problems of the whole cluster.
+      - alert: HoldfastStatusProblems
+        expr: max by (job) (holdfast_status_problems{job="holdfast"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster has problems; run `holdfast admin status`
+          runbook: docs/guides/alerts.md#holdfaststatusproblems
+
   - name: holdfast-requests
     rules:
       - alert: HoldfastHighErrorRate
@@ -99,12 +110,13 @@ groups:
           summary: The {{ $labels.certificate }} certificate on {{ $labels.instance }} expires within 14 days
           runbook: docs/guides/alerts.md#holdfastcertificateexpiring
 
+      # The threshold of `admin status`: 1 GiB, or a quarter of a small disk.
       - alert: HoldfastDiskNearlyFull
-        expr: s3o_data_dir_free_bytes{job="holdfast"} / s3o_data_dir_size_bytes < 0.1
+        expr: s3o_data_dir_free_bytes{job="holdfast"} < clamp_max(s3o_data_dir_size_bytes / 4, 2 ^ 30)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The metadata disk of {{ $labels.instance }} has less than 10% free
+          summary: The metadata disk of {{ $labels.instance }} is nearly full
           runbook: docs/guides/alerts.md#holdfastdisknearlyfull
 
   - name: holdfast-storage

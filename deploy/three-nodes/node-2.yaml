@@ -21,11 +21,11 @@ cluster:
     - {name: node-1, addr: "10.0.0.11:9100"}
     - {name: node-2, addr: "10.0.0.12:9100"}
     - {name: node-3, addr: "10.0.0.13:9100"}
-  secret_file: /etc/holdfast/cluster.secret
+  secret_file: /etc/holdfast/keys/cluster.secret
   tls:
-    ca_file: /etc/holdfast/ca.crt
-    cert_file: /etc/holdfast/node.crt
-    key_file: /etc/holdfast/node.key
+    ca_file: /etc/holdfast/keys/ca.crt
+    cert_file: /etc/holdfast/keys/node.crt
+    key_file: /etc/holdfast/keys/node.key
 
 # Object data. All three nodes must see the same directory at this path, for example over NFS.
 backends:
@@ -36,7 +36,7 @@ backends:
 
 encryption:
   enabled: true
-  master_key_file: /etc/holdfast/master.key
+  master_key_file: /etc/holdfast/keys/master.key
 
 users:
   - name: admin

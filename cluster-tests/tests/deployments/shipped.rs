@@ -196,7 +196,7 @@ async fn three_nodes_on_the_shipped_configurations_are_one_cluster() {
             fs::copy(machines.pki(from), etc.join(to)).unwrap();
         }
         let yaml = machines.installed(machine, &shipped[machine]);
-        let yaml = yaml.replace("/etc/holdfast", etc.to_str().unwrap());
+        let yaml = yaml.replace("/etc/holdfast/keys", etc.to_str().unwrap());
         let config = etc.join("holdfast.yaml");
         private(&config, &yaml);
         machines.run(

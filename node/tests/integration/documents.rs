@@ -133,13 +133,13 @@ fn what_the_readme_tells_to_type_ends_in_a_node_that_serves() {
     let root = Root::new();
     let readme = document("README.md");
     let yaml = blocks(&readme, "yaml").remove(0);
-    fs::write(root.path("holdfast.yaml"), root.below(&yaml)).unwrap();
+    fs::write(root.path("config.yaml"), root.below(&yaml)).unwrap();
     let script = root.below(&blocks(&readme, "sh").remove(0));
     let (before, serve) = script.trim_end().rsplit_once('\n').unwrap();
     assert!(serve.starts_with("holdfast serve"), "{serve}");
     let script = format!("{before} >&2\nexec {serve}\n");
     root.serves(root.shell(&script));
-    assert_eq!(mode(&root.path("etc/holdfast/master.key")), 0o600);
+    assert_eq!(mode(&root.path("etc/holdfast/keys/master.key")), 0o600);
 }
 
 #[test]
@@ -169,8 +169,8 @@ fn what_the_guide_of_one_node_tells_to_type_ends_in_a_service_that_serves() {
     }
     for (path, expected) in [
         ("etc/holdfast", 0o750),
-        ("etc/holdfast/master.key", 0o640),
-        ("etc/holdfast/holdfast.yaml", 0o640),
+        ("etc/holdfast/keys/master.key", 0o640),
+        ("etc/holdfast/config.yaml", 0o640),
         ("etc/default/holdfast", 0o600),
         ("var/lib/holdfast", 0o700),
         ("var/lib/holdfast/objects", 0o700),
@@ -231,14 +231,14 @@ fn what_the_guide_of_certificates_tells_to_type_ends_in_files_that_a_check_accep
     assert_eq!(said, "systemctl reload holdfast\nok\n".repeat(4), "{words}");
     assert!(!words.contains("warning"), "{words}");
     for (path, expected) in [
-        ("etc/holdfast/node.key", 0o640),
-        ("etc/holdfast/cluster.secret", 0o640),
+        ("etc/holdfast/keys/node.key", 0o640),
+        ("etc/holdfast/keys/cluster.secret", 0o640),
         ("pki/ca.key", 0o600),
         ("pki/admins/ann.key", 0o600),
     ] {
         assert_eq!(mode(&root.path(path)), expected, "{path}");
     }
-    let trusted = fs::read(root.path("etc/holdfast/ca.crt")).unwrap();
+    let trusted = fs::read(root.path("etc/holdfast/keys/ca.crt")).unwrap();
     assert_eq!(trusted, fs::read(root.path("pki-next/ca.crt")).unwrap());
 }
 
@@ -251,7 +251,7 @@ async fn what_the_guide_of_disasters_tells_to_type_ends_in_a_cluster_that_serves
     for folder in ["etc/holdfast", "srv/holdfast", "var/lib/holdfast"] {
         fs::create_dir_all(root.path(folder)).unwrap();
     }
-    let config = root.path("etc/holdfast/holdfast.yaml");
+    let config = root.path("etc/holdfast/config.yaml");
     fs::write(&config, root.below(yaml)).unwrap();
     fs::set_permissions(&config, fs::Permissions::from_mode(0o600)).unwrap();
     fs::write(root.path("etc/default/holdfast"), "").unwrap();

@@ -18,9 +18,9 @@ fn check(yaml: &str) {
     fs::copy(&key, &tls_key_file).unwrap();
     fs::write(&tls_key_file, issued.signing_key.serialize_pem()).unwrap();
     let installed = yaml
-        .replace("/etc/holdfast/master.key", key.to_str().unwrap())
-        .replace("/etc/holdfast/tls/cert.pem", cert_file.to_str().unwrap())
-        .replace("/etc/holdfast/tls/key.pem", tls_key_file.to_str().unwrap());
+        .replace("/etc/holdfast/keys/master.key", key.to_str().unwrap())
+        .replace("/etc/holdfast/keys/s3.crt", cert_file.to_str().unwrap())
+        .replace("/etc/holdfast/keys/s3.key", tls_key_file.to_str().unwrap());
     let variable = |name: &str| Some(format!("value-of-{}", name.to_ascii_lowercase()));
     let loaded = Loader::new()
         .environment(variable)
