@@ -47,6 +47,7 @@ pub mod evidence;
 pub mod held;
 pub mod history;
 pub mod hooks;
+pub mod machine;
 pub mod node;
 pub mod port;
 pub mod proxy;

@@ -8,7 +8,7 @@ use raft_machine::queries;
 use raft_types::commands::IssueToken;
 use raft_types::{Command, JoinToken, Outcome, Rejection};
 
-use crate::config::{ClusterConfig, JoinConfig, NodeConfig, Secret, TokenSource};
+use crate::config::{ClusterConfig, Config, JoinConfig, NodeConfig, Secret, TokenSource};
 use crate::lifecycle::AssembleError;
 use crate::metadata::Metadata;
 
@@ -16,10 +16,11 @@ const CENTURY_MILLIS: u64 = 100 * 365 * 24 * 3600 * 1000;
 
 /// Returns `None` for a member, and for a node that creates a cluster.
 pub(crate) async fn request(
-    local: &NodeConfig,
+    config: &Config,
     store: &Store,
     backends: &impl Witness,
 ) -> Result<Option<Join>, AssembleError> {
+    let local = &config.node;
     let Some(cluster) = &local.cluster else {
         return Ok(None);
     };
@@ -27,6 +28,7 @@ pub(crate) async fn request(
     if let Some(discovery) = &cluster.discovery {
         let joins = match (condition, discovery.founder == local.name) {
             (Condition::Member(_), _) | (Condition::HalfBootstrapped(_), true) => false,
+            (Condition::Pristine, true) if config.cluster.file.saved.is_founded => true,
             (Condition::Pristine, true) => objection(local, cluster, store, backends)
                 .await?
                 .inspect(|why| tracing::warn!(why, "not creating a cluster; trying to join one"))
@@ -41,6 +43,21 @@ pub(crate) async fn request(
     }
     Ok(match (&cluster.join, condition) {
         (Some(join), Condition::Pristine) => Some(invitation(join)?),
+        (None, Condition::Pristine)
+            if config.cluster.file.saved.is_founded || config.cluster.backends.is_empty() =>
+        {
+            tracing::error!(
+                "this node belongs to a cluster, but its data directory is empty. It serves its disks and waits. \
+                 Mount the directory and restart; or stop it, and run the line from `holdfast admin nodes invite \
+                 --replace {}`; or, if no node has metadata, run `holdfast restore` on one of them",
+                local.name
+            );
+            // With no address to try, it answers its peers and neither joins nor founds.
+            Some(Join {
+                token: JoinToken::from_drawn([0; 16], [0; 32]),
+                addresses: Vec::new(),
+            })
+        }
         // The cluster already knows this node, which needs the token only to report a new address.
         (Some(join), Condition::HalfBootstrapped(_)) => invitation(join)
             .inspect_err(|error| tracing::warn!(%error, "cannot repeat the join request"))

@@ -22,6 +22,7 @@ pub mod assembly;
 mod attachment;
 pub mod backup;
 pub mod cli;
+mod enrollment;
 mod human;
 pub mod identity_access;
 mod joining;

@@ -7,6 +7,7 @@ use raft_types::NodeName;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use crate::admin::Administrator;
 use crate::attachment::access::BackendAccess;
 use crate::config::ClusterConfig;
 use crate::http::bind;
@@ -36,19 +37,27 @@ impl Peers {
     pub(crate) fn start(
         access: &BackendAccess,
         cluster: &ClusterConfig,
+        administrator: &Administrator,
     ) -> Result<(Self, Peering), AssembleError> {
         let (own, tls) = (
             &access.own,
             access.tls.clone().ok_or("the node has no certificates")?,
         );
         let socket = bind(&cluster.peer_addr)?;
-        let (listener, calls) = ProvenListener::start(socket, Arc::clone(&tls), ListenerLimits::default());
+        let (invited, machines) = mpsc::channel(1);
+        let (listener, calls) = ProvenListener::start_with_invited(
+            socket,
+            Arc::clone(&tls),
+            ListenerLimits::default(),
+            Some(invited),
+        );
         let ((of_raft, incoming), mut tasks) = (mpsc::channel(WAITING_STREAMS), JoinSet::new());
         let renewal = Renewal {
             access: access.clone(),
             cluster: cluster.clone(),
         };
         tasks.spawn(route(calls, of_raft, renewal.clone()));
+        tasks.spawn(administrator.clone().admit_machines(machines));
         if cluster.renews {
             tasks.spawn(renewal.keep_own_valid(Arc::clone(&tls)));
         }

@@ -20,7 +20,7 @@ use crate::tls::RENEWAL_PROTOCOL;
 
 /// The validity of a certificate from `init` or a renewal.
 pub(crate) const DAYS: u32 = 365;
-const RENEW_WITHIN: Duration = Duration::from_secs(120 * 86_400);
+pub(crate) const RENEW_WITHIN: Duration = Duration::from_secs(120 * 86_400);
 /// The delay between checks doubles from the first to the longest.
 const FIRST_DELAY: Duration = Duration::from_secs(2);
 const LONGEST_DELAY: Duration = Duration::from_secs(6 * 3600);

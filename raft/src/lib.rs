@@ -48,6 +48,7 @@ mod members;
 mod network;
 mod node;
 mod random;
+mod rocksdb_options;
 mod session;
 mod snapshot;
 mod state;

@@ -32,6 +32,7 @@ pub use service::admin as authenticated_admin;
 pub const PROTO_FILES: &[(&str, &str)] = &[
     ("admin.proto", include_str!("../../proto/admin.proto")),
     ("buckets.proto", include_str!("../../proto/buckets.proto")),
+    ("cluster.proto", include_str!("../../proto/cluster.proto")),
     ("keys.proto", include_str!("../../proto/keys.proto")),
     ("logging.proto", include_str!("../../proto/logging.proto")),
     ("placement.proto", include_str!("../../proto/placement.proto")),

@@ -15,3 +15,17 @@ impl std::fmt::Debug for NewAccessKey {
             .finish_non_exhaustive()
     }
 }
+
+/// Omits the secret.
+impl std::fmt::Debug for Invitation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Invitation").finish_non_exhaustive()
+    }
+}
+
+/// Omits the secret.
+impl std::fmt::Debug for RecoveryKit {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RecoveryKit").finish_non_exhaustive()
+    }
+}

@@ -15,11 +15,16 @@ const TOPICS_CODE: &str = "src/admin/wire/holdfast.admin.v1.topics.rs";
 /// The generator names its output after the protobuf package.
 const OUTPUT: &str = "holdfast.admin.v1.rs";
 /// Messages that contain secrets. They implement `Debug` by hand.
-const SECRET: [&str; 3] = [
+const SECRET: [&str; 5] = [
+    "holdfast.admin.v1.Invitation",
+    "holdfast.admin.v1.RecoveryKit",
     "holdfast.admin.v1.NewAccessKey",
     "holdfast.admin.v1.ApplySettingsRequest",
     "holdfast.admin.v1.IssuedToken",
 ];
+
+/// The files whose messages are `#[non_exhaustive]`, so that they can get more fields. List every new file here.
+const EXTENSIBLE: [&str; 1] = ["proto/cluster.proto"];
 
 fn in_crate(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
@@ -63,8 +68,15 @@ fn topic_services_are_up_to_date() {
     // All files share one package, so compiling them together detects duplicate names.
     protox::compile(&protos, [in_crate("proto")]).unwrap();
     protos.retain(|path| !path.ends_with(ADMIN_PROTO));
-    let builder = tonic_prost_build::configure()
+    let mut builder = tonic_prost_build::configure()
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
         .message_attribute(".", "#[serde(default)]");
+    let extensible = protox::compile(EXTENSIBLE.map(in_crate), [in_crate("proto")]).unwrap();
+    for message in extensible.file.iter().flat_map(|file| &file.message_type) {
+        builder = builder.message_attribute(
+            format!(".holdfast.admin.v1.{}", message.name()),
+            "#[non_exhaustive]",
+        );
+    }
     check_or_update(builder, &protos, TOPICS_CODE);
 }

@@ -1,18 +1,11 @@
 //! A cluster that `init` and `join` have set up stores objects on its nodes' disks, and is restored from them.
 
 use std::fs;
-use std::path::PathBuf;
-use std::process::{Command, Output};
 use std::time::Duration;
 
-use cluster_tests::admin::admin_at;
-use cluster_tests::port::Port;
-use cluster_tests::{Client, backend, node, tools, wait};
-use cluster_tests_kit::process::Process;
+use cluster_tests::machine::{Machine, PATIENCE, refusal};
+use cluster_tests::{Client, backend, tools, wait};
 use http::Method;
-use tempfile::TempDir;
-
-const PATIENCE: Duration = Duration::from_secs(90);
 
 /// Configuration that a restore must bring back: the path, the subresource, its document, and a part of that.
 const DOCUMENTS: [(&str, &str, &str, &str); 5] = [
@@ -50,90 +43,6 @@ const DOCUMENTS: [(&str, &str, &str, &str); 5] = [
     ),
 ];
 
-struct Machine {
-    name: String,
-    folder: TempDir,
-    ports: [Port; 3],
-    process: Option<Process>,
-}
-
-impl Machine {
-    fn new(name: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            folder: TempDir::new().unwrap(),
-            ports: [(); 3].map(|()| Port::reserve()),
-            process: None,
-        }
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
-    }
-
-    fn command(&self, words: &str) -> Command {
-        let mut command = Command::new(node::binary());
-        command
-            .args(words.split(' '))
-            .current_dir(self.folder.path())
-            .env("HOLDFAST_CONTEXT", self.path("context"));
-        command
-    }
-
-    fn setup(&self, words: &str) -> Command {
-        let [s3, peer, admin] = self.ports.each_ref().map(|port| port.address().port());
-        self.command(&format!("{words} --name {} --config-dir etc --state-dir var --listen 127.0.0.1 --s3-port {s3} --peer-port {peer} --admin-port {admin}", self.name))
-    }
-
-    fn configure(&self, from: &str, to: &str) {
-        let yaml = fs::read_to_string(self.path("etc/config.yaml")).unwrap();
-        assert!(yaml.contains(from), "{from:?} in {yaml}");
-        fs::write(self.path("etc/config.yaml"), yaml.replace(from, to)).unwrap();
-    }
-
-    fn serve(&mut self) {
-        self.process = Some(
-            Process::spawn(
-                &mut self.command("serve --config etc/config.yaml"),
-                &self.path("log"),
-            )
-            .unwrap(),
-        );
-    }
-
-    fn admin(&self, words: &str) -> cluster_tests::admin::Said {
-        admin_at(&self.path("var/metadata"), &words.split(' ').collect::<Vec<_>>())
-    }
-
-    async fn until_healthy(&self) {
-        wait::until("a healthy cluster", PATIENCE, || async {
-            let said = self.admin("status");
-            (said.code == 0)
-                .then_some(())
-                .ok_or(format!("{}{}", said.out, said.words))
-        })
-        .await;
-    }
-
-    fn backups(&self) -> Vec<PathBuf> {
-        let entries = |folder: PathBuf| {
-            fs::read_dir(folder)
-                .into_iter()
-                .flatten()
-                .map(|entry| entry.unwrap().path())
-        };
-        entries(self.path("var/objects/.holdfast/backups"))
-            .flat_map(entries)
-            .collect()
-    }
-}
-
-fn refusal(output: std::io::Result<Output>) -> String {
-    let output = output.unwrap();
-    assert_eq!(output.status.code(), Some(1));
-    String::from_utf8(output.stderr).unwrap()
-}
-
 /// Three machines that are set up and not started, and the access key that `init` has printed.
 async fn founded() -> ([Machine; 3], [String; 2]) {
     let machines = ["one", "two", "three"].map(Machine::new);
@@ -166,7 +75,6 @@ async fn founded() -> ([Machine; 3], [String; 2]) {
             && tools::end_within(&mut second, PATIENCE).success()
     );
     assert!(refusal(machines[0].setup("init --address 127.0.0.1").output()).contains("exists"));
-    assert!(!machines[1].path("etc/keys/ca.key").exists());
     let key = ["AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY="].map(|name| printed(name).remove(0));
     (machines, key)
 }
@@ -286,19 +194,11 @@ async fn three_machines_survive_the_loss_of_one_and_of_all_metadata() {
     assert!(offline("restore") > before_deletion);
     machines.iter_mut().for_each(|machine| machine.process = None);
     machines[0].serve();
-    let issued = wait::until("a join token", PATIENCE, || async {
-        let said = machines[0].admin("nodes token --uses 2");
-        (said.code == 0).then_some(said.out).ok_or(said.words)
-    });
-    let (token, first) = (issued.await, machines[0].ports[1].address());
-    for machine in &mut machines[1..] {
-        let yaml = fs::read_to_string(machine.path("etc/config.yaml")).unwrap();
-        let peers = &yaml[yaml.find("  peers:").unwrap()..yaml.find("\n\n# Keep").unwrap()];
-        machine.configure(
-            peers,
-            &format!("  join: {{token: {}, addresses: ['{first}']}}", token.trim()),
-        );
-        machine.serve();
+    for index in 1..3 {
+        let line = machines[0]
+            .invite(&format!("--replace {}", machines[index].name))
+            .await;
+        assert!(machines[index].join(&line).contains("keeps its objects"));
     }
     for (path, body) in &objects {
         wait::until(path, PATIENCE, || async {
@@ -342,6 +242,8 @@ async fn certificates_are_renewed_and_a_saved_context_reaches_the_cluster() {
         machines[1].path("etc/keys/node.crt"),
         fs::read(machines[0].path("short/two.crt")).unwrap(),
     );
+    // Renewal does not depend on the first machine.
+    fs::remove_file(machines[0].path("etc/keys/ca.key")).unwrap();
     machines.iter_mut().for_each(Machine::serve);
     wait::until_true("a new certificate", PATIENCE, || {
         fs::read(&file).unwrap() != short
@@ -353,6 +255,9 @@ async fn certificates_are_renewed_and_a_saved_context_reaches_the_cluster() {
 
     let address = machines[1].ports[2].address();
     tools::succeed(&mut machines[0].command(&format!("admin --addr {address} --ca etc/keys/ca.crt --cert etc/keys/admin.crt --key etc/keys/admin.key save-context")));
+    let old = fs::read(machines[0].path("etc/keys/admin.crt")).unwrap();
+    tools::succeed(&mut machines[0].command("admin renew-certificate"));
+    assert_ne!(fs::read(machines[0].path("etc/keys/admin.crt")).unwrap(), old);
     let listed = tools::succeed(&mut machines[0].command("admin backends list")).stdout;
     assert!(String::from_utf8(listed).unwrap().contains("three"));
     tools::succeed(&mut machines[0].command(&format!(

@@ -179,3 +179,15 @@ async fn a_key_moves_to_vault_and_a_rebuild_needs_only_vault() {
     rebuild(&mut cluster, &[]).await;
     read_all(&cluster.client(0)).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_that_cannot_be_renewed_is_reported_before_it_expires() {
+    let Some(vault) = Vault::start().await else { return };
+    let token = vault.run("token create -policy=holdfast -field=token -type=batch -ttl=2h");
+    let store = Store::fs("disk");
+    let mut cluster = prepare(1, &store, &vault.section(token.trim())).await;
+    cluster.run_all().await;
+    fill(&cluster.client(0)).await;
+    until_problem(cluster.node(0), "its Vault token expires in").await;
+    cluster.assert_no_orphans().await;
+}

@@ -32,7 +32,7 @@ def file(name, content, kind="text/plain"):
 
 
 def smoke(ui):
-    ui.sees("Quorum margin")
+    ui.sees("Node failures survivable")
     ui.check()
     ui.follow("Buckets", "nav")
     ui.act("Create bucket", "Nothing here yet", fields={"bucket": "files"})

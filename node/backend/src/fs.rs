@@ -18,6 +18,7 @@
 
 mod durable;
 mod failure;
+mod headroom;
 mod place;
 mod read;
 mod remove;
@@ -40,7 +41,9 @@ use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::key::{BackendKey, KeyKind, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutMode, PutOptions, Reply, Stored};
+use crate::space::Reserve;
 use failure::Failure;
+use headroom::Headroom;
 use place::Place;
 use read::Content;
 pub(crate) use read::READ_BUFFERS;
@@ -76,6 +79,7 @@ pub struct FsBackend {
     name: Arc<BackendName>,
     tree: Arc<Tree>,
     memory: BodyMemory,
+    reserve: Reserve,
 }
 
 impl FsBackend {
@@ -94,6 +98,7 @@ impl FsBackend {
                 name,
                 tree: Arc::new(tree),
                 memory: BodyMemory::unbounded(),
+                reserve: Reserve::default(),
             }),
             Err(failure) => Err(failure.into_error(Operation::Open, &name, None)),
         }
@@ -105,14 +110,26 @@ impl FsBackend {
         Self { memory, ..self }
     }
 
+    /// Keeps `reserve` free instead of the default reserve.
+    #[must_use]
+    pub fn with_reserve(self, reserve: Reserve) -> Self {
+        Self { reserve, ..self }
+    }
+
     /// Resolves paths segment by segment, as on an old kernel or in a sandbox.
     #[cfg(test)]
     pub(crate) fn without_openat2(self) -> Self {
-        let Self { name, tree, memory } = self;
+        let Self {
+            name,
+            tree,
+            memory,
+            reserve,
+        } = self;
         let tree = Arc::into_inner(tree).map(Tree::without_openat2).map(Arc::new);
         Self {
             name,
             memory,
+            reserve,
             tree: tree.unwrap_or_else(|| unreachable!("a new backend is not shared")),
         }
     }
@@ -133,6 +150,10 @@ impl FsBackend {
             body,
             options,
             &self.memory,
+            Headroom {
+                reserve: self.reserve.clone(),
+                kind: key.kind(),
+            },
         )
         .await
     }

@@ -56,6 +56,7 @@ pub mod observe;
 pub mod plain;
 pub mod port;
 pub mod s3;
+pub mod space;
 pub mod timeout;
 
 pub use body::{Body, BodyError, BodyWriter};

@@ -16,5 +16,7 @@ pub use automation::{AutomationSettings, Webhook, event_type, selects_event};
 pub use budget::{Billing, Budget, BudgetSettings, Price, UsageFlush};
 pub use cipher_time::CipherTime;
 pub use failure::{Failure, chain};
-pub use maintenance::{BucketPolicy, MaintenanceSettings, RebalanceSettings, ScrubMode, ScrubSettings};
+pub use maintenance::{
+    BackgroundSettings, BucketPolicy, MaintenanceSettings, RebalanceSettings, ScrubMode, ScrubSettings,
+};
 pub use replication::{ReplicationSettings, Shortage};

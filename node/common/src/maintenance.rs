@@ -79,3 +79,25 @@ impl BucketPolicy {
             .is_none_or(|allowed| allowed.contains(backend))
     }
 }
+
+/// The pace of background work. The default does not limit it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct BackgroundSettings {
+    /// The fraction of its time that each worker may work while clients are active.
+    pub share: f64,
+    /// The limit on the bytes per second of all workers together.
+    pub bytes_per_sec: Option<u64>,
+    /// The time in which scrubbing covers every blob; `None` for batches of a fixed size.
+    pub scrub_period: Option<Duration>,
+}
+
+impl Default for BackgroundSettings {
+    fn default() -> Self {
+        Self {
+            share: 1.0,
+            bytes_per_sec: None,
+            scrub_period: None,
+        }
+    }
+}

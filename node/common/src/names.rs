@@ -72,6 +72,9 @@ pub const BACKUP_LAG: &str = "s3o_backup_lag_seconds";
 pub const BACKUP_WRITTEN: &str = "s3o_backup_last_write_timestamp_seconds";
 pub const READY: &str = "s3o_ready";
 pub const QUORUM: &str = "holdfast_raft_quorum";
+pub const STATUS_PROBLEMS: &str = "holdfast_status_problems";
+pub const SURVIVABLE_FAILURES: &str = "holdfast_survivable_failures";
+pub const DISK_USABLE: &str = "holdfast_disk_usable_bytes";
 pub const DATA_DIR_FREE: &str = "s3o_data_dir_free_bytes";
 pub const DATA_DIR_SIZE: &str = "s3o_data_dir_size_bytes";
 pub const TLS_CERTIFICATE_EXPIRY: &str = "s3o_tls_certificate_expiry_timestamp_seconds";
@@ -307,6 +310,21 @@ pub const CATALOGUE: &[Metric] = &[
         "When an automatic backup was last written. It stands still while nothing changes.",
     ),
     gauge(READY, &[], "1 while the node passes its readiness check."),
+    gauge(
+        STATUS_PROBLEMS,
+        &[],
+        "Problems that `holdfast admin status` lists when it asks this node.",
+    ),
+    gauge(
+        SURVIVABLE_FAILURES,
+        &["kind"],
+        "How many more failures of a `node` or a `backend` the cluster can survive now.",
+    ),
+    gauge(
+        DISK_USABLE,
+        &["backend"],
+        "Free bytes above the disk reserve, for this node's directories.",
+    ),
     gauge(DATA_DIR_FREE, &[], "Free bytes on the file system of `data_dir`."),
     gauge(DATA_DIR_SIZE, &[], "Size of the file system of `data_dir`."),
     gauge(

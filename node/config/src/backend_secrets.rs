@@ -1,4 +1,4 @@
-//! Backend credentials and connection limits. They are node-local and never replicated.
+//! Backend credentials and connection limits. They come from the node's file, or from managed settings.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -35,6 +35,11 @@ pub(crate) enum Credentials {
 impl BackendSecrets {
     pub(super) fn new(connections: BTreeMap<BackendName, Connection>) -> Self {
         Self(Arc::new(ArcSwap::from_pointee(connections)))
+    }
+
+    /// Whether no backend has credentials.
+    pub fn is_empty(&self) -> bool {
+        self.0.load().is_empty()
     }
 
     /// The access key of a backend, if the file has one.

@@ -10,10 +10,11 @@ use node_backend::KeyPrefix;
 use node_backend::breaker::BreakerSettings;
 use node_backend::s3::S3Options;
 use node_common::{
-    AutomationSettings, BucketPolicy, BudgetSettings, MaintenanceSettings, ReplicationSettings, Shortage,
+    AutomationSettings, BackgroundSettings, BucketPolicy, BudgetSettings, MaintenanceSettings,
+    ReplicationSettings, Shortage,
 };
 use node_planner::RoutingStrategy;
-use raft_types::{BackendName, BucketName, Feature};
+use raft_types::{BackendName, BucketName, Feature, FeatureV2};
 use zeroize::Zeroizing;
 
 use super::secret::Secret;
@@ -25,6 +26,10 @@ use super::{
 /// Owner of the buckets that the configuration names. No user may bear this name, since it would own
 /// all of them.
 pub const OPERATOR: &str = "operator";
+
+/// The node of a replaced disk. The successor may have the same node name and path, and must not be mistaken for it.
+#[doc(hidden)]
+pub const NO_NODE: &str = "replaced.invalid";
 
 /// The cluster-wide part of a configuration.
 #[derive(Clone, Debug)]
@@ -67,6 +72,18 @@ pub struct ClusterSettings {
     pub automation: AutomationSettings,
     /// Whether public access is blocked for every bucket.
     pub blocks_public_access: bool,
+    /// The space to keep free on each file system; `None` for the default.
+    pub disk_reserve: Option<u64>,
+    /// The pace of background work.
+    pub background: BackgroundSettings,
+    /// Lost node disks, each with the backend that takes its place.
+    pub replaced: BTreeMap<BackendName, BackendName>,
+    /// The provider credentials that are part of the settings.
+    pub credentials: crate::BackendSecrets,
+    /// The configuration file that these settings were loaded from; empty for settings from the cluster.
+    #[doc(hidden)]
+    pub file: Arc<crate::FileSource>,
+    pub(super) has_level_6_keys: bool,
     /// Features that are needed because a key is present, whatever its value.
     pub(super) features: Vec<Feature>,
     pub(super) statement: Statement,
@@ -206,6 +223,12 @@ impl ClusterSettings {
         );
         features.extend(&self.features);
         features
+    }
+
+    /// Like [`features`](Self::features), from level 6 on.
+    pub fn features_v2(&self) -> Vec<FeatureV2> {
+        let is_needed = self.has_level_6_keys || !self.credentials.is_empty();
+        Vec::from_iter(is_needed.then_some(FeatureV2::ManagedSettings))
     }
 
     /// The backends that have a quota, with it.

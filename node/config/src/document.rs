@@ -12,7 +12,7 @@ use super::differences::{SettingChange, changes};
 use super::effective::{INDENT, quoted, written};
 use super::expand::{Environment, EnvironmentError, process_environment};
 use super::field::FromSection;
-use super::problem::Problems;
+use super::problem::{Problem, Problems};
 use super::schema::{self, RootKeys, Scope};
 use super::source::{Layer, Unfit};
 use super::statement::{matters, works};
@@ -20,7 +20,7 @@ use super::tree::{Section, Value};
 use super::{build, too_long};
 
 /// What the text is called in problems.
-const NAME: &str = "the cluster's settings";
+pub(super) const NAME: &str = "the cluster's settings";
 
 /// What to write where a secret stands.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,7 +43,7 @@ fn section(section: &Section, depth: usize, secrets: Secrets, out: &mut String) 
         let Some((value, _)) = section.values.get(key.name) else {
             continue;
         };
-        let is_shared = key.scope == Scope::Cluster;
+        let is_shared = key.scope != Scope::Node;
         match value {
             Value::Section(below) => {
                 let mut inner = Zeroizing::new(String::new());
@@ -112,7 +112,7 @@ impl ClusterSettings {
         Ok(changes(&self.tree()?, &other.tree()?))
     }
 
-    fn tree(&self) -> Result<Section, Problems> {
+    pub(super) fn tree(&self) -> Result<Section, Problems> {
         let text = std::str::from_utf8(&self.document.0).map_err(|_| Problems::unexplained())?;
         let (root, _) = read_layer(Layer::text(NAME, text), &nothing_set)?;
         Ok(root)
@@ -133,7 +133,10 @@ impl ClusterSettings {
     /// # Errors
     /// Every problem there is.
     pub fn of_file(path: &Path) -> Result<Self, Problems> {
-        Ok(read_layer(Layer::file(path), &process_environment)?.1)
+        Ok(read_adjusted(Layer::file(path), &process_environment, |root, _| {
+            *root = root.without_connections();
+        })?
+        .1)
     }
 }
 
@@ -159,7 +162,7 @@ fn unfit(Unfit { problems, .. }: Unfit) -> Problems {
     Problems::of(problems).unwrap_or_else(Problems::unexplained)
 }
 
-fn nothing_set(_: &str) -> Result<String, EnvironmentError> {
+pub(super) fn nothing_set(_: &str) -> Result<String, EnvironmentError> {
     Err(EnvironmentError::Unset)
 }
 
@@ -167,11 +170,21 @@ fn read_layer(
     layer: Result<Layer, Unfit>,
     environment: Environment<'_>,
 ) -> Result<(Section, ClusterSettings), Problems> {
+    read_adjusted(layer, environment, |_, _| {})
+}
+
+/// Lets `adjust` change the values, or report problems, before the rules over several keys are checked.
+pub(super) fn read_adjusted(
+    layer: Result<Layer, Unfit>,
+    environment: Environment<'_>,
+    adjust: impl FnOnce(&mut Section, &mut Vec<Problem>),
+) -> Result<(Section, ClusterSettings), Problems> {
     let layer = layer.map_err(unfit)?;
     let mut warnings = layer.warnings();
     let layers = Figment::new().merge(layer);
     let mut check = Check::new(&layers, environment);
-    let root = check.root(schema::ROOT);
+    let mut root = check.root(schema::ROOT);
+    adjust(&mut root, &mut check.problems);
     warnings.extend(check.warnings);
     let mut problems = check.problems;
     let (settings, found) = build::settings(&root);

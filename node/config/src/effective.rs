@@ -3,7 +3,7 @@
 use std::fmt::{self, Write};
 
 use super::forms::{format_duration, format_size};
-use super::schema::{Change, Key, KeySupport};
+use super::schema::{Change, Key, KeySupport, Scope};
 use super::tree::{Origin, Section, Value};
 
 /// What is written where a secret stands.
@@ -43,6 +43,25 @@ impl Effective {
         differences(&self.0, &newer.0, &mut found);
         found
     }
+
+    /// The node keys that differ in `newer` and take effect only at the next start.
+    #[must_use]
+    pub fn node_keys_awaiting_restart(&self, newer: &Self) -> Vec<String> {
+        let waiting = self
+            .differences(newer)
+            .into_iter()
+            .filter(|difference| difference.takes_effect == TakesEffect::AtRestart);
+        waiting
+            .map(|difference| difference.path)
+            .filter(|path| is_node_key(self.0.keys, path))
+            .collect()
+    }
+}
+
+fn is_node_key(keys: &[Key], path: &str) -> bool {
+    let (name, rest) = path.split_once('.').unwrap_or((path, ""));
+    let key = keys.iter().find(|key| key.name == name);
+    key.is_some_and(|key| key.scope == Scope::Node || is_node_key(key.children(), rest))
 }
 
 fn differences(old: &Section, new: &Section, found: &mut Vec<Difference>) {

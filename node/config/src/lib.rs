@@ -26,6 +26,7 @@ mod expand;
 mod field;
 mod forms;
 mod limits;
+mod managed;
 mod master_key;
 mod nearest;
 mod node;
@@ -34,6 +35,7 @@ mod places;
 mod problem;
 mod provider;
 mod reference;
+mod revision;
 mod schema;
 mod secret;
 mod source;
@@ -52,7 +54,7 @@ use figment::Figment;
 pub use backend_secrets::BackendSecrets;
 pub use cluster::{
     AllowedBuckets, BackendKind, BucketCreation, ClusterSettings, CredentialSettings, EncryptionMode,
-    Fingerprint, OPERATOR, Sharing,
+    Fingerprint, NO_NODE, OPERATOR, Sharing,
 };
 pub use console::ConsoleConfig;
 pub use differences::SettingChange;
@@ -61,6 +63,7 @@ pub use effective::{Difference, Effective, REDACTED, TakesEffect};
 pub use forms::{ListenAddr, ListenHost};
 pub use forms::{format_size, is_host_name, parse_duration, parse_size};
 pub use limits::RequestLimits;
+pub use managed::{FileSource, SavedCluster};
 pub use master_key::{MasterKeySource, VaultConfig};
 pub use node::{
     HttpProtocols, LogFormat, LogLevel, MetricsConfig, NodeConfig, Remote, RequestLabels, RootAnswer,
@@ -76,6 +79,7 @@ pub use peers::{DiscoveryConfig, JoinConfig, PeerConfig, TokenSource};
 pub use places::Places;
 pub use problem::{Problem, Problems, Warning};
 pub use reference::reference_page;
+pub use revision::{SettingsFile, merge};
 pub use schema::access::{BucketSettings, UserSettings};
 pub use schema::backup::BackupConfig;
 pub use schema::cache::CacheConfig;
@@ -280,9 +284,12 @@ impl Loader {
                 });
             }
         }
-        let (config, mut problems, more) = build::build(&root, problems);
+        let (mut config, mut problems, more) = build::build(&root, problems);
         warnings.extend(more);
-        if let Some(config) = &config {
+        if let Some(config) = &mut config {
+            if problems.is_empty() {
+                problems = managed::complete(config, &root).err().unwrap_or_default();
+            }
             problems.extend(too_long(config.cluster.document().len()));
             let around = look_around(config);
             problems.extend(around.problems);

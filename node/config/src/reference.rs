@@ -35,7 +35,8 @@ redacted.
 Some keys belong to features that are not implemented yet. Setting one is an error (**not built**) if ignoring it could
 cost data, money or protection, and a warning (**no effect**) if it costs only speed, convenience or visibility.
 
-*Scope*: **node** keys apply to the node that reads the file; **cluster** keys must be the same on every node. Keys
+*Scope*: **node** keys apply to the node that reads the file; **cluster** keys are the same on every node.
+**Connection** keys are cluster keys with `cluster.settings_file`, and node keys without it. Keys
 marked ↻ take effect on reload (SIGHUP), all others at the next start. The files in `server.tls` and `cluster.tls` are
 re-read on every reload.
 ";
@@ -147,6 +148,7 @@ fn place(key: &Key) -> String {
     let scope = match key.scope {
         Scope::Node => "node",
         Scope::Cluster => "cluster",
+        Scope::Connection => "connection",
     };
     match key.change {
         Change::Reload => format!("{scope} ↻"),

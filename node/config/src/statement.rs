@@ -13,11 +13,11 @@ use super::tree::{Section, Value, read};
 /// names. Defaults are left out so that a key added later changes nothing until it is set.
 pub(super) fn statement(root: &Section) -> Statement {
     let mut out = Zeroizing::new(Vec::new());
-    section(root, Scope::Cluster, &mut out);
+    section(root, &mut out);
     Statement(Arc::new(out))
 }
 
-fn section(section: &Section, scope: Scope, out: &mut Vec<u8>) {
+fn section(section: &Section, out: &mut Vec<u8>) {
     for (name, (value, _)) in &section.values {
         let Some(key) = section.keys.iter().find(|key| key.name == *name) else {
             continue;
@@ -26,12 +26,12 @@ fn section(section: &Section, scope: Scope, out: &mut Vec<u8>) {
             continue;
         }
         match value {
-            Value::Section(below) => self::section(below, scope, out),
-            Value::Sections(items) if key.scope == scope => {
+            Value::Section(below) => self::section(below, out),
+            Value::Sections(items) if key.scope != Scope::Node => {
                 line(&section.path_of(name), &items.len().to_string(), out);
-                items.iter().for_each(|item| self::section(item, scope, out));
+                items.iter().for_each(|item| self::section(item, out));
             }
-            _ if key.scope == scope && matters(key, value) => {
+            _ if key.scope != Scope::Node && matters(key, value) => {
                 let text = Zeroizing::new(text(value));
                 line(&section.path_of(name), &text, out);
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::forms::{self, ListenAddr};
-use super::schema::{Form, Key};
+use super::schema::{Form, Key, Scope};
 use super::secret::Secret;
 
 /// A value in the form that its key demands.
@@ -57,6 +57,19 @@ impl Section {
             path,
             values: BTreeMap::new(),
         }
+    }
+
+    /// The root section without the backends' keys of [`Scope::Connection`].
+    pub(crate) fn without_connections(&self) -> Self {
+        let mut root = self.clone();
+        if let Some((Value::Sections(backends), _)) = root.values.get_mut("backends") {
+            for backend in backends {
+                for key in backend.keys.iter().filter(|key| key.scope == Scope::Connection) {
+                    backend.values.remove(key.name);
+                }
+            }
+        }
+        root
     }
 
     /// The path of a key of this section.

@@ -115,6 +115,12 @@ pub trait Lifecycle: Send + Sync + 'static {
     /// Reports the end of a reload, with the reason if a part of it was refused.
     fn reloaded(&self, _refusal: Option<String>) {}
 
+    /// Reports the reloaded node keys that take effect only at the next start.
+    fn awaits_restart(&self, _keys: Vec<String>) {}
+
+    /// Sets or clears a problem of the process, for `admin status`.
+    fn report_problem(&self, _subject: &str, _problem: Option<String>) {}
+
     /// Writes into the log what the replicated state comes to, so that nodes can be compared. Returns at
     /// once.
     fn tell_digest(&self);

@@ -61,6 +61,38 @@ impl AdminService {
         .await
     }
 
+    /// Starts moving the replicas off a lost disk, even if too few backends remain for the replication factor.
+    pub(super) async fn drain_lost(&self, name: &str) -> Result<(), Error> {
+        let backend = self.find_backend(name.to_owned()).await?;
+        match backend.row.state {
+            BackendState::Attaching => self.set_state(&backend, BackendState::Removed).await,
+            _ if backend.row.is_to_be_removed() => Ok(()),
+            _ => self.begin_drain(&backend, DrainGoal::Remove, 1).await,
+        }
+    }
+
+    /// Removes a draining backend without cleaning it up, once nothing is stored there. It never loses a replica: the
+    /// backend is checked again after it is fenced.
+    pub(super) async fn abandon_if_empty(&self, name: &str) -> Result<(), Error> {
+        for goal in [DrainGoal::Fence, DrainGoal::Abandon] {
+            let backend = match self.find_backend(name.to_owned()).await {
+                Err(Error::NotFound(_)) => break,
+                found => found?,
+            };
+            let view = self.metadata.local();
+            let is_needed = backend.holds.replicas > 0
+                || queries::external_on(&view, backend.id).map_err(fault)? > 0
+                || queries::keyring(&view)
+                    .map_err(fault)?
+                    .is_some_and(|keyring| keyring.backends == [backend.id]);
+            if is_needed || !backend.row.is_to_be_removed() || backend.row.is_abandoned() {
+                break;
+            }
+            self.begin_drain(&backend, goal, 1).await?;
+        }
+        Ok(())
+    }
+
     /// Creates the backend record. The nodes then attach it like any other configured backend.
     async fn enter(&self, name: &str) -> Result<(), Error> {
         let (_, settings) = self
@@ -183,7 +215,7 @@ impl AdminService {
             return Ok(());
         }
         Err(backend.refuse(&format!(
-            "cannot be drained: {needed} bytes must move, but the quotas of the other backends allow only {room}"
+            "cannot be drained: {needed} bytes must move, but the quotas and disks of the other backends allow only {room}"
         )))
     }
 

@@ -7,6 +7,7 @@ use node_backend::{KeyPrefix, ListRequest, Listing};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
+use super::health::Caller;
 use super::service::AdminService;
 
 /// Each check costs one listing per backend and configured bucket, so its result is reused.
@@ -17,11 +18,15 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) type LegacyObjects = Mutex<Option<(Vec<Problem>, Option<Instant>)>>;
 
 impl AdminService {
-    pub(super) async fn legacy_object_problems(&self) -> Vec<Problem> {
+    pub(super) async fn legacy_object_problems(&self, caller: Caller) -> Vec<Problem> {
         let (Some(cache), Ok((_, settings))) = (&self.legacy_objects, self.agreement.present()) else {
             return Vec::new();
         };
         let mut cache = cache.lock().await;
+        // The monitor makes no billed requests.
+        if caller == Caller::Monitor {
+            return cache.as_ref().map(|(found, _)| found.clone()).unwrap_or_default();
+        }
         if let Some((found, _)) = cache
             .as_ref()
             .filter(|(_, again)| again.is_none_or(|at| Instant::now() < at))

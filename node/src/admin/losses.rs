@@ -6,7 +6,8 @@ use raft_machine::queries::{self, LostContent};
 use raft_types::BackendId;
 use raft_types::records::{BackendRecord, BackendState, WorkKind};
 
-use super::service::{AdminService, backend_named, fault};
+use super::health::Holders;
+use super::service::{AdminService, backend_named, by_node, fault, no_leader};
 
 /// Rows read per response. An object takes two, so a response stays below 4 MiB even with the longest keys.
 const ROWS_PER_RESPONSE: usize = 5_000;
@@ -15,7 +16,21 @@ const WORK_LOOKED_AT: usize = 1_000;
 
 impl AdminService {
     pub(super) async fn losses(&self, request: ListLosses) -> Result<LossPage, Error> {
-        self.query(move |tables| page(tables, &request)).await
+        let mut unreachable = Vec::new();
+        if request.without.is_some() {
+            let overview = self.settled_overview().await.ok_or_else(no_leader)?;
+            let view = self.metadata.local();
+            let nodes = queries::nodes(&view).map_err(fault)?;
+            let rows = queries::backends(&view).map_err(fault)?;
+            let holders = Holders::of(self, &rows, &nodes, &by_node(&nodes, &overview.reports));
+            unreachable.extend(
+                rows.iter()
+                    .map(|(id, _)| *id)
+                    .filter(|id| !holders.is_reachable(*id)),
+            );
+        }
+        self.query(move |tables| page(tables, &request, &unreachable))
+            .await
     }
 }
 
@@ -60,7 +75,11 @@ fn has_work(tables: &impl ReadTables, kind: WorkKind) -> Result<bool, Error> {
     Ok(rows.iter().any(|(_, work)| work.pending.is_empty()))
 }
 
-fn page(tables: &impl ReadTables, request: &ListLosses) -> Result<LossPage, Error> {
+fn page(
+    tables: &impl ReadTables,
+    request: &ListLosses,
+    unreachable: &[BackendId],
+) -> Result<LossPage, Error> {
     let from = hex::decode(&request.from)
         .map_err(|_| Error::Invalid("invalid continuation token for the list of losses".to_owned()))?;
     let rows = queries::backends(tables).map_err(fault)?.into_iter();
@@ -71,6 +90,8 @@ fn page(tables: &impl ReadTables, request: &ListLosses) -> Result<LossPage, Erro
         BackendRecord::is_abandoned
     };
     let mut gone: Vec<_> = rows.filter_map(|(id, row)| is_gone(&row).then_some(id)).collect();
+    // A preview must not count on a replica that cannot be read now.
+    gone.extend(unreachable);
     if let Some(name) = &request.without {
         gone.push(backend_named(tables, name)?.0);
     }

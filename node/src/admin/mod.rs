@@ -16,13 +16,16 @@
 //! `servers` registers them, behind the check of `roles`. `http_api` and `console` call the same services.
 
 mod backend_changes;
+mod backend_trial;
 mod backends;
 mod backups;
 mod buckets;
+mod cluster;
 mod console;
 mod drains;
 mod garbage;
 mod gateway;
+mod health;
 mod http_api;
 mod incidents;
 mod jobs;

@@ -89,7 +89,7 @@ impl AdminService {
                 .is_some()
             {
                 return Err(Error::Refused(format!(
-                    "{name} serves backend {0}; run `holdfast admin backends drain --remove {0}` first",
+                    "{name} serves backend {0}; `holdfast admin nodes retire {name}` moves its data first",
                     backend.name
                 )));
             }
@@ -198,7 +198,7 @@ impl AdminService {
     }
 
     /// Executes a membership command and logs which admin requested it.
-    async fn wish(&self, admin: &Admin, command: Command) -> Result<(), Error> {
+    pub(super) async fn wish(&self, admin: &Admin, command: Command) -> Result<(), Error> {
         let name = command.name();
         // A token command holds the digest of a secret.
         let detail = (!matches!(command, Command::IssueToken(_))).then(|| format!("{command:?}"));
@@ -244,7 +244,11 @@ impl AdminService {
 
     /// Checks that a majority of voters is reachable once `leaver` stops voting and `successor` starts. Otherwise the
     /// change would never complete.
-    async fn keeps_majority(&self, leaver: NodeId, successor: Option<NodeId>) -> Result<(), Error> {
+    pub(super) async fn keeps_majority(
+        &self,
+        leaver: NodeId,
+        successor: Option<NodeId>,
+    ) -> Result<(), Error> {
         let overview = self.overview().await?;
         let votes = |node: NodeId| {
             let member = overview.members.iter().find(|member| member.node == node);
@@ -273,7 +277,7 @@ impl AdminService {
         )))
     }
 
-    async fn until_gone(&self, node: NodeId, name: &str, wait_ms: u64) -> Result<(), Error> {
+    pub(super) async fn until_gone(&self, node: NodeId, name: &str, wait_ms: u64) -> Result<(), Error> {
         if node == self.agreement.node {
             return Err(Error::Late(format!(
                 "{name} is leaving, but it is serving this request and cannot confirm its own removal: check on \

@@ -69,7 +69,7 @@ fn earlier_incarnation(tables: &impl ReadTables, incarnation: u32) -> Result<Qua
     })
 }
 
-fn earlier_incarnations(tables: &impl ReadTables) -> Result<Vec<Quarantine>, Error> {
+pub(super) fn earlier_incarnations(tables: &impl ReadTables) -> Result<Vec<Quarantine>, Error> {
     let incarnations = queries::incarnations(tables).map_err(fault)?;
     let epochs = queries::epochs(tables).map_err(fault)?;
     let next = incarnations.iter().skip(1);

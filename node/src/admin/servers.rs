@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::admin::proto::buckets_server::BucketsServer;
+use api::admin::proto::cluster_server::ClusterServer;
 use api::admin::proto::keys_server::KeysServer;
 use api::admin::proto::logging_server::LoggingServer;
 use api::admin::proto::placement_server::PlacementServer;
@@ -32,6 +33,7 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 fn services(administrator: &Administrator) -> Routes {
     let topics = Routes::default()
         .add_service(BucketsServer::new(administrator.clone()))
+        .add_service(ClusterServer::new(administrator.clone()))
         .add_service(KeysServer::new(administrator.clone()))
         .add_service(LoggingServer::new(administrator.clone()))
         .add_service(PlacementServer::new(administrator.clone()))

@@ -5,15 +5,13 @@ use std::time::Duration;
 use api::port::admin::{Admin, ApplyMode, ApplySettings, Difference, Error, Settings, SettingsApplied};
 use node_common::audit;
 use raft_machine::queries;
-use raft_types::commands::{ProposeSettings, SettingsProposal};
 use raft_types::records::SettingsRecord;
-use raft_types::{Command, Outcome, Rejection, SettingsVerdict};
 use tokio::time::Instant;
 
 use super::service::{AdminService, fault, name_of, no_outcome};
 use super::status::is_recent;
 use super::{LONGEST_WAIT, LOOK_EVERY};
-use crate::config::{ClusterSettings, SettingChange};
+use crate::config::SettingChange;
 use crate::lifecycle::chain;
 use crate::settings::agreement::SettingsError;
 use crate::settings::validator::InvalidSettings;
@@ -37,27 +35,26 @@ impl AdminService {
         admin: &Admin,
         request: ApplySettings,
     ) -> Result<SettingsApplied, Error> {
-        let new =
-            ClusterSettings::read(&request.yaml).map_err(|problems| Error::Invalid(problems.to_string()))?;
         let (present, taken_by) = self.present().await?;
+        let old = self.agreement.open(&present).map_err(unreadable)?;
+        let is_managed = self.config.lock().cluster.file.is_managed();
+        let new = old.revised(&request.yaml, is_managed || !old.credentials.is_empty());
+        let new = new.map_err(|problems| Error::Invalid(problems.to_string()))?;
         if present.revision != request.seen {
             return Err(Error::Changed(format!(
-                "the settings are no longer at revision {}: {taken_by} changed them, and the current revision is {}",
+                "the settings are no longer at revision {}: {taken_by} changed them, and the current revision is \
+                 {}; start again from `holdfast admin settings show`",
                 request.seen, present.revision
             )));
         }
         raft::failpoint::reach(&["cp_b4"]).await;
-        self.agreement.validate(&new).map_err(|error| match error {
-            SettingsError::Unfit(unfit @ InvalidSettings::Reserved(_)) => Error::Invalid(unfit.to_string()),
-            SettingsError::Unfit(unfit) => Error::Refused(unfit.to_string()),
-            early @ SettingsError::NotRemoved(_) => Error::Refused(early.to_string()),
-            SettingsError::Backends(unnamed) => Error::Refused(unnamed.to_string()),
-            error => unreadable(error),
-        })?;
-        let old = self.agreement.open(&present).map_err(unreadable)?;
+        self.agreement.validate(&new).map_err(refused)?;
         let changes = old
             .changes_to(&new)
             .map_err(|problems| Error::Internal(problems.to_string()))?;
+        if is_managed {
+            Box::pin(self.try_backends(&old, &new, &changes)).await?;
+        }
         let mut applied = SettingsApplied {
             revision: present.revision,
             at_restart: changes
@@ -74,7 +71,7 @@ impl AdminService {
         // Create the buckets first, so that a failure leaves the settings unchanged.
         let made = self.agreement.make_buckets(&new).await;
         made.map_err(|error| Error::Unavailable(chain(&error)))?;
-        self.replace(&present, &new).await?;
+        self.agreement.replace(&present, &new).await.map_err(refused)?;
         applied.revision = self.agreement.revision().map_err(fault)?;
         audit!(INFO, "admin.settings.apply", %admin, revision = applied.revision, "admin replaced the cluster settings");
         let wait = Duration::from_millis(request.wait_ms).min(LONGEST_WAIT);
@@ -94,26 +91,6 @@ impl AdminService {
             Ok((present, taken_by))
         })
         .await
-    }
-
-    async fn replace(&self, present: &SettingsRecord, new: &ClusterSettings) -> Result<(), Error> {
-        let fingerprint = self.agreement.fingerprint(new);
-        let replace = ProposeSettings {
-            node: self.agreement.node,
-            content: self.agreement.seal(new, fingerprint).map_err(unreadable)?,
-            fingerprint,
-            proposal: SettingsProposal::Replace(present.fingerprint),
-        };
-        let executed = self.metadata.execute(Command::ProposeSettings(replace)).await;
-        match executed.map_err(|error| no_outcome(&error))? {
-            Outcome::SettingsTaken(SettingsVerdict::Taken | SettingsVerdict::Equal) => Ok(()),
-            Outcome::Rejected(Rejection::Changed) => Err(Error::Changed(
-                "the settings were changed concurrently; review them and retry".to_owned(),
-            )),
-            outcome => Err(Error::Internal(format!(
-                "unexpected outcome of replacing the settings: {outcome:?}"
-            ))),
-        }
     }
 
     /// Waits until every reachable node has applied this revision. Returns the nodes that have not.
@@ -148,4 +125,18 @@ fn difference(change: SettingChange) -> Difference {
 
 fn unreadable(error: SettingsError) -> Error {
     Error::Internal(chain(&error))
+}
+
+/// Converts the failure of a change to the settings.
+pub(super) fn refused(error: SettingsError) -> Error {
+    match error {
+        SettingsError::Unfit(InvalidSettings::Reserved(_)) => Error::Invalid(error.to_string()),
+        SettingsError::Unfit(_) | SettingsError::NotRemoved(_) | SettingsError::Backends(_) => {
+            Error::Refused(error.to_string())
+        }
+        SettingsError::Problems(problems) => Error::Refused(problems.to_string()),
+        SettingsError::Changed => Error::Changed(error.to_string()),
+        SettingsError::Execute(error) => no_outcome(&error),
+        error => unreadable(error),
+    }
 }

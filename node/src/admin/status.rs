@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api::admin::proto::Health;
 use api::port::admin::{ClusterStatus, Difference, Error, NodeReport, NodeStatus, Problem, Role, Vote};
 use raft::{Clock, Leadership, Member, MemberRole, Overview, SystemClock, TOLERANCE};
 use raft_machine::queries;
@@ -10,13 +11,14 @@ use raft_types::records::{BackendRecord, BackendState, Identity, NodeRecord, Vot
 use raft_types::{BackendId, NodeId};
 use tokio::time::{Instant, sleep};
 
+use super::health::{Caller, Findings};
 use super::service::{AdminService, ReceivedReport, by_node, fault};
 use crate::jobs::JobId;
 use crate::node_report::{About, Drift};
 
 /// A node counts as unreachable once its last report is this old (six missed reports).
 pub(super) const RECENT: Duration = Duration::from_secs(3);
-/// Free space below which `status` warns. The log alone can grow to 8 GiB while a node is down.
+/// Free space below which `status` warns, or a quarter of a small disk. The log grows while a node is down.
 const LOW_DISK: u64 = 1 << 30;
 
 /// Whether a node last heard from `age` ago counts as reachable.
@@ -29,7 +31,7 @@ const FIRST_REPORT_WAIT: Duration = Duration::from_secs(3);
 
 impl AdminService {
     /// The leader's overview, once every node that may be up has reported to it or the wait is over.
-    async fn settled_overview(&self) -> Option<Overview> {
+    pub(super) async fn settled_overview(&self) -> Option<Overview> {
         let deadline = Instant::now() + FIRST_REPORT_WAIT;
         loop {
             let overview = self.overview().await.ok()?;
@@ -49,8 +51,22 @@ impl AdminService {
     }
 
     pub(super) async fn status(&self) -> Result<ClusterStatus, Error> {
-        let (overview, legacy_objects) =
-            tokio::join!(self.settled_overview(), Box::pin(self.legacy_object_problems()));
+        Ok(self.assess().await?.0)
+    }
+
+    /// The status and the health, as fresh as an operator can wait for.
+    pub(super) async fn assess(&self) -> Result<(ClusterStatus, Health), Error> {
+        Box::pin(self.assess_for(Caller::Operator)).await
+    }
+
+    /// The one list of problems, for the CLI, the console and the metrics.
+    pub(super) async fn assess_for(&self, caller: Caller) -> Result<(ClusterStatus, Health), Error> {
+        let (overview, legacy_objects, census) = tokio::join!(
+            self.settled_overview(),
+            Box::pin(self.legacy_object_problems(caller)),
+            self.census.get(&self.metadata, caller)
+        );
+        let changed_since_kit = self.changed_since_kit().await?;
         let leadership = self.metadata.leadership();
         let view = self.metadata.local();
         let own = self
@@ -99,7 +115,20 @@ impl AdminService {
             .problems
             .extend(super::placement::problems(&facts.backends));
         status.problems.extend(legacy_objects);
-        Ok(status)
+        let findings = Findings::of(
+            self,
+            &view,
+            &facts,
+            census.map_err(fault)?.as_deref(),
+            changed_since_kit,
+        )?;
+        status.problems.extend(
+            findings
+                .problems
+                .into_iter()
+                .map(|what| Problem { node: None, what }),
+        );
+        Ok((status, findings.health))
     }
 }
 
@@ -145,7 +174,7 @@ impl Facts<'_> {
     }
 
     /// The leader, if it responds and can reach a majority of voters.
-    fn leader(&self) -> Option<NodeId> {
+    pub(super) fn leader(&self) -> Option<NodeId> {
         let overview = self.overview.as_ref()?;
         let voters = overview.members.iter().filter(|member| member.role.votes());
         let (there, away): (Vec<_>, Vec<_>) = voters.partition(|member| member.heard.is_some_and(is_recent));
@@ -287,11 +316,14 @@ impl Facts<'_> {
                 report.clock_offset_ms as f64 / 1000.0
             ));
         }
-        if report.disk_total > 0 && report.disk_free < LOW_DISK {
+        if report.disk_free < LOW_DISK.min(report.disk_total / 4) {
             found.push(format!(
                 "its data directory has {} MiB left",
                 report.disk_free >> 20
             ));
+        }
+        if node.leaving {
+            found.push("its removal has not finished; if this lasts, see the leader's log".to_owned());
         }
         if report.keys_locked > 0 {
             found.push(format!(
@@ -323,7 +355,7 @@ impl Facts<'_> {
         found
     }
 
-    fn about(&self, node: NodeId) -> Option<&About> {
+    pub(super) fn about(&self, node: NodeId) -> Option<&About> {
         if node == self.own.0 {
             return Some(&self.own.1);
         }

@@ -8,7 +8,7 @@ use node_common::audit;
 use raft_machine::queries;
 use raft_types::commands::RaiseFeatureLevel;
 use raft_types::records::NodeRecord;
-use raft_types::{Command, Feature, FeatureLevel, NodeId, Outcome, Rejection, SessionId};
+use raft_types::{Command, Feature, FeatureLevel, FeatureV2, NodeId, Outcome, Rejection, SessionId};
 use tokio::time::{Instant, sleep};
 
 use super::LOOK_EVERY;
@@ -141,15 +141,21 @@ impl Levels {
                 holds_back: self.holds_back(*id),
             }
         });
-        let above = Feature::ALL.iter().filter(|feature| !self.present.has(**feature));
+        let early = Feature::ALL
+            .iter()
+            .map(|feature| (feature.since(), feature.summary()));
+        let later = FeatureV2::ALL
+            .iter()
+            .map(|feature| (feature.since(), feature.summary()));
+        let above = early.chain(later).filter(|(since, _)| self.present < *since);
         Upgrade {
             feature_level: self.present.0,
             newest_level: self.newest().0,
             nodes: nodes.collect(),
             features: above
-                .map(|feature| LevelFeature {
-                    level: feature.since().0,
-                    what: feature.summary().to_owned(),
+                .map(|(since, summary)| LevelFeature {
+                    level: since.0,
+                    what: summary.to_owned(),
                 })
                 .collect(),
         }

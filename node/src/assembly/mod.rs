@@ -3,6 +3,7 @@
 //! This module owns the startup and shutdown order and builds each component from the settings. If a step
 //! fails, startup ends with an error that names the step, and everything already started is stopped.
 
+pub(crate) mod ballast;
 mod digests;
 mod fatal_startup;
 mod gauges;

@@ -67,6 +67,7 @@ impl Assemble for PassThroughAssembly {
             .cluster
             .backends
             .is_empty()
+            && !config.cluster.file.is_managed()
         {
             let stateless = Arc::new(Stateless {
                 upstream,

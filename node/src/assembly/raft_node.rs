@@ -35,7 +35,11 @@ pub(super) async fn open_store(local: &NodeConfig, fatal: Fatal) -> Result<Store
         node_name: local.name.clone(),
         fatal,
     };
-    Ok(tokio::task::spawn_blocking(move || Store::open(options)).await??)
+    Ok(tokio::task::spawn_blocking(move || {
+        super::ballast::release_if_needed(&options.path);
+        Store::open(options)
+    })
+    .await??)
 }
 
 /// Creates a cluster if there is none, and replays the log. With peers, waits until a majority is reachable.
@@ -59,7 +63,7 @@ pub(super) async fn enter_cluster(
     let recovery = if peers.is_some() { NO_LIMIT } else { RECOVERY_LIMIT };
     let node = match (peers, store.condition()) {
         (Some(mut peering), _) => {
-            peering.join = joining::request(local, &store, &cluster_check).await?;
+            peering.join = joining::request(config, &store, &cluster_check).await?;
             peering.witness = Some(Arc::new(cluster_check));
             store.join_peers(peering, running).await?
         }

@@ -32,6 +32,7 @@ use crate::peering::Peers;
 use crate::replicas::{Backends, Epochs};
 use crate::settings::adopted::{Adopted, KeepAdopted};
 use crate::settings::agreement::Agreed;
+use crate::settings::managed::LoadedConfig;
 
 /// Timeout for transferring leadership at shutdown.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
@@ -52,6 +53,7 @@ const MAJORITY_PAUSE: Duration = Duration::from_millis(50);
 pub struct RunningNode {
     pub(super) admin_api: HttpApi,
     pub(super) console: Console,
+    pub(super) config: LoadedConfig,
     pub(super) metadata: Metadata,
     pub(super) settings: Arc<Adopted>,
     pub(super) epochs: Arc<Epochs>,
@@ -72,7 +74,8 @@ pub struct RunningNode {
 /// The components that are stopped in order at shutdown.
 #[derive(Debug)]
 pub(super) struct Parts {
-    pub(super) backups: tokio::task::JoinSet<()>,
+    /// Backups, the monitor and the upkeep of local files.
+    pub(super) tasks: tokio::task::JoinSet<()>,
     pub(super) admins: AdminServers,
     pub(super) following: KeepAdopted,
     pub(super) jobs: Jobs,
@@ -96,7 +99,7 @@ impl RunningNode {
             return;
         };
         let Parts {
-            mut backups,
+            mut tasks,
             admins,
             following,
             jobs,
@@ -108,7 +111,7 @@ impl RunningNode {
         } = parts;
         admins.stop().await;
         self.reads.end().await;
-        backups.shutdown().await;
+        tasks.shutdown().await;
         drop(following);
         drop(attaching);
         jobs.stop().await;
@@ -227,7 +230,12 @@ impl Lifecycle for RunningNode {
         settings: &'a ClusterSettings,
     ) -> BoxFuture<'a, Result<(), ReconfigureError>> {
         async move {
-            match self.settings.offer(settings).await {
+            if settings.file.is_managed() != self.config.lock().cluster.file.is_managed() {
+return Err(ReconfigureError("adding or removing cluster.settings_file needs a restart".to_owned()));
+}
+let agreed = self.settings.offer(settings).await;
+if agreed.is_ok() { self.config.lock().cluster = settings.clone(); }
+match agreed {
                 Ok(Agreed::Own) => Ok(()),
                 Ok(Agreed::Others(_)) => {
                     let why = "the cluster settings differ from this file and stay in effect until an admin runs \
@@ -248,6 +256,7 @@ impl Lifecycle for RunningNode {
             .reconfigure(sources)
             .map_err(|error| ReconfigureError::because(&error))?;
         self.stores.reload(config);
+        self.config.lock().node = config.clone();
         Ok(())
     }
 
@@ -274,6 +283,14 @@ impl Lifecycle for RunningNode {
             refusal.map(|why| format!("its last reload was refused; fix this and reload again: {why}"));
         // No backend has this name.
         self.local_status.set_problem("last reload", problem);
+    }
+
+    fn awaits_restart(&self, keys: Vec<String>) {
+        self.local_status.set_awaiting_restart(keys);
+    }
+
+    fn report_problem(&self, subject: &str, problem: Option<String>) {
+        self.local_status.set_problem(subject, problem);
     }
 
     fn tell_digest(&self) {

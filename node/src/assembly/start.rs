@@ -47,8 +47,10 @@ use crate::secret;
 use crate::settings::adopted::{Adopted, KeepAdopted};
 use crate::settings::agreement::{Agreed, Agreement};
 use crate::settings::buckets;
+use crate::settings::managed::{LoadedConfig, keep_saved};
 use crate::settings::storage_policy;
 use crate::settings::validator::SettingsValidator;
+use node_backend::space::Reserve;
 
 /// How long startup waits for the other nodes to verify a new backend's identity.
 const ACTIVE_LIMIT: Duration = Duration::from_secs(10);
@@ -89,7 +91,7 @@ impl NodeAssembly {
         let access = BackendAccess::new(&config)?;
         let (peers, peering) = match &local.cluster {
             Some(cluster) => {
-                let (peers, peering) = Peers::start(&access, cluster)?;
+                let (peers, peering) = Peers::start(&access, cluster, &administrator)?;
                 admins.listen(bind(&cluster.admin_addr)?, peers.tls());
                 (Some(peers), Some(peering))
             }
@@ -150,7 +152,8 @@ fn no_admission() -> watch::Sender<Admission> {
 /// The components of a running node, except for the Raft node.
 struct NodeComponents {
     console: Console,
-    backups: tokio::task::JoinSet<()>,
+    tasks: tokio::task::JoinSet<()>,
+    config: LoadedConfig,
     stores: Arc<ConfiguredStores>,
     metadata: Metadata,
     settings: Arc<Adopted>,
@@ -169,7 +172,8 @@ impl NodeComponents {
     fn running(self, node: raft::Node, peers: Option<Peers>, admins: AdminServers) -> RunningNode {
         let Self {
             console,
-            backups,
+            tasks,
+            config,
             stores,
             metadata,
             settings,
@@ -186,7 +190,7 @@ impl NodeComponents {
         let session_lost = jobs.session_lost();
         let admin_api = admins.http_api();
         let parts = Mutex::new(Some(Parts {
-            backups,
+            tasks,
             admins,
             following,
             jobs,
@@ -198,6 +202,7 @@ impl NodeComponents {
         }));
         RunningNode {
             stores,
+            config,
             admin_api,
             console,
             reads: ReadProbe::start(metadata.clone()),
@@ -273,12 +278,16 @@ impl Started<'_> {
         // No quota is granted under revision 0. `Adopted` sets the real revision later.
         backends.quotas().adopt(0, settings.quotas());
         let settings_status = SharedSettingsStatus::default();
-        let local_status = Arc::new(LocalNodeStatus::new(
-            local.data_dir.clone(),
-            s3_address(local),
-            began,
-            Arc::clone(&settings_status),
-        ));
+        let local_status = Arc::new(
+            LocalNodeStatus::new(
+                local.data_dir.clone(),
+                s3_address(local),
+                began,
+                Arc::clone(&settings_status),
+            )
+            .with_reserve(backend_access.disks.reserve().clone())
+            .with_managed_settings(own.file.is_managed()),
+        );
         let attach = AttachParts {
             local_status: Arc::clone(&local_status),
             metadata: metadata.clone(),
@@ -289,6 +298,7 @@ impl Started<'_> {
             memory: memory.clone(),
         };
         attach.access.follow(&metadata.local())?;
+        attach.adopt(settings);
         attach.attacher().attach_all(&settings.backends).await?;
         raft::failpoint::reach(&["cp_k4"]).await;
         // Configured keys are loaded even if encryption is off, because buckets may have keys from when it was on.
@@ -326,7 +336,8 @@ impl Started<'_> {
         ));
         let (reader, suspicions) =
             BlobReader::new(identity.cluster, incarnations(&metadata)?, Arc::clone(&backends));
-        let reader = reader.with_cache(read_cache(&local.cache).await?);
+        let reader =
+            reader.with_cache(read_cache(&local.cache, attach.access.disks.reserve(), &local_status).await?);
         let reader = Arc::new(reader.with_hedging(local.server.hedged_reads));
         let chunk = ChunkSize::from_bytes(u64::from(settings.encryption.chunk_size))
             .ok_or("encryption.chunk_size is not a power of two from 2^12 to 2^20")?;
@@ -433,7 +444,22 @@ impl Started<'_> {
             backends,
             memory,
         });
+        let config = LoadedConfig::new(Mutex::new(Config {
+            node: local.clone(),
+            cluster: own.clone(),
+        }));
+        let mut tasks = shipper.start();
+        tasks.spawn(super::ballast::keep(local.data_dir.clone()));
+        if own.file.is_managed() {
+            tasks.spawn(keep_saved(
+                Arc::clone(&agreement),
+                Arc::clone(&config),
+                Arc::clone(&local_status),
+            ));
+        }
         administrator.open(AdminService {
+            config: Arc::clone(&config),
+            census: Default::default(),
             stores: Arc::<ConfiguredStores>::clone(&stores),
             reader,
             legacy_objects: local.has_database.then(Default::default),
@@ -445,16 +471,20 @@ impl Started<'_> {
             backends: Arc::clone(&attach.backends),
             local_status: Arc::clone(&local_status),
         });
+        tasks.spawn(administrator.clone().monitor(attach.access.tls.clone()));
+        tasks.spawn(administrator.clone().finish_replacements());
+        let following = KeepAdopted::start(Arc::clone(&adopted), Arc::clone(&local_status));
         Ok((
             s3.clone(),
             NodeComponents {
                 console: Console::new(administrator, s3, local.console.clone()),
-                backups: shipper.start(),
+                tasks,
+                config,
                 stores,
                 metadata,
                 local_status,
                 backends: attach.backends,
-                following: KeepAdopted::start(Arc::clone(&adopted)),
+                following,
                 settings: adopted,
                 epochs,
                 keys,
@@ -514,22 +544,32 @@ fn incarnations(metadata: &Metadata) -> Result<Vec<Incarnation>, AssembleError> 
         .collect())
 }
 
-async fn read_cache(config: &CacheConfig) -> Result<Option<ReadCache>, String> {
-    let cache = config
-        .enabled
-        .then(|| ReadCache::new(config.max_size, config.max_object_size));
-    match (cache, &config.dir) {
-        (Some(cache), Some(dir)) => cache
-            .with_disk(dir, config.disk_size)
-            .await
-            .map(Some)
-            .map_err(|error| {
-                format!(
-                    "cannot use cache.dir {}: {error}; set it to a writable directory that only this node uses",
-                    dir.display()
-                )
-            }),
-        (cache, _) => Ok(cache),
+async fn read_cache(
+    config: &CacheConfig,
+    reserve: &Reserve,
+    status: &LocalNodeStatus,
+) -> Result<Option<ReadCache>, String> {
+    let in_memory = || ReadCache::new(config.max_size, config.max_object_size);
+    let Some(dir) = config.dir.as_ref().filter(|_| config.enabled) else {
+        return Ok(config.enabled.then(in_memory));
+    };
+    match in_memory()
+        .with_reserve(reserve.clone())
+        .with_disk(dir, config.disk_size)
+        .await
+    {
+        Ok(cache) => Ok(Some(cache)),
+        Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {
+            let problem = "its disk cache is off, because cache.disk_size does not fit above the disk reserve; \
+                lower it or free space, and restart the node";
+            tracing::warn!(problem, "caching in memory only");
+            status.set_problem("disk cache", Some(problem.to_owned()));
+            Ok(Some(in_memory()))
+        }
+        Err(error) => Err(format!(
+            "cannot use cache.dir {}: {error}; set it to a writable directory that only this node uses",
+            dir.display()
+        )),
     }
 }
 

@@ -10,7 +10,7 @@ use raft::PeerStream;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::{BackendName, NodeName};
 
-use crate::config::{BackendKind, BackendSecrets, Config};
+use crate::config::{BackendKind, BackendSecrets, Config, NO_NODE};
 use crate::peers::{Dialer, PeerTls};
 use crate::tls::{DISK_PROTOCOL, TlsError};
 
@@ -34,6 +34,8 @@ impl BackendAccess {
     /// Reads the node's certificates. Its disks are offered before it has metadata, because a restore needs them.
     pub(crate) fn new(Config { node: local, cluster }: &Config) -> Result<Self, TlsError> {
         let disks = Arc::new(DiskServer::default());
+        disks.reserve().set(cluster.disk_reserve);
+        local.backend_secrets.update(&cluster.credentials);
         for backend in &cluster.backends {
             if let BackendKind::Node { node, path } = &backend.kind
                 && *node == local.name
@@ -46,6 +48,8 @@ impl BackendAccess {
             .iter()
             .flat_map(|section| &section.peers)
             .map(|peer| (peer.name.clone(), peer.addr.clone()));
+        let saved = cluster.file.saved.members.iter();
+        let saved = saved.filter_map(|(name, address)| Some((name.parse().ok()?, address.clone())));
         Ok(Self {
             secrets: local.backend_secrets.clone(),
             own: local.name.clone(),
@@ -54,7 +58,7 @@ impl BackendAccess {
                 .map(|section| PeerTls::load(section.tls.clone()))
                 .transpose()?
                 .map(Arc::new),
-            addresses: Arc::new(Mutex::new(peers.collect())),
+            addresses: Arc::new(Mutex::new(saved.chain(peers).collect())),
             unnamed: section
                 .and_then(|section| section.join.as_ref())
                 .map(|join| join.addresses.clone())
@@ -82,6 +86,9 @@ impl BackendAccess {
     }
 
     pub(crate) async fn dial(&self, protocol: &[u8], node: &NodeName) -> io::Result<PeerStream> {
+        if node.as_str() == NO_NODE {
+            return Err(io::Error::other("the disk was replaced"));
+        }
         let tls = self.tls.clone().ok_or_else(|| {
             io::Error::other(format!("this node needs a `cluster` section to reach {node}"))
         })?;

@@ -36,6 +36,8 @@ pub(crate) struct ExistingClusterCheck {
     attached: Weak<Backends>,
     /// Timeout for each backend.
     limit: Duration,
+    /// Whether the nodes of a new cluster are found by discovery, which makes its own check of them.
+    uses_discovery: bool,
 }
 
 /// The result of checking a backend's owner.
@@ -55,10 +57,38 @@ impl ExistingClusterCheck {
             backends: config.cluster.backends.clone(),
             access: access.clone(),
             limit: config.cluster.backend_timeout,
+            uses_discovery: config
+                .node
+                .cluster
+                .as_ref()
+                .is_some_and(|cluster| cluster.discovery.is_some()),
         }
     }
 
+    /// Another node's disk must be seen to be empty. A silent one suggests that this node had peers and lost its disks.
+    async fn check_other_nodes(&self) -> Option<String> {
+        for backend in self.backends.iter().filter(|_| !self.uses_discovery) {
+            let Some(node) = backend.node().filter(|node| **node != self.access.own) else {
+                continue;
+            };
+            match check_owner(backend, self).await {
+                BackendOwner::Free => {}
+                BackendOwner::Objection(why) => return Some(why),
+                BackendOwner::Silence(why) => {
+                    return Some(format!(
+                        "{why}; {node} may belong to a cluster, so no new one is created. Join that cluster or, for a \
+                         new one, list {node} in `cluster.peers` and make its disk available"
+                    ));
+                }
+            }
+        }
+        None
+    }
+
     async fn look(&self) -> Option<String> {
+        if let Some(why) = self.check_other_nodes().await {
+            return Some(why);
+        }
         let asked = self.backends.iter().map(|backend| check_owner(backend, self));
         let mut words: FuturesUnordered<_> = asked.collect();
         let mut patience = pin!(sleep(PATIENCE));

@@ -4,17 +4,19 @@
 //! time, so a hung disk ties up only one thread.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use node_backend::BodyMemory;
+use node_backend::identity::{Found, Verdict};
 use raft_types::BackendName;
 use raft_types::records::Identity;
 use tokio::task::JoinSet;
 
 use crate::attachment::access::BackendAccess;
 use crate::attachment::open::{Attacher, found_on};
-use crate::config::{BackendKind, BackendSettings};
+use crate::config::{BackendKind, BackendSettings, ClusterSettings};
 use crate::jobs::LocalNodeStatus;
 use crate::lifecycle::chain;
 use crate::metadata::Metadata;
@@ -28,6 +30,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum backoff for a provider that responds and bills each check. Shorter than the minute that `admin backends
 /// attach` waits.
 const LONGEST_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Time between checks that a local directory still has its identity.
+const DIRECTORY_CHECK: Duration = Duration::from_secs(10);
 
 /// The dependencies for attaching a backend.
 #[derive(Debug, Clone)]
@@ -44,6 +49,59 @@ pub(crate) struct AttachParts {
 }
 
 impl AttachParts {
+    /// Applies the settings that govern how this node uses its backends.
+    pub(crate) fn adopt(&self, settings: &ClusterSettings) {
+        self.access.secrets.update(&settings.credentials);
+        self.backends.pace().configure(settings.background);
+        let directories = settings.backends.iter().filter_map(|backend| {
+            Some((
+                backend.name.to_string(),
+                self.local_directory(backend)?.to_owned(),
+            ))
+        });
+        self.local_status
+            .watch_disks(settings.disk_reserve, directories.collect());
+    }
+
+    fn local_directory<'a>(&self, backend: &'a BackendSettings) -> Option<&'a Path> {
+        match &backend.kind {
+            BackendKind::Node { node, .. } if *node != self.access.own => None,
+            BackendKind::Fs { path, .. } | BackendKind::Node { path, .. } => Some(path),
+            BackendKind::S3(_) | BackendKind::Memory => None,
+        }
+    }
+
+    /// Notices a directory that was emptied, which fails no write. The first read is not metered, so that an idle node
+    /// has no usage to report.
+    async fn check_directory(&self, backend: &BackendSettings) {
+        if matches!(
+            found_on(backend, &self.access, None).await,
+            Ok(Found::Identity(_))
+        ) {
+            return;
+        }
+        let mut attached = self.backends.all().into_iter();
+        if let Some(attached) = attached.find(|attached| **attached.backend.name() == backend.name) {
+            // The guard keeps the result, and the next attempt to attach reports it.
+            let _ = attached.check_identity().await;
+        }
+    }
+
+    /// What an operator can do about a directory of this node that is missing or empty.
+    fn remedy(&self, backend: &BackendSettings, error: &AttachError) -> Option<String> {
+        let path = self.local_directory(backend)?.display();
+        let is_gone = match error {
+            AttachError::NotOurs { verdict, .. } => *verdict == Verdict::Missing,
+            AttachError::Backend { source, .. } => source.is_not_found(),
+            _ => false,
+        };
+        let command = match backend.node() {
+            Some(node) => format!("stop the node and run `holdfast admin nodes invite --replace {node}`"),
+            None => format!("see `holdfast admin backends lost --without {}`", backend.name),
+        };
+        is_gone.then(|| format!("; mount its disk at {path} or, if the data is gone, {command}"))
+    }
+
     pub(crate) fn attacher(&self) -> Attacher<'_> {
         Attacher {
             metadata: &self.metadata,
@@ -122,8 +180,13 @@ async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTre
             continue;
         };
         followed = Some(revision);
+        parts.adopt(&settings);
         let mut earlier = std::mem::take(&mut keepers);
-        for backend in &settings.backends {
+        for backend in settings
+            .backends
+            .iter()
+            .filter(|backend| !settings.replaced.contains_key(&backend.name))
+        {
             let same = earlier
                 .remove(&backend.name)
                 .filter(|keeper| keeper.settings.kind == backend.kind);
@@ -138,12 +201,17 @@ async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTre
 
 async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapter) {
     let (mut told, mut pause) = (None, INTERVAL);
+    let mut checked = Instant::now();
     loop {
         tokio::time::sleep(pause).await;
         let waited = std::mem::replace(&mut pause, INTERVAL);
         if adapter == Adapter::Current && !needs_opening(&parts.backends, &settings) {
             if told.take().is_some() {
                 parts.local_status.set_problem(settings.name.as_str(), None);
+            }
+            if checked.elapsed() >= DIRECTORY_CHECK && parts.local_directory(&settings).is_some() {
+                parts.check_directory(&settings).await;
+                checked = Instant::now();
             }
             continue;
         }
@@ -158,7 +226,7 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
                 .max(error.retry_after().unwrap_or_default());
         }
         // Log each error once, until it changes.
-        let why = chain(&error);
+        let why = chain(&error) + &parts.remedy(&settings, &error).unwrap_or_default();
         let problem = (!matches!(error, AttachError::Removed(_))).then(|| why.clone());
         parts.local_status.set_problem(settings.name.as_str(), problem);
         if told.as_ref() != Some(&why) {

@@ -182,7 +182,12 @@ pub(crate) async fn open(
                 })
             });
             Ok(decorated(
-                Metered::new(opened?.with_memory(memory.clone()), meter),
+                Metered::new(
+                    opened?
+                        .with_memory(memory.clone())
+                        .with_reserve(access.disks.reserve().clone()),
+                    meter,
+                ),
                 limit,
             ))
         }

@@ -29,10 +29,12 @@ use crate::jobs::LocalNodeStatus;
 use crate::lifecycle::{AssembleError as Error, chain};
 use crate::replicas::{AttachedBackend, Backends};
 
-/// The row in `jobs` that holds the [`Position`], and the subject of this task's problem in `admin status`.
+/// The row in `jobs` that holds the [`Position`].
 const JOB: &str = "backup";
 const TICK: Duration = Duration::from_millis(250);
 const LONGEST_DELAY: Duration = Duration::from_secs(60);
+/// Shorter than the time for which a full disk keeps deleted data, whatever `backup.log_interval` is.
+const INTERVAL_UNDER_PRESSURE: Duration = Duration::from_secs(25);
 /// About the largest file. One is in memory at a time.
 const FILE_BYTES: usize = 16 << 20;
 /// A log that is longer than this and than its snapshot is not worth replaying.
@@ -120,13 +122,17 @@ impl Shipper {
             metrics::gauge!(names::BACKUP_LAG).set(lag);
             if let Ok(position) = Position::read(&self.backup.metadata.local()) {
                 metrics::gauge!(names::BACKUP_WRITTEN).set(Duration::from_millis(position.written_ms));
+                let is_short = position.is_short && position.retries > 1 && self.backup.metadata.leads();
+                let problem = "the metadata backup has fewer than backup.copies; a backend is down, full or over budget";
+                self.status
+                    .set_lasting_problem("backup copies", is_short.then(|| problem.to_owned()));
             }
             if let Some(error) = &failure {
                 tracing::warn!(error, "cannot back up the metadata; will retry");
             }
-            let is_late = lag > 2 * self.config.log_interval.max(LONGEST_DELAY / 2);
+            let is_late = delay == LONGEST_DELAY || lag > 2 * self.config.log_interval.max(LONGEST_DELAY / 2);
             self.status.set_problem(
-                JOB,
+                "metadata backup",
                 failure
                     .filter(|_| is_late)
                     .map(|why| format!("metadata backups are failing: {why}")),
@@ -162,9 +168,11 @@ impl Shipper {
             .filter(|(_, row)| row.state == BackendState::Active)
             .map(|(id, _)| id.0)
             .collect();
-        let is_due = tail
-            .changed
-            .is_some_and(|changed| changed.elapsed() >= self.config.log_interval)
+        let mut interval = self.config.log_interval;
+        if self.backends.has_space_pressure() {
+            interval = interval.min(INTERVAL_UNDER_PRESSURE);
+        }
+        let is_due = tail.changed.is_some_and(|changed| changed.elapsed() >= interval)
             || tail.segment.encoded_len() >= FILE_BYTES;
         // The log goes first, so that a snapshot that is slow or fails does not hold it up.
         let ships = has_snapshot && is_due && !tail.has_gap;
@@ -297,15 +305,17 @@ impl Shipper {
 
     /// The active backends that are meant for backups, in order of preference.
     fn candidates(&self) -> Result<Vec<raft_types::BackendId>, Fault> {
-        let listed = || {
-            self.backends
-                .policy()
-                .backends
-                .iter()
-                .map(|listed| listed.name.to_string())
-                .collect()
-        };
         let rows = queries::backends(&self.backup.metadata.local())?;
+        let listed = || {
+            let mut listed = self.backends.policy().backends.clone();
+            // One copy goes to a provider, where it outlives the machines.
+            if rows.iter().any(|(_, row)| row.kind == "node")
+                && let Some(provider) = listed.iter().position(|listed| listed.is_provider)
+            {
+                listed[..=provider].rotate_right(1);
+            }
+            listed.iter().map(|listed| listed.name.to_string()).collect()
+        };
         let active = |name: &String| {
             rows.iter()
                 .find(|(_, row)| row.name.as_str() == name && row.state == BackendState::Active)
@@ -366,6 +376,8 @@ impl Shipper {
             {
                 Ok(_) if position.holders.contains(&target.id.0) => copies += 1,
                 Ok(_) => {
+                    // The log is of no use there without its snapshot.
+                    position.is_short |= name.kind == Kind::Log;
                     position.holders.push(target.id.0);
                     copies += 1;
                 }

@@ -13,6 +13,7 @@
 
 mod admin;
 mod demo;
+mod ownership;
 mod pki;
 mod rebuild;
 mod recover;
@@ -23,7 +24,7 @@ mod tools;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
@@ -71,7 +72,9 @@ enum Command {
     /// Writes the configuration, keys and certificates. Each node stores objects on its own disk, encrypted and with two
     /// replicas.
     Init(setup::InitArgs),
-    /// Set up another machine of a new cluster, with the line that `init` printed.
+    /// Set up another machine, with the line that `init` or `admin nodes invite` printed.
+    ///
+    /// A machine that was in the cluster before keeps its configuration and objects. Its old metadata is moved aside.
     Join(setup::JoinArgs),
     /// Run a local three-node demo cluster with an embedded configuration.
     Demo(DemoArgs),
@@ -228,14 +231,15 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
             serve::demo_node(Demo::prepare(&demo)?, number, parent)?;
         }
         Command::Config(ConfigCommand::Check(looked_at)) => {
-            load(looked_at)?;
+            let file = looked_at.path();
+            ownership::check(&file, &load(&file)?.config)?;
             print_line("ok")?;
         }
         Command::Config(ConfigCommand::Print(looked_at)) => {
-            print_line(load(looked_at)?.effective.to_string().trim_end())?;
+            print_line(load(&looked_at.path())?.effective.to_string().trim_end())?;
         }
-        Command::Init(arguments) => setup::init(arguments)?,
-        Command::Join(arguments) => setup::join(arguments)?,
+        Command::Init(arguments) => setup::init(&arguments)?,
+        Command::Join(arguments) => setup::join(&arguments)?,
         Command::Health { url } => tools::health(&url)?,
         Command::Completions { shell } => tools::completions(shell).map_err(CommandError::Output)?,
         Command::Man { dir } => tools::man(&dir)?,
@@ -288,8 +292,8 @@ fn is_config_flag(argument: &OsString) -> bool {
 }
 
 /// Loads a configuration and prints its warnings, including those about paths on this machine.
-fn load(looked_at: ConfigPathArgs) -> Result<Loaded, CommandError> {
-    let loaded = Loader::new().file(&looked_at.path()).load()?;
+fn load(file: &Path) -> Result<Loaded, CommandError> {
+    let loaded = Loader::new().file(file).load()?;
     let places = Places::of(&loaded.config.cluster).as_warnings();
     for warning in loaded.warnings.iter().chain(&places) {
         eprintln!("holdfast: warning: {warning}");

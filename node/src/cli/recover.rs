@@ -10,7 +10,7 @@ use raft_types::{MillisUtc, NodeName};
 use super::{CommandError, print_line};
 use crate::assembly::{LifeSign, Others, Recovery, Restore};
 use crate::backup::fetch::{Fetched, fetch};
-use crate::config::{Config, Loader, NodeConfig, Problems};
+use crate::config::{Config, Loader, NodeConfig, PeerConfig, Problems};
 use crate::rebuild::RebuildError;
 use crate::recovery::incarnation::NewLifeError;
 
@@ -61,7 +61,21 @@ pub(super) struct RestoreArgs {
 }
 
 pub(super) fn load(config: &Path) -> Result<Config, IncarnationError> {
-    Ok(Loader::new().file(config).load()?.config)
+    let mut config = Loader::new().file(config).load()?.config;
+    // Every known member must be checked before a new incarnation starts, also without a backup that lists them.
+    if let Some(cluster) = &mut config.node.cluster {
+        for (name, addr) in &config.cluster.file.saved.members {
+            if let Ok(name) = name.parse()
+                && cluster.peers.iter().all(|peer| peer.name != name)
+            {
+                cluster.peers.push(PeerConfig {
+                    name,
+                    addr: addr.clone(),
+                });
+            }
+        }
+    }
+    Ok(config)
 }
 
 pub(super) fn runtime() -> Result<tokio::runtime::Runtime, IncarnationError> {
@@ -145,7 +159,8 @@ pub(super) fn automatic_backup(
 pub(super) fn report(local: &NodeConfig, begun: &NewLife) {
     eprintln!(
         "holdfast: started incarnation {} with {} as its only member; run `holdfast serve` next. Other nodes must \
-         rejoin with empty data directories, using `cluster.discovery`, or `cluster.join` and a new token",
+         rejoin: with the line from `holdfast admin nodes invite --replace NAME` or, without cluster.settings_file, \
+         with empty data directories, using `cluster.discovery`, or `cluster.join` and a new token",
         begun.incarnation.counter, local.name
     );
 }

@@ -27,10 +27,14 @@ use crate::lifecycle::{AssembleError, chain};
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE: usize = 1 << 20;
 const MAX_ERROR_CHARS: usize = 200;
+/// Seconds before its expiry from which a token is reported.
+const TOKEN_NOTICE: u64 = 14 * 86_400;
 
 pub(super) struct Vault {
     name: String,
     config: VaultConfig,
+    /// Seconds that the token had left at the last check, if renewals do not extend it.
+    final_ttl: parking_lot::Mutex<Option<u64>>,
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
 }
 
@@ -57,6 +61,7 @@ impl Vault {
         Ok(Self {
             name: format!("vault:{}/{}", config.mount_path, config.key_name),
             config: config.clone(),
+            final_ttl: Default::default(),
             // Requests are minutes apart.
             client: Client::builder(TokioExecutor::new())
                 .pool_max_idle_per_host(0)
@@ -73,6 +78,22 @@ impl Vault {
             .call(method, &format!("{mount_path}/{operation}/{key_name}"), body)
             .await?["data"]
             .take())
+    }
+
+    /// A token that has expired fails the next request.
+    async fn renew_token(&self) {
+        let renewal = self.call(Method::POST, "auth/token/renew-self", None).await;
+        if let Err(error) = &renewal {
+            tracing::debug!(error, "the Vault token was not renewed");
+        }
+        let token = self
+            .call(Method::GET, "auth/token/lookup-self", None)
+            .await
+            .unwrap_or_default();
+        // A renewal restores the initial TTL until the token approaches its maximum.
+        let initial = token["data"]["creation_ttl"].as_u64().unwrap_or(0);
+        let left = token["data"]["ttl"].as_u64().filter(|ttl| *ttl > 0);
+        *self.final_ttl.lock() = left.filter(|left| renewal.is_err() || *left < initial / 2);
     }
 
     async fn call(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, String> {
@@ -167,13 +188,19 @@ impl KeyService for Vault {
         })
     }
 
+    fn credential_problem(&self) -> Option<String> {
+        let left = self.final_ttl.lock().filter(|left| *left < TOKEN_NOTICE)?;
+        Some(format!(
+            "its Vault token expires in {} and cannot be renewed; replace it and reload",
+            crate::human::span(left * 1000)
+        ))
+    }
+
     fn maintain<'a>(&'a self, sealed: &'a [u8]) -> BoxFuture<'a, Result<bool, String>> {
         Box::pin(async {
-            // Some tokens cannot be renewed. One that has expired fails the next request.
-            if matches!(self.config.token, TokenSource::Text(_))
-                && let Err(error) = self.call(Method::POST, "auth/token/renew-self", None).await
-            {
-                tracing::debug!(error, "the Vault token was not renewed");
+            // An agent replaces the token in a file.
+            if matches!(self.config.token, TokenSource::Text(_)) {
+                self.renew_token().await;
             }
             let latest = self.transit(Method::GET, "keys", None).await?["latest_version"].as_u64();
             let latest = latest.ok_or_else(|| self.unexpected("latest_version"))?;

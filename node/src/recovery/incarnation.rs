@@ -254,6 +254,7 @@ pub(crate) async fn open(local: &NodeConfig) -> Result<Store, NewLifeError> {
     if rustix::process::geteuid().is_root() {
         require_roots_own(&local.data_dir)?;
     }
+    crate::assembly::ballast::release_if_needed(&local.data_dir);
     let options = OpenOptions {
         path: local.data_dir.clone(),
         node_name: local.name.clone(),

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use crate::backup::Backup;
 use crate::config::{ClusterSettings, Problems, SettingChange};
 use crate::jobs::next_tick;
-use crate::jobs::{SettingsStatus, SharedSettingsStatus};
+use crate::jobs::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
 use crate::lifecycle::chain;
 use crate::node_report::Drift;
 use crate::objects::Access;
@@ -123,7 +123,8 @@ impl Adopted {
         };
         texts.file = file.clone();
         self.adopt(&texts).await?;
-        Ok(agreed)
+        let is_in_step = file.file.is_managed() && self.settings_status.load().drift.is_empty();
+        Ok(if is_in_step { Agreed::Own } else { agreed })
     }
 
     /// Goes by the settings of the cluster if they are others than those in use.
@@ -156,7 +157,13 @@ impl Adopted {
         self.admission.send_replace(admission_under(&present));
         // They were made before the settings were offered. One may have been deleted in between, by who owned it.
         buckets::ensure(&self.agreement.metadata, &present).await?;
-        let drift = present.changes_to(&texts.file)?;
+        let source = &texts.file.file;
+        // Only the keys that a managed file sets can differ.
+        let partial = source
+            .is_managed()
+            .then(|| present.with_keys(&source.cluster_keys).ok())
+            .flatten();
+        let drift = present.changes_to(partial.as_ref().unwrap_or(&texts.file))?;
         let later = texts.started_with.changes_to(&present)?;
         let later = later.into_iter().filter(|change| change.at_restart);
         self.settings_status.store(Arc::new(SettingsStatus {
@@ -194,7 +201,7 @@ fn as_drift(change: SettingChange) -> Drift {
 pub(crate) struct KeepAdopted(JoinHandle<()>);
 
 impl KeepAdopted {
-    pub(crate) fn start(adopted: Arc<Adopted>) -> Self {
+    pub(crate) fn start(adopted: Arc<Adopted>, status: Arc<LocalNodeStatus>) -> Self {
         Self(tokio::spawn(async move {
             let mut told = None;
             loop {
@@ -203,6 +210,10 @@ impl KeepAdopted {
                 if let Some(why) = failed.as_ref().filter(|why| told.as_ref() != Some(*why)) {
                     tracing::error!(error = why, "cannot apply the cluster settings on this node");
                 }
+                let problem = failed
+                    .as_ref()
+                    .map(|why| format!("it cannot apply the cluster settings: {why}"));
+                status.set_problem("cluster settings", problem);
                 told = failed;
                 next_tick(INTERVAL).await;
             }

@@ -14,7 +14,7 @@ use raft_machine::{Fault, queries};
 use raft_types::commands::{ProposeSettings, SettingsProposal};
 use raft_types::keys::Table;
 use raft_types::records::SettingsRecord;
-use raft_types::{BackendName, Command, Digest, NodeId, Outcome, SettingsVerdict};
+use raft_types::{BackendName, Command, Digest, NodeId, Outcome, Rejection, SettingsVerdict};
 
 use crate::config::{ClusterSettings, Problems};
 use crate::identity_access::Grants;
@@ -66,6 +66,9 @@ pub(crate) enum SettingsError {
     /// A bucket that they name could not be made.
     #[error(transparent)]
     Buckets(#[from] BucketsError),
+    /// They were replaced after they were read.
+    #[error("the settings were changed concurrently; review them and retry")]
+    Changed,
     /// There are none although they were offered.
     #[error("the cluster has no settings")]
     Missing,
@@ -96,6 +99,9 @@ impl Agreement {
     /// # Errors
     /// Nothing is known of the settings that hold, or the cluster cannot go by them: see [`validate`](Self::validate).
     pub(crate) async fn reach(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
+        if own.file.is_managed() {
+            return Box::pin(self.reach_managed(own)).await;
+        }
         let fingerprint = self.fingerprint(own);
         if !self.was_shown(fingerprint)? {
             self.check_secret()?;
@@ -125,7 +131,7 @@ impl Agreement {
 
     /// Under another secret an unchanged file looks new, and would become settings that no other node can open. A node
     /// that is alone shuts nobody out, and has no other way back once its secret is lost.
-    fn check_secret(&self) -> Result<(), SettingsError> {
+    pub(super) fn check_secret(&self) -> Result<(), SettingsError> {
         let view = self.metadata.local();
         let Some(present) = queries::settings(&view)? else {
             return Ok(());
@@ -208,7 +214,11 @@ impl Agreement {
         Ok(seen == Some(fingerprint) && queries::settings(&view)?.is_some())
     }
 
-    async fn offer(&self, own: &ClusterSettings, fingerprint: Digest) -> Result<(), SettingsError> {
+    pub(super) async fn offer(
+        &self,
+        own: &ClusterSettings,
+        fingerprint: Digest,
+    ) -> Result<(), SettingsError> {
         let offer = ProposeSettings {
             node: self.node,
             content: self.seal(own, fingerprint)?,
@@ -222,6 +232,40 @@ impl Agreement {
             }
             Outcome::SettingsTaken(_) => Ok(()),
             other => Err(SettingsError::Refused(other)),
+        }
+    }
+
+    /// Replaces the settings, unless they have changed since `present` was read.
+    pub(crate) async fn replace(
+        &self,
+        present: &SettingsRecord,
+        new: &ClusterSettings,
+    ) -> Result<(), SettingsError> {
+        let fingerprint = self.fingerprint(new);
+        let replace = ProposeSettings {
+            node: self.node,
+            content: self.seal(new, fingerprint)?,
+            fingerprint,
+            proposal: SettingsProposal::Replace(present.fingerprint),
+        };
+        match self.metadata.execute(Command::ProposeSettings(replace)).await? {
+            Outcome::SettingsTaken(SettingsVerdict::Taken | SettingsVerdict::Equal) => Ok(()),
+            Outcome::Rejected(Rejection::Changed) => Err(SettingsError::Changed),
+            outcome => Err(SettingsError::Refused(outcome)),
+        }
+    }
+
+    /// Edits the document of the current settings, again if they change meanwhile.
+    pub(crate) async fn edit(&self, edit: impl Fn(&mut serde_json::Value)) -> Result<(), SettingsError> {
+        loop {
+            let present = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
+            let new = self.open(&present)?.edited(&edit)?;
+            self.validate(&new)?;
+            self.make_buckets(&new).await?;
+            match self.replace(&present, &new).await {
+                Err(SettingsError::Changed) => {}
+                result => return result,
+            }
         }
     }
 

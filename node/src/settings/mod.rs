@@ -3,6 +3,7 @@
 pub(crate) mod adopted;
 pub(crate) mod agreement;
 pub(crate) mod buckets;
+pub(crate) mod managed;
 mod storage_policy;
 pub(crate) mod used_backends;
 pub(crate) mod validator;

@@ -1,6 +1,6 @@
 //! Validates cluster settings against the constraints of this node and the running cluster.
 
-use raft_types::{BackendName, Feature, FeatureLevel};
+use raft_types::{BackendName, FeatureLevel};
 
 use crate::config::{BackendSettings, ClusterSettings, EncryptionMode};
 
@@ -24,11 +24,9 @@ pub(crate) enum InvalidSettings {
     NoMasterKey,
     /// Nodes of the earlier release could not read them.
     #[error(
-        "the settings need feature level {} ({}): upgrade every node, then run `holdfast admin upgrade finalize`",
-        .0.since(),
-        .0.summary()
+        "the settings need feature level {0} ({1}): upgrade every node, then run `holdfast admin upgrade finalize`"
     )]
-    Level(Feature),
+    Level(FeatureLevel, &'static str),
     /// Each node would see another backend.
     #[error(
         "backend {backend} is not accessible to all {nodes} nodes of the cluster: a directory needs \
@@ -71,8 +69,18 @@ impl SettingsValidator {
 
 /// Whether every release that may run at `level` can read these settings.
 pub(crate) fn validate_level(new: &ClusterSettings, level: FeatureLevel) -> Result<(), InvalidSettings> {
-    let missing = new.features().into_iter().find(|feature| !level.has(*feature));
-    missing.map_or(Ok(()), |feature| Err(InvalidSettings::Level(feature)))
+    let early = new
+        .features()
+        .into_iter()
+        .map(|feature| (feature.since(), feature.summary()));
+    let later = new
+        .features_v2()
+        .into_iter()
+        .map(|feature| (feature.since(), feature.summary()));
+    let missing = early.chain(later).find(|(since, _)| level < *since);
+    missing.map_or(Ok(()), |(since, summary)| {
+        Err(InvalidSettings::Level(since, summary))
+    })
 }
 
 /// A backend of which every node would see another one.

@@ -4,11 +4,13 @@
 
 #![allow(missing_docs, reason = "items are public only for the node crate")]
 
+mod disk_gauge;
 pub mod jobs;
 pub mod keys;
 pub mod metadata;
 pub mod node_report;
 pub mod objects;
+pub mod pace;
 pub mod replicas;
 mod telemetry;
 #[cfg(any(test, feature = "testing"))]

@@ -3,7 +3,6 @@
 //! A thin layer over [`raft`]. It registers each view as a running read, so data that the view references is not
 //! deleted during the request, and it converts failures to S3 errors.
 
-mod latencies;
 mod reads;
 mod session;
 
@@ -29,7 +28,6 @@ use tokio::time::timeout;
 use crate::node_report::NodeReport;
 use crate::unavailable::unavailable;
 
-pub(crate) use latencies::Latencies;
 pub(crate) use reads::ReadGuard;
 pub use reads::Reads;
 pub(crate) use session::AnySession;

@@ -25,7 +25,7 @@ pub struct NodeReport {
     pub about: About,
 }
 
-/// A node's status. Only the fields on keys are acted on; the rest is for display.
+/// A node's status. Only the fields on keys, disks and activity are acted on; the rest is for display.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct About {
     /// Index of the last entry that it has applied.
@@ -79,9 +79,48 @@ pub struct About {
     /// Its recent S3 requests, by the number of their interval since 1970.
     #[prost(btree_map = "uint64, message", tag = "17")]
     pub activity: BTreeMap<u64, Activity>,
+    /// The space of the directories that it stores objects in, by backend name.
+    #[prost(btree_map = "string, message", tag = "18")]
+    pub disks: BTreeMap<String, DiskSpace>,
+    /// The reserve on the file system of its data directory.
+    #[prost(uint64, tag = "19")]
+    pub disk_reserve: u64,
+    /// Whether it has `cluster.settings_file`.
+    #[prost(bool, tag = "20")]
+    pub is_managed: bool,
     /// What its jobs have done since it leads; nothing of a follower.
     #[prost(message, repeated, tag = "110")]
     pub jobs: Vec<JobReport>,
+}
+
+/// The space of a directory backend, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct DiskSpace {
+    /// Free above the reserve.
+    #[prost(uint64, tag = "1")]
+    pub usable: u64,
+    #[prost(uint64, tag = "2")]
+    pub reserve: u64,
+}
+
+impl About {
+    /// Whether three quarters of the reserve on the data directory's file system are used up.
+    pub fn is_metadata_full(&self) -> bool {
+        self.disk_free < self.disk_reserve / 4
+    }
+}
+
+impl DiskSpace {
+    /// Whether deleted data must be freed early, given the bytes that await deletion.
+    pub fn is_short(&self, garbage: u64) -> bool {
+        self.usable <= self.reserve || self.usable < garbage
+    }
+
+    /// Whether an operator should act, given the bytes that the backend holds.
+    pub fn is_low(&self, used: u64) -> bool {
+        self.is_short(0) || self.usable < used.saturating_add(self.usable) / 10
+    }
 }
 
 /// The length of an [`Activity`].

@@ -28,7 +28,7 @@ const INFO_LOG_FILES: usize = 4;
 const BACKGROUND_JOBS: i32 = 2;
 
 pub(crate) fn database() -> Options {
-    let mut options = Options::default();
+    let mut options = crate::rocksdb_options::base();
     options.create_if_missing(false);
     options.set_paranoid_checks(true);
     // `purged` and the range that it deletes must reach the disk together.

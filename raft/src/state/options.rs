@@ -43,7 +43,7 @@ const DELETION_TRIGGER: usize = 512;
 
 /// Settings of the database, with a cache of its own.
 pub(crate) fn database() -> Options {
-    let mut options = Options::default();
+    let mut options = crate::rocksdb_options::base();
     options.create_if_missing(false);
     options.set_paranoid_checks(true);
     // The WAL is not synced, so after a power cut its end may be torn in any way. What is found up

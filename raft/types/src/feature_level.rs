@@ -12,8 +12,9 @@
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
 //! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`], [`Feature::NodeDisks`], [`Feature::Users`], [`Feature::BucketConfiguration`] |
+//! | 6 | [`FeatureV2::ManagedSettings`] |
 //!
-//! To add a level, add a [`Feature`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
+//! To add a level, add a [`FeatureV2`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
 //! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
 
 use std::fmt;
@@ -60,6 +61,37 @@ pub enum Feature {
     BucketConfiguration,
 }
 
+/// A feature of level 6 or later. [`Feature`] was released as an exhaustive enum, so it cannot grow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FeatureV2 {
+    /// The settings may hold provider credentials, replaced disks, the disk reserve and the pace of background work.
+    ManagedSettings,
+}
+
+impl FeatureV2 {
+    /// All of these features, ordered by level.
+    pub const ALL: &'static [Self] = &[Self::ManagedSettings];
+
+    /// The first level that enables the feature.
+    #[must_use]
+    pub const fn since(self) -> FeatureLevel {
+        match self {
+            Self::ManagedSettings => FeatureLevel(6),
+        }
+    }
+
+    /// A short description for operators.
+    #[must_use]
+    pub const fn summary(self) -> &'static str {
+        match self {
+            Self::ManagedSettings => {
+                "invitations, stored provider credentials, `disk_reserve`, `background` and `integrity.scrubber_period`"
+            }
+        }
+    }
+}
+
 /// This release does not support the cluster's feature level.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum UnknownLevel {
@@ -83,7 +115,7 @@ impl FeatureLevel {
     /// The oldest level that this release supports.
     pub const OLDEST: Self = Self(1);
     /// The newest level that this release supports. New clusters start at this level.
-    pub const NEWEST: Self = Self(5);
+    pub const NEWEST: Self = Self(6);
     /// The level of clusters whose first log entry specifies none.
     pub const UNNAMED: Self = Self(2);
 
@@ -211,7 +243,8 @@ mod tests {
 
     #[test]
     fn every_level_above_the_first_switches_something_on_and_the_newest_is_the_last_that_does() {
-        let levels: Vec<_> = Feature::ALL.iter().map(|feature| feature.since()).collect();
+        let mut levels: Vec<_> = Feature::ALL.iter().map(|feature| feature.since()).collect();
+        levels.extend(FeatureV2::ALL.iter().map(|feature| feature.since()));
         assert!(levels.is_sorted());
         for level in 2..=FeatureLevel::NEWEST.0 {
             assert!(levels.contains(&FeatureLevel(level)), "{level}");

@@ -34,7 +34,7 @@ pub use codec::{DecodeError, Record};
 pub use commands::{Command, Envelope, Numbered, Proposal};
 pub use digest::Digest;
 pub use etag::ETag;
-pub use feature_level::{Feature, FeatureLevel, UnknownLevel};
+pub use feature_level::{Feature, FeatureLevel, FeatureV2, UnknownLevel};
 pub use ids::*;
 pub use names::{BackendName, BucketName, InvalidName, NodeName, ObjectKey, PrincipalName};
 pub use outcome::{Committed, DeleteResult, Deletions, Gone, Outcome, Refusal, Released, SettingsVerdict};

@@ -26,11 +26,13 @@ use crate::fs::{FsBackend, FsOptions, RootPolicy};
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{IncompleteId, ListRequest, Listing, Position, Target, TargetKind};
 use crate::port::{Backend, GetOptions, PutMode, PutOptions};
+use crate::space::Reserve;
 
 /// The directories that peers may use, by backend name.
 #[derive(Debug, Default)]
 pub struct DiskServer {
     disks: Mutex<BTreeMap<BackendName, Disk>>,
+    reserve: Reserve,
 }
 
 #[derive(Clone, Debug)]
@@ -44,6 +46,11 @@ fn invalid(cause: impl ToString) -> Failure {
 }
 
 impl DiskServer {
+    /// The reserve that puts leave free on these disks.
+    pub fn reserve(&self) -> &Reserve {
+        &self.reserve
+    }
+
     /// Serves a directory from now on. It is opened, or opened again, at the next request.
     pub fn offer(&self, name: &BackendName, path: &Path) {
         self.disks.lock().insert(
@@ -78,14 +85,13 @@ impl DiskServer {
         let Disk { path, opened } =
             disk.ok_or_else(|| Failure::of("unavailable", "its node does not serve it yet"))?;
         let backend = opened
-            .get_or_try_init(|| {
-                FsBackend::open(
-                    name.clone(),
-                    FsOptions {
-                        path,
-                        root: RootPolicy::MustExist,
-                    },
-                )
+            .get_or_try_init(async || {
+                let options = FsOptions {
+                    path,
+                    root: RootPolicy::MustExist,
+                };
+                let opened = FsBackend::open(name.clone(), options).await;
+                opened.map(|backend| backend.with_reserve(self.reserve.clone()))
             })
             .await?;
         let is_put = request.headers().contains_key(wire::HEADER);

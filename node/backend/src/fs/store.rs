@@ -15,6 +15,7 @@ use rustix::io::Errno;
 use tokio::time::sleep;
 
 use super::failure::Failure;
+use super::headroom::Headroom;
 use super::place::{Place, TempName};
 use super::threads::{Held, Step, Threads};
 use super::tree::{InlineReads, Tree, sync_folder};
@@ -56,11 +57,12 @@ pub(super) async fn store(
     body: Body,
     options: PutOptions,
     memory: &BodyMemory,
+    headroom: Headroom,
 ) -> Result<Stored, Failure> {
     let threads = Arc::clone(tree.threads());
     let mut body = match body.into_memory() {
         Ok(bytes) => {
-            let step = threads.step(move || store_pieces(&tree, place, &[bytes], options));
+            let step = threads.step(move || store_pieces(&tree, place, &[bytes], options, headroom));
             return step.await;
         }
         Err(body) => body,
@@ -69,10 +71,10 @@ pub(super) async fn store(
     let mut sync = Sync::of(&tree);
     let mut batch = Batch::gather(&mut body, memory).await?;
     if body.is_finished() {
-        let step = threads.step(move || store_pieces(&tree, place, &batch.pieces, options));
+        let step = threads.step(move || store_pieces(&tree, place, &batch.pieces, options, headroom));
         return step.await;
     }
-    let beginning = threads.step(move || Ok(Pending::begin(&tree, place, length)?.hold()));
+    let beginning = threads.step(move || Ok(Pending::begin(&tree, place, length, headroom)?.hold()));
     let mut file = beginning.await?;
     while !body.is_finished() {
         let bytes = batch.bytes;
@@ -208,8 +210,14 @@ impl Batch {
     }
 }
 
-fn store_pieces(tree: &Tree, place: Place, pieces: &[Bytes], options: PutOptions) -> Result<Stored, Failure> {
-    let mut file = Pending::begin(tree, place, 0)?;
+fn store_pieces(
+    tree: &Tree,
+    place: Place,
+    pieces: &[Bytes],
+    options: PutOptions,
+    headroom: Headroom,
+) -> Result<Stored, Failure> {
+    let mut file = Pending::begin(tree, place, 0, headroom)?;
     file.append(pieces)?;
     file.publish(options)
 }
@@ -222,12 +230,14 @@ struct Pending {
     temp: String,
     size: u64,
     digest: Digest,
+    /// `None` once the space for the whole body is allocated.
+    headroom: Option<Headroom>,
     threads: Arc<Threads>,
 }
 
 impl Pending {
     /// Creates the temporary file in the target directory, and preallocates `reserve` bytes for a large body.
-    fn begin(tree: &Tree, place: Place, reserve: u64) -> Result<Self, Failure> {
+    fn begin(tree: &Tree, place: Place, reserve: u64, headroom: Headroom) -> Result<Self, Failure> {
         let tag = tree.next_tag();
         let temp = TempName {
             name: place.name(),
@@ -245,15 +255,19 @@ impl Pending {
         }
         .map_err(Failure::changing("create a temporary file"))?;
         let digest = Digest::new(CrcAlgorithm::Crc64Nvme);
-        let pending = Self {
+        let mut pending = Self {
             place,
             folder,
             file: Some(file),
             temp,
             size: 0,
             digest,
+            headroom: Some(headroom),
             threads: Arc::clone(tree.threads()),
         };
+        if reserve > 0 {
+            pending.check_headroom(reserve)?;
+        }
         if reserve >= RESERVE_FROM && tree.inline_reads() != InlineReads::Memory {
             pending.reserve(reserve)?;
         }
@@ -267,19 +281,32 @@ impl Pending {
         Held::new(self, &threads)
     }
 
-    fn reserve(&self, length: u64) -> Result<(), Failure> {
+    fn check_headroom(&self, bytes: u64) -> Result<(), Failure> {
+        self.headroom
+            .as_ref()
+            .map_or(Ok(()), |headroom| headroom.check(&self.folder, bytes))
+    }
+
+    fn reserve(&mut self, length: u64) -> Result<(), Failure> {
         let Some(file) = &self.file else { return Ok(()) };
         match rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, 0, length) {
             // Only a promise of room is worth an error; a file system without promises has none.
             Err(errno @ (Errno::NOSPC | Errno::DQUOT)) => {
                 Err(Failure::changing("preallocate disk space")(errno))
             }
-            _ => Ok(()),
+            Err(_) => Ok(()),
+            Ok(()) => {
+                // Concurrent puts may all have passed the first check.
+                self.check_headroom(0)?;
+                self.headroom = None;
+                Ok(())
+            }
         }
     }
 
     fn append(&mut self, pieces: &[Bytes]) -> Result<(), Failure> {
         let Some(file) = &self.file else { return Ok(()) };
+        self.check_headroom(pieces.iter().map(|piece| piece.len() as u64).sum())?;
         for pieces in pieces.chunks(MAX_SLICES) {
             let filled = pieces.iter().filter(|piece| !piece.is_empty());
             let mut slices: Vec<IoSlice<'_>> = filled.map(|piece| IoSlice::new(piece)).collect();

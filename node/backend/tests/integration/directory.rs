@@ -513,3 +513,37 @@ async fn a_body_of_which_a_part_is_in_memory_is_read_whole() {
         assert!(download.body.collect().await.unwrap() == bytes);
     }
 }
+
+#[tokio::test]
+async fn object_data_stays_out_of_the_reserve() {
+    let place = place().await;
+    let reserve = node_backend::space::Reserve::default();
+    let backend = open(&place.root, RootPolicy::MustExist)
+        .await
+        .unwrap()
+        .with_reserve(reserve.clone());
+    reserve.set(Some(u64::MAX));
+    let pieces =
+        (0..8).map(|_| Ok::<_, Box<dyn std::error::Error + Send + Sync>>(Bytes::from(vec![7; 1 << 20])));
+    for refused in [
+        body(0),
+        body(10),
+        Body::from_stream(8 << 20, futures_util::stream::iter(pieces)),
+    ] {
+        let error = backend
+            .put(&key("data/blob"), refused, PutOptions::default())
+            .await
+            .unwrap_err();
+        assert!(matches!(error.kind(), ErrorKind::Full), "{error}");
+    }
+    assert_eq!(fs::read_dir(place.root.join("data")).unwrap().count(), 0);
+    backend
+        .put(&key(".holdfast/identity"), body(10), PutOptions::default())
+        .await
+        .unwrap();
+    reserve.set(Some(0));
+    backend
+        .put(&key("data/blob"), body(10), PutOptions::default())
+        .await
+        .unwrap();
+}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use node_common::{BucketPolicy, MaintenanceSettings, RebalanceSettings, ScrubSettings};
+use node_common::{BackgroundSettings, BucketPolicy, MaintenanceSettings, RebalanceSettings, ScrubSettings};
 use raft_types::BucketName;
 
 use super::Diagnostics;
@@ -30,6 +30,27 @@ pub(super) fn build(root: &RootKeys) -> MaintenanceSettings {
         stale_uploads: *root.cleanup_queue.multipart_stale_timeout,
         housekeeping_share: *root.housekeeping.share,
     }
+}
+
+pub(super) fn background(root: &RootKeys, findings: &mut Diagnostics) -> BackgroundSettings {
+    let keys = &root.background;
+    if keys.share.checked().is_some_and(|share| *share < 0.01) {
+        findings.problem(
+            keys.share.path(),
+            "must be at least 0.01; use `holdfast admin jobs pause` to stop a job",
+        );
+    }
+    let mut settings = BackgroundSettings::default();
+    settings.share = *keys.share;
+    settings.bytes_per_sec = keys.bytes_per_sec.filter(|rate| *rate > 0);
+    if settings.bytes_per_sec.is_some_and(|rate| rate < 1 << 20) {
+        findings.problem(
+            keys.bytes_per_sec.path(),
+            "must be 0 or at least 1MiB, or transfers would time out",
+        );
+    }
+    settings.scrub_period = *root.integrity.scrubber_period;
+    settings
 }
 
 /// Whether the settings have a value that needs `Feature::Placement`.

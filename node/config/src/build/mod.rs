@@ -65,7 +65,15 @@ pub(super) fn build(tree: &Section, problems: Vec<Problem>) -> (Option<Config>, 
         has_master_key: node.as_ref().is_some_and(crate::NodeConfig::has_master_key),
         data_dir: root.data_directory(),
     };
-    let cluster = cluster(tree, root, &here, &mut findings);
+    let shared = tree.without_connections();
+    // A managed file's cluster keys are only a part of the settings. The loader checks them with the rest.
+    let mut ignored = Diagnostics::default();
+    let of_cluster = if root.is_managed() {
+        &mut ignored
+    } else {
+        &mut findings
+    };
+    let cluster = cluster(&shared, root, &here, of_cluster);
     if peers::has_others(&root.cluster) {
         peers::sharing(root, &cluster.backends, &mut findings);
     }
@@ -82,7 +90,10 @@ pub(super) fn settings(tree: &Section) -> (ClusterSettings, Vec<Problem>) {
         has_master_key: true,
         data_dir: None,
     };
-    let settings = cluster(tree, &RootKeys::from_section(tree), &anywhere, &mut findings);
+    let root = RootKeys::from_section(tree);
+    let mut settings = cluster(tree, &root, &anywhere, &mut findings);
+    let connected = root.backends.iter().filter(|backend| s3::has_connection(backend));
+    settings.credentials = s3::secrets(connected, &mut findings);
     (settings, findings.problems)
 }
 
@@ -121,7 +132,17 @@ fn cluster(
         (Feature::Placement, maintenance::needs_feature(root)),
         (Feature::BucketConfiguration, automation::needs_feature(root)),
     ];
+    let replaced = storage::replaced(root, findings);
     ClusterSettings {
+        has_level_6_keys: root.disk_reserve.is_given()
+            || root.background.is_given()
+            || root.integrity.scrubber_period.is_given()
+            || !replaced.is_empty(),
+        replaced,
+        disk_reserve: *root.disk_reserve,
+        background: maintenance::background(root, findings),
+        credentials: Default::default(),
+        file: Default::default(),
         region,
         domain,
         budgets: budgets::build(root, findings),

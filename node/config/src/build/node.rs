@@ -49,7 +49,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         listeners: listeners(root, metrics.as_ref()),
     };
     let cluster = peers::build(root, &local, findings);
-    let backend_secrets = super::s3::secrets(root, findings);
+    let backend_secrets = super::s3::secrets(root.backends.iter(), findings);
     let limits = RequestLimits::build(root, &mut findings.problems);
     let mut logging = LoggingConfig::from_keys(&root.logging);
     if !root.logging.level.is_given() {
@@ -73,7 +73,13 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         );
     }
     let admin_token = admin_token(root, findings);
-    for name in root.backup.backends.iter().flatten() {
+    for name in root
+        .backup
+        .backends
+        .iter()
+        .flatten()
+        .filter(|_| !root.is_managed())
+    {
         if !root
             .backends
             .iter()

@@ -17,13 +17,13 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<PassT
         }
         return None;
     }
-    if root.backends.is_given() && !keys.buckets.is_given() {
+    if (root.backends.is_given() || root.is_managed()) && !keys.buckets.is_given() {
         findings.problem(
             keys.buckets.path(),
             "is required beside backends; list the buckets to pass through",
         );
     }
-    if !root.backends.is_given() {
+    if !(root.backends.is_given() || root.is_managed()) {
         let encryption = root.encryption.given_at().filter(|_| {
             root.encryption.mode.is_wrong() || *root.encryption.mode == crate::EncryptionMode::On
         });
@@ -37,7 +37,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<PassT
     for name in keys.buckets.iter().flatten() {
         if let Err(invalid) = BucketName::new(name.as_str()) {
             findings.problem(keys.buckets.path(), invalid_name(&invalid));
-        } else if root.backends.is_given()
+        } else if (root.backends.is_given() || root.is_managed())
             && root
                 .buckets
                 .iter()

@@ -290,6 +290,12 @@ fn check_secret_file(section: &ClusterKeys, findings: &mut Diagnostics) {
             "is required in a multi-node cluster; create it with `holdfast pki init`",
         );
     }
+    if section.settings_file.is_given() && !section.secret_file.is_given() {
+        findings.problem(
+            section.settings_file.path(),
+            "requires secret_file, which encrypts it",
+        );
+    }
     if let Some(file) = section.secret_file.as_deref()
         && let Err(error) = ClusterSecret::from_file(file)
     {

@@ -16,7 +16,6 @@ use crate::backend_secrets::{Connection, CredentialSource, Credentials};
 use crate::cluster::BackendType;
 use crate::field::Entry;
 use crate::provider::Profile;
-use crate::schema::RootKeys;
 use crate::schema::storage::BackendKeys;
 use crate::{BackendSecrets, Secret};
 
@@ -105,15 +104,27 @@ fn prefix(section: &BackendKeys, findings: &mut Diagnostics) -> Option<KeyPrefix
     prefix
 }
 
-/// What only this node knows of its backends.
-pub(super) fn secrets(root: &RootKeys, findings: &mut Diagnostics) -> BackendSecrets {
+/// Whether the backend has any key of [`Scope::Connection`](crate::schema::Scope::Connection).
+pub(super) fn has_connection(section: &BackendKeys) -> bool {
+    section.access_key_id.is_given()
+        || section.secret_access_key.is_given()
+        || section.session_token.is_given()
+        || section.credential_source.is_given()
+        || section.max_connections.is_given()
+}
+
+/// The credentials of the providers among `backends`, which must all have some.
+pub(super) fn secrets<'a>(
+    backends: impl Iterator<Item = &'a Entry<BackendKeys>>,
+    findings: &mut Diagnostics,
+) -> BackendSecrets {
     let is_s3 = |section: &&Entry<BackendKeys>| {
         section
             .kind
             .map_or(section.endpoint.is_given(), |kind| kind == BackendType::S3)
     };
     let mut secrets = BTreeMap::new();
-    for section in root.backends.iter().filter(is_s3) {
+    for section in backends.filter(is_s3) {
         let name = section
             .name
             .as_deref()

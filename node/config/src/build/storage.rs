@@ -1,5 +1,6 @@
 //! Backends and encryption.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use raft_types::{BackendName, NodeName};
@@ -26,7 +27,7 @@ pub(super) fn backends(
     let mut built: Vec<BackendSettings> = Vec::new();
     for section in root.backends.iter() {
         let kind = kind(section, &mut folders, findings);
-        if let Some(BackendKind::Node { node, path }) = &kind
+        if let Some(BackendKind::Node { node, path }) = &kind && !section.replaced_by.is_given()
             && built.iter().any(|other| matches!(&other.kind, BackendKind::Node { node: same, path: taken } if same == node && overlap(path, taken)))
         {
             findings.problem(section.path.path(), format!("overlaps with another disk of {node}; use separate directories"));
@@ -46,6 +47,25 @@ pub(super) fn backends(
     built
 }
 
+/// The lost disks, each with the backend that takes its place.
+pub(super) fn replaced(root: &RootKeys, findings: &mut Diagnostics) -> BTreeMap<BackendName, BackendName> {
+    let mut replaced = BTreeMap::new();
+    for section in root.backends.iter() {
+        let Some(successor) = section.replaced_by.as_deref() else {
+            continue;
+        };
+        let name = section
+            .name
+            .as_deref()
+            .and_then(|name| BackendName::new(name).ok());
+        match BackendName::new(successor) {
+            Ok(successor) => replaced.extend(name.zip(Some(successor))),
+            Err(invalid) => findings.problem(section.replaced_by.path(), invalid_name(&invalid)),
+        }
+    }
+    replaced
+}
+
 fn kind(
     section: &Entry<BackendKeys>,
     folders: &mut Vec<(String, PathBuf)>,
@@ -61,7 +81,8 @@ fn kind(
             return None;
         }
     };
-    if let Some(key) = section.node.given_at().filter(|_| kind != BackendType::Node) {
+    let node_key = section.node.given_at().or(section.replaced_by.given_at());
+    if let Some(key) = node_key.filter(|_| kind != BackendType::Node) {
         findings.problem(key, "applies only to backends of type node");
     }
     if kind == BackendType::S3 {
@@ -129,7 +150,12 @@ fn node_disk(
     let path = section.path.value()?;
     // Other nodes' disks may have the same path, so this one is not added to the list.
     fs(section, &mut folders.to_vec(), findings);
-    let node = NodeName::new(section.node.as_deref()?)
+    let node = if section.replaced_by.is_given() {
+        crate::NO_NODE
+    } else {
+        section.node.as_deref()?
+    };
+    let node = NodeName::new(node)
         .map_err(|invalid| findings.problem(section.node.path(), invalid_name(&invalid)))
         .ok()?;
     Some(BackendKind::Node { node, path })

@@ -17,7 +17,8 @@ section! {
         pub retention: Duration = key(Form::Time(millis(0), hours(24 * 3660))).default("72h").local();
         /// How many backends get each file.
         pub copies: usize = key(Form::Count(1, 16)).default("2").local();
-        /// The backends to use, in order of preference. Defaults to all, in the order of `backends`.
+        /// The backends to use, in order of preference. Defaults to all, in the order of `backends`; beside node
+        /// disks, one provider comes first.
         pub backends: Option<Vec<String>> = key(Form::Texts).local();
     }
 

@@ -29,6 +29,10 @@ section! {
         /// pki init`. Rejected if other users can read it. Required in a multi-node cluster; a single node keeps
         /// its own in `data_dir`.
         pub secret_file: Option<PathBuf> = key(Form::Path).local();
+        /// Where this node keeps an encrypted copy of the cluster settings and members, outside `data_dir`. With it,
+        /// the file needs only node keys, and `holdfast admin settings` changes the rest. Its directory must be
+        /// writable. Requires `secret_file`.
+        settings_file: Option<PathBuf> = key(Form::Path).local();
         /// How long a request waits for a leader before it fails with 503.
         pub leader_wait: Duration = key(Form::Time(millis(0), hours(1))).default("5s").local();
         /// Maximum number of nodes promoted to voter automatically; must be odd. Additional nodes replicate and

@@ -25,7 +25,7 @@ section! {
         threshold: f64 = key(Form::Ratio).default("0.1").live();
         /// Replicas moved concurrently; 0 means the default, and at most 256 are used.
         concurrency: usize = key(ANY_COUNT).default("5").live();
-        /// Maximum bytes moved per second; 0 means no limit. Moves also slow down when they delay clients.
+        /// Maximum bytes moved per second; 0 means no limit. `background` applies too.
         bytes_per_sec: Option<u64> = key(ANY_SIZE).live();
     }
 }
@@ -42,6 +42,8 @@ section! {
         scrubber_interval: Duration = key(ANY_TIME).default("10m").live();
         /// Blobs per batch; 0 means the default, and at most 10000 are used.
         scrubber_batch_size: usize = key(ANY_COUNT).default("100").live();
+        /// Verify every replica once in this time, such as `720h`. Each run then takes as many batches as that needs.
+        scrubber_period: Option<Duration> = key(POSITIVE_TIME).live();
         /// `full` reads whole replicas. `sample` reads one random chunk of each. `auto` samples on backends with an
         /// egress limit or price.
         scrubber_mode: ScrubMode = key(Form::Choice(ScrubMode::WORDS)).default("auto").live();
@@ -62,5 +64,14 @@ section! {
         /// Scrubbing and scheduled rebalancing stop using a backend once housekeeping has taken this fraction of one
         /// of its monthly budgets.
         share: f64 = key(Form::Ratio).default("0.05").live();
+    }
+}
+
+section! {
+    struct BackgroundKeys {
+        /// The fraction of its time that each worker works while clients are active; at least 0.01.
+        share: f64 = key(Form::Ratio).default("0.5").live();
+        /// Maximum bytes per second for all of this work together, with or without clients; 0 means no limit.
+        bytes_per_sec: Option<u64> = key(ANY_SIZE).live();
     }
 }

@@ -40,7 +40,7 @@ use self::cluster::ClusterKeys;
 use self::jobs::{GarbageKeys, SessionKeys, UploadKeys};
 use self::later::DatabaseKeys;
 use self::limits::{DegradedKeys, RateLimitKeys};
-use self::maintenance::{CleanupKeys, HousekeepingKeys, IntegrityKeys, RebalanceKeys};
+use self::maintenance::{BackgroundKeys, CleanupKeys, HousekeepingKeys, IntegrityKeys, RebalanceKeys};
 use self::metadata::MetadataKeys;
 use self::pass_through::{AccountKeys, PassThroughKeys};
 use self::server::UiKeys;
@@ -171,6 +171,8 @@ pub(crate) enum Scope {
     Node,
     /// The whole cluster; part of the settings that nodes compare.
     Cluster,
+    /// How to connect to a provider. Node-local in a file that holds everything, and cluster-wide in managed settings.
+    Connection,
 }
 
 /// When a changed value takes effect.
@@ -270,6 +272,11 @@ impl Key {
         self
     }
 
+    const fn connection(mut self) -> Self {
+        self.scope = Scope::Connection;
+        self
+    }
+
     const fn live(mut self) -> Self {
         self.change = Change::Reload;
         self
@@ -350,8 +357,14 @@ section! {
         /// Storage backends for object data; at least one is required, unless all buckets are passed through.
         backends: List<BackendKeys> = key(Form::Sections(BackendKeys::KEYS)).live();
         /// How a backend is chosen for a new object. `pack` fills backends in file order. `spread` picks the one
-        /// with the lowest quota utilization or, among backends without a quota, the one that stores the least.
+        /// with the lowest utilization of its quota or disk and, among equals, the one that stores the least.
         routing_strategy: RoutingStrategy = key(Form::Choice(RoutingStrategy::WORDS)).default("pack").live();
+        /// Space that objects and the disk cache leave free on each file system, for the metadata. Defaults to 5 % of
+        /// the file system, between 2 and 4 GiB, and at most a quarter of it.
+        disk_reserve: Option<u64> = key(Form::Size(1 << 20, u64::MAX)).live();
+        /// The pace of drains, rebalancing, scrubbing, transfers and conversions. Repair of under-replicated objects is
+        /// never slowed.
+        background: BackgroundKeys = key(Form::Section(BackgroundKeys::KEYS));
         /// Encryption of all data written to backends. A change applies to objects written after it; a bucket that
         /// has been encrypted stays encrypted.
         encryption: EncryptionKeys = key(Form::Section(EncryptionKeys::KEYS));
@@ -423,6 +436,11 @@ section! {
 }
 
 impl RootKeys {
+    /// Whether the cluster holds the settings, so that the file need not.
+    pub(crate) fn is_managed(&self) -> bool {
+        self.cluster.settings_file.is_given()
+    }
+
     /// `data_dir`, or its default beside a SQLite database; `None` if it is invalid.
     pub(crate) fn data_directory(&self) -> Option<PathBuf> {
         let sqlite = self

@@ -29,6 +29,9 @@ section! {
         path: Option<PathBuf> = key(Form::Path);
         /// The `node_name` of the node that serves a `node` backend. It is also the default failure domain.
         node: Option<String> = key(Form::Text).goes_with("applies only to backends of type node");
+        /// Set by `holdfast join` on a lost disk: the backend that takes its place. The cluster re-creates its
+        /// replicas, then removes this entry.
+        replaced_by: Option<String> = key(Form::Text).goes_with("applies only to backends of type node");
         /// Whether `path` is the same shared directory on every node. Must be true in a multi-node cluster.
         shared: Sharing = key(Form::Flag).default("false");
         /// Provider URL, including the scheme. TLS is used unless the scheme is `http://`.
@@ -37,19 +40,19 @@ section! {
         region: Option<String> = key(Form::Text).goes_with(S3_ONLY);
         /// Bucket at the provider; must already exist.
         bucket: Option<String> = key(Form::Text).goes_with(S3_ONLY);
-        /// Access key ID for the provider. Set per node; a new key takes effect on reload.
-        access_key_id: Option<String> = key(Form::Text).local().goes_with(S3_ONLY);
+        /// Access key ID for the provider. A new key takes effect without a restart.
+        access_key_id: Option<String> = key(Form::Text).connection().goes_with(S3_ONLY);
         /// Secret access key for the provider.
-        secret_access_key: Option<Secret> = key(Form::Secret).local().goes_with(S3_ONLY);
+        secret_access_key: Option<Secret> = key(Form::Secret).connection().goes_with(S3_ONLY);
         /// Session token of a temporary access key.
-        session_token: Option<Secret> = key(Form::Secret).local().goes_with(S3_ONLY);
+        session_token: Option<Secret> = key(Form::Secret).connection().goes_with(S3_ONLY);
         /// `static`, the default, uses the keys above. `default_chain` uses the AWS credential chain instead
         /// (environment, profile, web identity, container role, instance role) and refreshes before expiry.
         credential_source: Option<CredentialSource> =
-            key(Form::Choice(CredentialSource::WORDS)).local().goes_with(S3_ONLY);
+            key(Form::Choice(CredentialSource::WORDS)).connection().goes_with(S3_ONLY);
         /// Maximum concurrent requests, and so connections, from this node to the provider. Further requests wait up
         /// to `server.backend_timeout`. Unlimited if unset. Takes effect at the next start.
-        max_connections: Option<usize> = key(Form::Count(4, 65_535)).local().goes_with(S3_ONLY);
+        max_connections: Option<usize> = key(Form::Count(4, 65_535)).connection().goes_with(S3_ONLY);
         /// Use path-style instead of virtual-hosted-style addressing.
         force_path_style: Option<bool> = key(Form::Flag).goes_with(S3_ONLY);
         /// Exclude bodies from request signatures. Defaults to true over TLS and false over plain HTTP.

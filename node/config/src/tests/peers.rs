@@ -466,7 +466,7 @@ fn the_shipped_file_is_whole_with_what_the_guide_of_disasters_puts_in_the_place_
         ("cluster.secret", files.path("cluster.secret")),
         ("master.key", key),
     ] {
-        yaml = yaml.replace(&format!("/etc/holdfast/{place}"), &file);
+        yaml = yaml.replace(&format!("/etc/holdfast/keys/{place}"), &file);
     }
     let variable = |name: &str| Some(format!("value-of-{}", name.to_ascii_lowercase()));
     let loaded = Loader::new().environment(variable).text("shipped", &yaml).load();

@@ -76,6 +76,8 @@ backends:
     path: /srv/holdfast
     shared: true
 routing_strategy: pack
+background:
+  share: 0.5
 encryption:
   enabled: false
   chunk_size: 64KiB

@@ -28,6 +28,7 @@ pub struct Ending {
 impl fmt::Display for Ending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.left {
+            Some(left) if left.as_secs() < 86_400 => write!(f, "{} expires within a day", self.certificate),
             Some(left) => write!(
                 f,
                 "{} expires in {} days",
@@ -42,20 +43,12 @@ impl fmt::Display for Ending {
 impl Expiry {
     /// Which certificates end within two weeks of `now`.
     pub fn ending(self, now: UnixTime) -> impl Iterator<Item = Ending> {
-        let now = now.as_secs();
         [
             ("this node's certificate", self.own),
             ("a peer CA certificate", self.authority),
         ]
         .into_iter()
-        .filter(move |(_, until)| until.saturating_sub(now) <= WARN_BEFORE.as_secs())
-        .map(move |(certificate, until)| Ending {
-            certificate,
-            left: until
-                .checked_sub(now)
-                .filter(|left| *left > 0)
-                .map(Duration::from_secs),
-        })
+        .filter_map(move |(certificate, until)| Ending::of(certificate, until, now))
     }
 
     /// Shows when they end, and warns of those that end soon.
@@ -71,6 +64,23 @@ impl Expiry {
             // Seconds of centuries are far below what a double holds exactly.
             metrics::gauge!(names::PEER_CERTIFICATE_EXPIRY, "certificate" => certificate).set(until as f64);
         }
+    }
+}
+
+/// When the first certificate of a PEM file expires, in seconds since 1970; `None` if it cannot be read.
+pub fn end_of_file(path: &std::path::Path) -> Option<u64> {
+    let chain = super::read_chain(super::TlsFile::Certificate, path).ok()?;
+    super::credentials::end_of(chain.first()?).ok()
+}
+
+impl Ending {
+    /// A warning about `certificate`, if its end `until` is within two weeks of `now`.
+    pub fn of(certificate: &'static str, until: u64, now: UnixTime) -> Option<Self> {
+        let left = Duration::from_secs(until.saturating_sub(now.as_secs()));
+        (left <= WARN_BEFORE).then_some(Self {
+            certificate,
+            left: Some(left).filter(|left| !left.is_zero()),
+        })
     }
 }
 
@@ -97,7 +107,7 @@ mod tests {
         assert_eq!(
             told(own, own + DAY, own - 1),
             [
-                "this node's certificate expires in 0 days",
+                "this node's certificate expires within a day",
                 "a peer CA certificate expires in 1 days"
             ]
         );

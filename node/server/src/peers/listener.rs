@@ -33,6 +33,10 @@ const WAITING_STREAMS: usize = 16;
 /// them.
 const NOTICE_EVERY: Duration = Duration::from_secs(10);
 
+/// The first byte from a machine that has an invitation instead of a certificate. No TLS record starts with it.
+#[doc(hidden)]
+pub const INVITED: u8 = 0xF1;
+
 /// Bounds of what has not proven who it is.
 #[derive(Clone, Copy, Debug)]
 pub struct ListenerLimits {
@@ -72,12 +76,25 @@ impl<D: CertPolicy> ProvenListener<D> {
         tls: Arc<PeerTls>,
         limits: ListenerLimits,
     ) -> (Self, mpsc::Receiver<D::Stream>) {
+        Self::start_with_invited(listener, tls, limits, None)
+    }
+
+    /// Like [`start`](Self::start), but passes connections that start with [`INVITED`] to `invited`, unauthenticated.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn start_with_invited(
+        listener: Listener,
+        tls: Arc<PeerTls>,
+        limits: ListenerLimits,
+        invited: Option<mpsc::Sender<TcpStream>>,
+    ) -> (Self, mpsc::Receiver<D::Stream>) {
         let address = listener.address();
         let (streams, taken) = mpsc::channel(WAITING_STREAMS);
         let accepting = Accepting::<D> {
             tls,
             limits,
             streams,
+            invited,
             handshakes: JoinSet::new(),
             in_order: VecDeque::new(),
             notices: Notices::default(),
@@ -109,6 +126,7 @@ struct Accepting<D: CertPolicy> {
     tls: Arc<PeerTls>,
     limits: ListenerLimits,
     streams: mpsc::Sender<D::Stream>,
+    invited: Option<mpsc::Sender<TcpStream>>,
     handshakes: JoinSet<Result<(), Refused>>,
     /// The same, oldest first.
     in_order: VecDeque<AbortHandle>,
@@ -197,7 +215,13 @@ impl<D: CertPolicy> Accepting<D> {
         let work = timely(
             self.limits.handshake,
             from,
-            shake::<D>(stream, from, Arc::clone(&self.tls), self.streams.clone()),
+            shake::<D>(
+                stream,
+                from,
+                Arc::clone(&self.tls),
+                self.streams.clone(),
+                self.invited.clone(),
+            ),
         );
         self.in_order.push_back(self.handshakes.spawn(work));
     }
@@ -266,6 +290,7 @@ async fn shake<D: CertPolicy>(
     from: SocketAddr,
     tls: Arc<PeerTls>,
     streams: mpsc::Sender<D::Stream>,
+    invited: Option<mpsc::Sender<TcpStream>>,
 ) -> Result<(), Refused> {
     let failed = |error: io::Error| Refused {
         from,
@@ -273,6 +298,15 @@ async fn shake<D: CertPolicy>(
         why: error.to_string(),
     };
     socket::prepare(&stream).map_err(failed)?;
+    if let Some(invited) = invited {
+        let mut first = [0];
+        stream.peek(&mut first).await.map_err(failed)?;
+        if first == [INVITED] {
+            // The receiver is gone only at shutdown.
+            let _ = invited.send(stream).await;
+            return Ok(());
+        }
+    }
     let acceptor = TlsAcceptor::from(D::server(&tls.current()));
     let stream = acceptor.accept(Accepted::new(stream)).await.map_err(failed)?;
     // The handshake itself has refused everybody else.

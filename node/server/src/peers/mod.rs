@@ -35,7 +35,7 @@ pub use cert_policy::{AdminCertPolicy, CertPolicy, PeerCall, PeerCertPolicy, Pee
 pub use cert_policy::{AdminCertPolicy as AdminDoor, CertPolicy as Door, PeerCertPolicy as PeerDoor};
 pub use dial::{Dialer, dial_as_admin, is_listening};
 pub use expiry_watch::ExpiryWatch;
-pub use listener::{ListenerLimits, PeerListener, ProvenListener};
+pub use listener::{INVITED, ListenerLimits, PeerListener, ProvenListener};
 pub use node_config::tls::credentials::{Credentials, PeerFiles, PeerTls};
 pub use node_config::tls::expiry::Expiry;
 pub use node_config::tls::identity::{AdminName, Identity, IdentityError};

@@ -13,7 +13,7 @@ use rcgen::{
 };
 use time::OffsetDateTime;
 use x509_parser::certificate::X509Certificate;
-use x509_parser::prelude::FromDer;
+use x509_parser::prelude::{FromDer, GeneralName};
 use zeroize::Zeroizing;
 
 use super::{PkiError, Validity};
@@ -130,19 +130,57 @@ impl Authority {
     /// # Errors
     /// As for [`certify`](Self::certify).
     pub fn renew(&self, name: NodeName, certificate: &[u8], days: u32) -> Result<String, PkiError> {
-        let (_, parsed) =
-            X509Certificate::from_der(certificate).map_err(|_| rcgen::Error::CouldNotParseCertificate)?;
-        let mut validity = Validity::days(OffsetDateTime::now_utc(), days)?;
-        validity.until = validity.until.min(self.validity.until);
+        let parsed = parse(certificate)?;
+        let mut hosts = Vec::new();
+        let mut addresses = Vec::new();
+        // The S3 listener may use the certificate under these names.
+        let extension = parsed.subject_alternative_name().ok().flatten();
+        for known in extension
+            .iter()
+            .flat_map(|extension| &extension.value.general_names)
+        {
+            match *known {
+                GeneralName::DNSName(host) if host != PEER_HOST => hosts.push(host.to_owned()),
+                GeneralName::IPAddress(bytes) => {
+                    addresses.extend(<[u8; 4]>::try_from(bytes).map(IpAddr::from));
+                    addresses.extend(<[u8; 16]>::try_from(bytes).map(IpAddr::from));
+                }
+                _ => {}
+            }
+        }
         self.certify(
             &Subject::Peer {
                 name,
-                hosts: Vec::new(),
-                addresses: Vec::new(),
+                hosts,
+                addresses,
             },
             parsed.public_key().raw,
-            validity,
+            self.validity_for(days)?,
         )
+    }
+
+    /// Like [`renew`](Self::renew), for an admin's certificate.
+    ///
+    /// # Errors
+    /// As for [`certify`](Self::certify).
+    pub fn renew_admin(&self, name: AdminName, certificate: &[u8], days: u32) -> Result<String, PkiError> {
+        self.certify(
+            &Subject::Admin(name),
+            parse(certificate)?.public_key().raw,
+            self.validity_for(days)?,
+        )
+    }
+
+    /// From now for `days`, or for as long as the authority is valid.
+    ///
+    /// # Errors
+    /// The authority has expired.
+    pub fn validity_for(&self, days: u32) -> Result<Validity, PkiError> {
+        let now = OffsetDateTime::now_utc();
+        self.is_valid_at(now)?;
+        let mut validity = Validity::days(now, days)?;
+        validity.until = validity.until.min(self.validity.until);
+        Ok(validity)
     }
 
     /// Makes a certificate in PEM for a public key in DER.
@@ -185,6 +223,12 @@ impl Authority {
             until: until.date(),
         })
     }
+}
+
+fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, PkiError> {
+    let (_, parsed) =
+        X509Certificate::from_der(certificate).map_err(|_| rcgen::Error::CouldNotParseCertificate)?;
+    Ok(parsed)
 }
 
 fn params(common_name: &str, validity: Validity) -> Result<CertificateParams, PkiError> {

@@ -24,7 +24,9 @@ pub enum PkiError {
         source: io::Error,
     },
     /// The CA's certificate or key cannot be read.
-    #[error("{0}; create a CA with `holdfast pki init`")]
+    #[error(
+        "{0}; check the path and the file's owner. Only a new cluster needs a new CA, from `holdfast pki init`"
+    )]
     Authority(#[from] TlsError),
     /// No certificate of the file is that of the key.
     #[error("{} is not the key of a CA in {}", key.display(), certificate.display())]

@@ -4,6 +4,7 @@
 //! stops every task that it starts.
 
 mod announce;
+mod certificate;
 mod limits;
 mod running;
 mod signals;
@@ -18,11 +19,11 @@ use tokio::sync::SetOnce;
 use tokio::task::JoinHandle;
 use tokio::time::interval;
 
-use crate::http::tls::ReloadableTls;
 use crate::http::{BindError, Drained, Health, Listener, NoSurface, Routes, Server, ServerOptions, bind};
 use crate::lifecycle::{Assemble, AssembleError, Assembled, Failure, chain};
 use crate::telemetry::{Logs, Metrics, UPKEEP};
 use announce::{Announcer, Repeated};
+use certificate::ListenerCertificate;
 use node_config::tls::TlsError;
 use node_config::{Loaded, Problems};
 use running::{Running, STOP_LIMIT};
@@ -109,13 +110,15 @@ pub(crate) async fn run_with<A: Assemble>(
     let starting = Repeated::starting();
 
     // Everything that can be refused is refused before the first connection is accepted.
-    let tls = node
+    let certificate = node
         .server
         .tls
         .clone()
-        .map(ReloadableTls::load)
-        .transpose()?
-        .map(Arc::new);
+        .map(ListenerCertificate::load)
+        .transpose()?;
+    let tls = certificate
+        .as_ref()
+        .map(|certificate| Arc::clone(&certificate.tls));
     let s3_listener = bind(&node.server.listen_addr)?;
     let metrics_address = node.metrics.as_ref().and_then(|metrics| metrics.address.as_ref());
     let metrics_listener = metrics_address.map(bind).transpose()?;
@@ -173,7 +176,7 @@ pub(crate) async fn run_with<A: Assemble>(
         backend_secrets: node.backend_secrets.clone(),
         lifecycle,
         reload,
-        tls,
+        tls: certificate.map(Arc::new),
         logs,
         announcer,
     };

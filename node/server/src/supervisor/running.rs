@@ -9,9 +9,9 @@ use tokio::time::{sleep, timeout};
 
 use super::Reload;
 use super::announce::Announcer;
+use super::certificate::ListenerCertificate;
 use super::signals::{Signal, Signals};
 use crate::http::Routes;
-use crate::http::tls::ReloadableTls;
 use crate::lifecycle::{Failure, Lifecycle};
 use crate::telemetry::{Logs, names};
 
@@ -21,6 +21,9 @@ const PREPARE_LIMIT: Duration = Duration::from_secs(10);
 /// Longest time that a node may take to end in order. What it does then only saves work later.
 pub(super) const STOP_LIMIT: Duration = Duration::from_secs(30);
 
+/// Time between checks of the S3 listener's certificate.
+const CERTIFICATE_CHECK: Duration = Duration::from_secs(60);
+
 /// A node that serves.
 pub(super) struct Running<'a> {
     pub(super) started_with: Effective,
@@ -29,7 +32,7 @@ pub(super) struct Running<'a> {
     pub(super) lifecycle: Arc<dyn Lifecycle>,
     pub(super) reload: Reload,
     pub(super) routes: Vec<Routes>,
-    pub(super) tls: Option<Arc<ReloadableTls>>,
+    pub(super) tls: Option<Arc<ListenerCertificate>>,
     pub(super) logs: Option<&'a Logs>,
     pub(super) announcer: Announcer,
 }
@@ -40,7 +43,9 @@ impl Running<'_> {
         // One future for the whole time, so that a failure during a reload is not missed.
         let mut failed = self.lifecycle.failed();
         loop {
+            self.report_certificate();
             tokio::select! {
+                () = self.renew_certificate() => {}
                 failure = &mut failed => return Err(logged(failure)),
                 signal = signals.next() => match signal {
                     Signal::Stop => return Ok(()),
@@ -52,6 +57,20 @@ impl Running<'_> {
                 },
             }
         }
+    }
+
+    /// Picks up a renewed certificate without a reload, once the one in use is about to expire.
+    async fn renew_certificate(&self) {
+        sleep(CERTIFICATE_CHECK).await;
+        if self.tls.as_ref().is_some_and(|tls| tls.is_due()) {
+            // A failure is logged, and the expiry is reported.
+            let _ = self.reload_certificate().await;
+        }
+    }
+
+    fn report_certificate(&self) {
+        self.lifecycle
+            .report_problem("S3 certificate", self.tls.as_ref().and_then(|tls| tls.problem()));
     }
 
     async fn reload(&self) {
@@ -114,6 +133,8 @@ impl Running<'_> {
     }
 
     fn report(&self, loaded: &Loaded) {
+        self.lifecycle
+            .awaits_restart(self.started_with.node_keys_awaiting_restart(&loaded.effective));
         for warning in &loaded.warnings {
             tracing::warn!(%warning, "configuration");
         }

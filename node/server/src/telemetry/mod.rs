@@ -28,7 +28,7 @@ pub use logs::{LogError, Logs, log_level, set_log_level};
 pub(crate) use metrics::UPKEEP;
 pub use metrics::{Metrics, MetricsError};
 pub use node_common::names;
-pub use panics::report_panics;
+pub use panics::{has_panicked, report_panics};
 pub use recent::recent_lines;
 pub use requests::RequestLog;
 pub(crate) use requests::{answered_for_the_surface, request_span};

@@ -2,8 +2,16 @@
 
 use std::backtrace::Backtrace;
 use std::panic::{self, PanicHookInfo};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::names;
+
+static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
+
+/// Whether a task has panicked since [`report_panics`] was called.
+pub fn has_panicked() -> bool {
+    HAS_PANICKED.load(Ordering::Relaxed)
+}
 
 /// Has every panic of the process logged with its stack, and counted.
 pub fn report_panics() {
@@ -17,6 +25,7 @@ fn report(info: &PanicHookInfo<'_>) {
         .copied()
         .or_else(|| info.payload().downcast_ref::<String>().map(String::as_str))
         .unwrap_or("no message");
+    HAS_PANICKED.store(true, Ordering::Relaxed);
     let place = info.location().map(ToString::to_string);
     metrics::counter!(names::SERVICE_CRASHES).increment(1);
     tracing::error!(

@@ -17,8 +17,12 @@ use tower::ServiceExt;
 
 use crate::admin::Administrator;
 
-/// These return secrets or wrapped keys. `ConfirmBackup` is a part of `Backup`.
-const WITHHELD: [&str; 5] = [
+/// These return secrets, credentials or wrapped keys, or confirm a call that does.
+const WITHHELD: [&str; 9] = [
+    "InviteMachine",
+    "GetRecoveryKit",
+    "ConfirmRecoveryKit",
+    "RenewAdminCertificate",
     "IssueToken",
     "CreateAccessKey",
     "RotateAccessKey",

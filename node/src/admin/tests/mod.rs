@@ -25,7 +25,10 @@ use crate::testing::{World, bytes};
 fn admin_service(world: &World) -> AdminService {
     let secret = bytes(1, 32);
     let secret = Arc::new(ClusterSecret::new(secret.as_ref().try_into().unwrap()).unwrap());
+    let file = crate::config::Loader::new().text("test", "backends: [{name: memory, type: memory}]");
     AdminService {
+        config: Arc::new(file.load().unwrap().config.into()),
+        census: Default::default(),
         reader: Arc::clone(&world.gateway.parts.reader),
         stores: Arc::clone(&world.gateway.parts.stores),
         legacy_objects: None,

@@ -13,6 +13,7 @@ use crate::config::{Problems, data_dir};
 use crate::lifecycle::{AssembleError, chain};
 use crate::peers::{AdminCredentials, AdminFiles, dial_as_admin};
 use crate::tls::TlsError;
+use crate::tls::expiry::{Ending, end_of_file};
 
 const WHICH: &str = "no node specified: use --addr HOST:PORT with --ca, --cert and --key, or, for a node on this \
                      machine, --config FILE or --data-dir DIR";
@@ -76,6 +77,7 @@ pub(super) enum Transport {
     Remote {
         addresses: Vec<String>,
         credentials: AdminCredentials,
+        certificate: PathBuf,
     },
 }
 
@@ -190,6 +192,7 @@ impl Node {
             key_file: key.clone(),
         };
         Ok(Transport::Remote {
+            certificate: cert.clone(),
             addresses: self.addr.clone(),
             credentials: AdminCredentials::read(&files).map_err(ConnectError::Files)?,
         })
@@ -197,6 +200,25 @@ impl Node {
 }
 
 impl Transport {
+    pub(super) fn certificate(&self) -> Option<&Path> {
+        match self {
+            Self::Local(_) => None,
+            Self::Remote { certificate, .. } => Some(certificate),
+        }
+    }
+
+    pub(super) fn expiry_warning(&self) -> Option<String> {
+        let until = end_of_file(self.certificate()?)?;
+        let ending = Ending::of(
+            "your admin certificate",
+            until,
+            rustls::pki_types::UnixTime::now(),
+        )?;
+        Some(format!(
+            "{ending}; renew it with `holdfast admin renew-certificate`"
+        ))
+    }
+
     /// Connects.
     pub(super) async fn open(&self) -> Result<AdminClient, AdminError> {
         match self {
@@ -210,6 +232,7 @@ impl Transport {
             Self::Remote {
                 addresses,
                 credentials,
+                ..
             } => remote(addresses, credentials).await,
         }
     }

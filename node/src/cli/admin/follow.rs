@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::admin::{AdminClient, CallError};
-use api::port::admin::{Backend, BackendState, Drain, Error};
+use api::port::admin::{Backend, BackendState, Error};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use tokio::time::{Instant, sleep};
 
@@ -90,7 +90,13 @@ pub(super) async fn drain(node: &mut AdminClient, name: &str) -> Result<(), Call
         let Some(drain) = drain.filter(|drain| drain.removes || drain.replicas_left > 0) else {
             break;
         };
-        follower.show(drain.bytes, drain.bytes_left, line(drain));
+        let line = progress_line(
+            drain.replicas_left,
+            drain.bytes_left,
+            drain.remaining_ms,
+            &drain.waits_for,
+        );
+        follower.show(drain.bytes, drain.bytes_left, line);
     }
     drop(follower);
     match newest(node, name).await?.state {
@@ -118,18 +124,18 @@ async fn newest(node: &mut AdminClient, name: &str) -> Result<Backend, CallError
     found.ok_or_else(|| CallError::Said(Error::NotFound(format!("there is no backend {name}"))))
 }
 
-fn line(drain: &Drain) -> String {
-    let mut parts = vec![format!(
-        "{} replicas ({}) left",
-        drain.replicas_left,
-        bytes(drain.bytes_left)
-    )];
+pub(super) fn progress_line(
+    replicas: u64,
+    stored: u64,
+    remaining_ms: Option<u64>,
+    waits_for: &[String],
+) -> String {
+    let mut parts = vec![format!("{replicas} replicas ({}) left", bytes(stored))];
     parts.extend(
-        drain
-            .remaining_ms
+        remaining_ms
             .filter(|left| *left > 0)
             .map(|left| format!("about {}", span(left))),
     );
-    parts.extend_from_slice(&drain.waits_for);
+    parts.extend_from_slice(waits_for);
     parts.join("; ")
 }

@@ -11,6 +11,7 @@ mod follow;
 mod incidents;
 mod jobs;
 mod keys;
+mod machines;
 mod nodes;
 mod placement;
 mod probe;
@@ -20,6 +21,7 @@ mod rebuild;
 mod reference;
 mod settings;
 mod show;
+mod status;
 mod table;
 mod transfers;
 mod upgrade;
@@ -27,13 +29,14 @@ mod usage;
 mod users;
 
 use std::io;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use api::admin::proto::logging_client::LoggingClient;
 use api::admin::proto::{GetLogLevelRequest, LogLevel, VerifyObjectRequest};
 use api::admin::{AdminClient, CallError};
-use api::port::admin::{ClusterStatus, Error, ObjectStat, StatObject};
+use api::port::admin::{Error, ObjectStat, StatObject};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
@@ -120,11 +123,19 @@ enum AdminCommand {
     /// Show how much unreferenced data is waiting to be deleted from each backend, and what delays its deletion. Also
     /// lists each node's sessions (process runs) and their epochs (key prefixes that are swept for leftovers).
     Garbage,
-    /// Show or replace the cluster settings.
+    /// Show, edit or replace the cluster settings.
     #[command(subcommand)]
     Settings(SettingsCommand),
     /// Back up the metadata to a file, encrypted with the cluster secret. Restore it with `holdfast restore`.
     Backup(BackupArgs),
+    /// Write one file with the keys and settings that `restore` and `rebuild` need on empty machines. Use it with
+    /// `holdfast init --kit`.
+    RecoveryKit(machines::KitArgs),
+    /// Renew an admin certificate for a year, in place. An expired one can be renewed on a node.
+    RenewCertificate {
+        /// The certificate. Defaults to the one that this command connects with.
+        file: Option<PathBuf>,
+    },
     /// List quarantined incarnations (earlier generations of the cluster). A restore or recovery quarantines the
     /// previous incarnation: its data is kept on the backends even if no object refers to it.
     Quarantine(QuarantineArgs),
@@ -204,6 +215,9 @@ pub(super) enum AdminError {
     /// The response could not be serialized.
     #[error("cannot serialize the response as JSON: {0}")]
     Json(#[from] serde_json::Error),
+    /// A local file or program failed.
+    #[error("{0}")]
+    Other(String),
 }
 
 impl From<tonic::Status> for AdminError {
@@ -213,6 +227,10 @@ impl From<tonic::Status> for AdminError {
 }
 
 impl AdminError {
+    fn other(error: impl ToString) -> Self {
+        Self::Other(error.to_string())
+    }
+
     pub(super) fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) => USAGE,
@@ -237,7 +255,14 @@ pub(super) fn admin(arguments: AdminArgs) -> Result<ExitCode, AdminError> {
         .enable_all()
         .build()
         .map_err(AdminError::Start)?;
-    runtime.block_on(execute(&way, arguments))
+    if !matches!(
+        arguments.command,
+        AdminCommand::Status | AdminCommand::RenewCertificate { .. }
+    ) && let Some(warning) = way.expiry_warning()
+    {
+        eprintln!("holdfast: warning: {warning}");
+    }
+    runtime.block_on(Box::pin(execute(&way, arguments)))
 }
 
 async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, AdminError> {
@@ -248,10 +273,17 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
     };
     match arguments.command {
         AdminCommand::Status => {
-            let status = way.open().await?.status().await?;
-            form.write(&status, show::status)?;
-            return Ok(ExitCode::from(status_exit_code(&status)));
+            return status::status(&mut way.open().await?, way.expiry_warning(), form).await;
         }
+        AdminCommand::RecoveryKit(arguments) => arguments.at(&way.open().await?).await?,
+        AdminCommand::RenewCertificate { file } => {
+            let file = file
+                .as_deref()
+                .or(way.certificate())
+                .ok_or(AdminError::Usage("name the certificate file to renew"))?;
+            machines::renew_certificate(&way.open().await?, file).await?;
+        }
+        AdminCommand::Settings(SettingsCommand::Edit) => settings::edit(way, arguments.timeout, form).await?,
         AdminCommand::Nodes(command) => {
             command
                 .at(&mut way.open().await?, arguments.timeout, form)
@@ -318,14 +350,6 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-fn status_exit_code(status: &ClusterStatus) -> u8 {
-    match (&status.leader, status.problems.is_empty()) {
-        (None, _) => UNAVAILABLE,
-        (Some(_), false) => FAILED,
-        (Some(_), true) => 0,
-    }
 }
 
 /// Fetches all pages of an object's blob list.

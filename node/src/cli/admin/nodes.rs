@@ -6,6 +6,7 @@ use api::admin::AdminClient;
 use api::port::admin::{IssueToken, IssuedToken, RemoveNode, ReplaceNode, SetVote, TransferLeadership, Vote};
 use clap::{Args, Subcommand};
 
+use super::machines::{InviteArgs, RetireArgs};
 use super::{AdminError, OutputFormat, show};
 use crate::config::parse_duration;
 
@@ -13,6 +14,11 @@ use crate::config::parse_duration;
 pub(super) enum NodesCommand {
     /// List nodes and their roles.
     List,
+    /// Print a single-use `holdfast join` line that adds, replaces or rejoins a machine.
+    Invite(InviteArgs),
+    /// Move a machine's data to the other backends, then remove its disks and its node. If this is interrupted, the data
+    /// keeps moving; run it again to finish.
+    Retire(RetireArgs),
     /// Make a node a voter once it has caught up.
     Promote {
         /// Name of the node.
@@ -40,11 +46,11 @@ pub(super) enum NodesCommand {
         /// Name of the new leader. Defaults to the node with the most up-to-date log.
         name: Option<String>,
     },
-    /// Create and print a join token. The token is secret and cannot be shown again.
+    /// Create and print a token for `cluster.join`. The token is secret and cannot be shown again.
     Token(TokenArgs),
-    /// List join tokens, without their secrets.
+    /// List join tokens and invitations, without their secrets.
     Tokens,
-    /// Revoke a join token.
+    /// Revoke a join token or an invitation.
     RevokeToken {
         /// Token id, as shown by `nodes tokens`.
         id: String,
@@ -80,6 +86,8 @@ impl NodesCommand {
             Self::List => {
                 return form.write(&node.status().await?.nodes, |nodes| show::nodes(nodes));
             }
+            Self::Invite(arguments) => return arguments.at(node, form).await,
+            Self::Retire(arguments) => return arguments.at(node).await,
             Self::Tokens => return form.write(&node.tokens().await?, |tokens| show::tokens(tokens)),
             Self::Token(arguments) => {
                 let token = node.issue_token(arguments.request()).await?;

@@ -1,6 +1,6 @@
 //! `holdfast admin settings`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::admin::{AdminClient, CallError};
@@ -8,14 +8,17 @@ use api::port::admin::{ApplyMode, ApplySettings, Settings, SettingsApplied};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
+use super::connect::Transport;
 use super::show::changes;
 use super::{AdminError, OutputFormat};
-use crate::config::{ClusterSettings, Problems};
+use crate::config::{Problems, SettingsFile};
 
 #[derive(Subcommand)]
 pub(super) enum SettingsCommand {
     /// Show the cluster settings that differ from the defaults. Secrets are never shown.
     Show,
+    /// Edit the cluster settings in $VISUAL or $EDITOR, and apply them. A secret that is left as `<secret>` is kept.
+    Edit,
     /// Replace the cluster settings with those in a configuration file. Node-local keys are not applied. If the
     /// settings are modified concurrently, or after the revision given with --seen, the command fails and changes
     /// nothing.
@@ -24,10 +27,10 @@ pub(super) enum SettingsCommand {
 
 #[derive(Args)]
 pub(super) struct ApplyArgs {
-    /// Configuration file, in the format used to start a node. Variables are expanded from this command's environment.
+    /// Configuration file, or the output of `settings show`. Variables are expanded from this command's environment.
     file: PathBuf,
     /// Apply only if the cluster settings are still at this revision, as shown by `settings show`. Defaults to the
-    /// current revision.
+    /// one in the first line of a file with redacted secrets, and else to the current revision.
     #[arg(long, value_name = "N")]
     seen: Option<u64>,
     /// Show the changes without applying them.
@@ -39,12 +42,14 @@ pub(super) struct ApplyArgs {
 pub(super) struct Apply {
     request: ApplySettings,
     seen: Option<u64>,
+    node_keys: Vec<String>,
 }
 
 impl ApplyArgs {
     /// Reads the file.
     pub(super) fn read(self, wait: Duration) -> Result<Apply, Problems> {
-        let settings = ClusterSettings::of_file(&self.file)?;
+        let settings = SettingsFile::read(&self.file)?;
+        let seen = self.seen.or_else(|| shown_revision(&self.file));
         let mode = if self.dry_run {
             ApplyMode::Preview
         } else {
@@ -52,19 +57,40 @@ impl ApplyArgs {
         };
         Ok(Apply {
             request: ApplySettings {
-                yaml: String::from_utf8_lossy(settings.document()).into_owned(),
+                yaml: settings.document,
                 seen: 0,
                 mode,
                 wait_ms: u64::try_from(wait.as_millis()).unwrap_or(u64::MAX),
             },
-            seen: self.seen,
+            seen,
+            node_keys: settings.node_keys,
         })
     }
 }
 
+/// The revision that a file from `settings show` was made from, so that it does not undo later changes.
+fn shown_revision(file: &Path) -> Option<u64> {
+    let text = file.is_file().then(|| std::fs::read_to_string(file).ok())??;
+    let (revision, rest) = text
+        .trim_start_matches('\u{feff}')
+        .strip_prefix("# revision ")?
+        .split_once(',')?;
+    revision
+        .parse()
+        .ok()
+        .filter(|_| rest.contains(crate::config::REDACTED))
+}
+
 impl Apply {
     pub(super) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
-        let Self { mut request, seen } = self;
+        let Self {
+            mut request,
+            seen,
+            node_keys,
+        } = self;
+        if !node_keys.is_empty() {
+            eprintln!("holdfast: node keys are not applied: {}", node_keys.join(", "));
+        }
         request.seen = match seen {
             Some(seen) => seen,
             None => node.settings().await?.revision,
@@ -119,4 +145,51 @@ pub(super) async fn show(node: &mut AdminClient, form: OutputFormat) -> Result<(
         settings,
     };
     form.write(&shown, |shown| super::show::settings(shown.shown))
+}
+
+/// `settings edit`. An edit that is not applied is kept in its file.
+pub(super) async fn edit(
+    transport: &Transport,
+    wait: Duration,
+    form: OutputFormat,
+) -> Result<(), AdminError> {
+    let shown = transport.open().await?.settings().await?;
+    let mut draft = tempfile::Builder::new()
+        .prefix("holdfast-settings-")
+        .suffix(".yaml")
+        .tempfile()
+        .map_err(AdminError::other)?;
+    let file = draft.path().to_owned();
+    std::fs::write(&file, super::show::settings(&shown)).map_err(AdminError::other)?;
+    // The shell splits an editor with arguments, as it does for git.
+    let mut editor = tokio::process::Command::new("sh");
+    editor
+        .args(["-c", r#"eval "${VISUAL:-${EDITOR:-vi}}" '"$1"'"#, "sh"])
+        .arg(&file);
+    if !editor.status().await.map_err(AdminError::other)?.success() {
+        return Err(AdminError::other(
+            "the editor has failed, so nothing was changed; check $VISUAL and $EDITOR",
+        ));
+    }
+    let applying = async {
+        let apply = ApplyArgs {
+            file,
+            seen: Some(shown.revision),
+            dry_run: false,
+        }
+        .read(wait)?;
+        if let Some(key) = apply.node_keys.first() {
+            return Err(AdminError::other(format!(
+                "{key} is a node key; set it in each node's config file"
+            )));
+        }
+        apply.at(&mut transport.open().await?, form).await
+    };
+    applying.await.inspect_err(|_| {
+        draft.disable_cleanup(true);
+        eprintln!(
+            "holdfast: your edit is kept in {}, for `holdfast admin settings apply`",
+            draft.path().display()
+        );
+    })
 }

@@ -14,14 +14,14 @@ use super::table::{bytes, span, table, text};
 /// Placeholder for an unknown value.
 pub(super) const UNKNOWN: &str = "-";
 
-pub(super) fn status(status: &ClusterStatus) -> String {
+pub(super) fn status(status: &ClusterStatus, details: &str) -> String {
     let leader = status.leader.as_deref().unwrap_or("none");
     let backup = status
         .backup_age_ms
         .map(|age| format!("last metadata backup {} ago\n", super::table::span(age)))
         .unwrap_or_default();
     let mut out = format!(
-        "cluster {} (incarnation {}, feature level {})\nleader {leader}, term {}; reported by {}\n{backup}\n{}\n",
+        "cluster {} (incarnation {}, feature level {})\nleader {leader}, term {}; reported by {}\n{backup}\n{}\n{details}",
         status.cluster,
         status.incarnation,
         status.feature_level,

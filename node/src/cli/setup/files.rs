@@ -1,72 +1,126 @@
 //! The files that `init` and `join` write.
 
-use std::fmt::Write;
-use std::net::SocketAddr;
+use std::fs;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf, absolute};
-use std::{fs, io};
 
-use raft_types::BackendName;
+use node_crypto::ClusterSecret;
+use serde_json::{Value, json};
 
-use super::{CONFIG_FILE, Error, Founding, Machine, Member};
-use crate::config::{Loader, is_host_name};
-use crate::pki::{Existing, write_file};
+use super::{Error, Machine};
+use crate::config::{Loader, SavedCluster, merge};
+use crate::enrollment::bundle::{Bundle, CA_CERTIFICATE, CA_KEY, CLUSTER_SECRET, FILES};
+use crate::enrollment::{Member, check_path};
+use crate::pki::{Authority, Existing, Subject, write_file};
+use crate::renewal::DAYS;
 
-/// The configuration that the package installs. It is the only one that is overwritten.
+/// The configuration that the package installs. It is overwritten without a copy.
 const SAMPLE: &str = include_str!("../../../../deploy/package/config.yaml");
+const HEADER: &str = "\
+# The keys of this node. Check a change with `holdfast config check FILE`, and apply it with
+# `systemctl reload holdfast`. For backends, users and the other cluster settings, run `holdfast admin settings edit`.
+";
+const CERTIFICATE: &str = "node.crt";
+const KEY: &str = "node.key";
+const SETTINGS: &str = "cluster.settings";
+/// Further listeners, which another machine may have bound to its own address.
+const LISTENERS: [&str; 4] = [
+    "/ui/listen_addr",
+    "/admin_api/listen_addr",
+    "/metrics/address",
+    "/telemetry/metrics/listen",
+];
 
-/// Checks what another machine says of itself, because that goes into every node's file.
-pub(super) fn check_member(member: &Member) -> Result<(), Error> {
-    BackendName::new(member.name.as_str())?;
-    let named = member
-        .address
-        .rsplit_once(':')
-        .is_some_and(|(host, port)| is_host_name(host) && port.parse::<u16>().is_ok());
-    if !named && member.address.parse::<SocketAddr>().is_err() {
-        return Err("the address is not HOST:PORT".into());
-    }
-    quoted(&member.disk).map(drop)
+/// Names what is kept of a machine's earlier membership.
+pub(super) fn replaced_suffix() -> String {
+    format!("replaced-{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S"))
 }
 
-/// A path as a YAML string. `${` would be expanded.
-fn quoted(path: &Path) -> Result<String, Error> {
-    let text = path.to_str().filter(|text| {
-        path.is_absolute() && text.len() <= 1024 && !text.contains("${") && !text.contains("..")
-    });
-    Ok(serde_json::to_string(text.ok_or(
-        "a directory must be UTF-8 of at most 1,024 bytes, without `${` or `..`",
-    )?)?)
+fn host_of(member: &Member) -> &str {
+    member.address.rsplit_once(':').map_or("", |(host, _)| host)
+}
+
+/// The certificate names the machine's address, so that it can serve S3 too.
+pub(super) fn subject(member: &Member) -> Result<Subject, Error> {
+    let host = host_of(member);
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>().ok();
+    Ok(Subject::Peer {
+        name: member.name.parse()?,
+        hosts: Vec::from_iter(address.is_none().then(|| host.to_owned())),
+        addresses: Vec::from_iter(address),
+    })
+}
+
+fn check_empty(folder: &Path) -> Result<(), Error> {
+    let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    if entries.any(|entry| entry.file_name() != "lost+found") {
+        return Err(in_use(folder));
+    }
+    Ok(())
+}
+
+fn in_use(path: &Path) -> Error {
+    format!(
+        "{} exists, so this machine may belong to a cluster; if not, move it away",
+        path.display()
+    )
+    .into()
+}
+
+/// Sets the key with a dotted path.
+fn set(config: &mut Value, key: &str, value: impl serde::Serialize) {
+    merge(
+        config,
+        &key.rsplit('.')
+            .fold(json!(value), |inner, name| json!({name: inner})),
+    );
+}
+
+fn remove(config: &mut Value, section: &str, keys: &[&str]) {
+    if let Some(section) = config.get_mut(section).and_then(Value::as_object_mut) {
+        section.retain(|key, _| !keys.contains(&key.as_str()));
+    }
 }
 
 impl Machine {
-    pub(super) fn disk(&self) -> io::Result<PathBuf> {
-        absolute(
-            self.disk
-                .clone()
-                .unwrap_or_else(|| self.state_dir.join("objects")),
-        )
+    pub(super) fn key_path(&self, name: &str) -> std::io::Result<PathBuf> {
+        absolute(self.config_dir.join("keys").join(name))
     }
 
-    /// Fails now for what would fail after the others have joined. Creates the directories.
-    pub(super) fn check(&self) -> Result<(), Error> {
-        let (config, disk) = (self.config_dir.join(CONFIG_FILE), self.disk()?);
-        let in_use = [
-            self.config_dir.join("keys"),
-            self.state_dir.join("metadata"),
-            disk.join(".holdfast"),
-        ]
-        .into_iter()
-        .find(|path| fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some()));
-        let is_edited = fs::read(&config).is_ok_and(|text| text != SAMPLE.as_bytes());
-        if let Some(path) = in_use.or(is_edited.then_some(config)) {
+    pub(super) fn check_unconfigured(&self) -> Result<(), Error> {
+        check_empty(&self.config_dir.join("keys"))?;
+        if fs::read(self.config_file()).is_ok_and(|text| text != SAMPLE.as_bytes()) {
+            return Err(in_use(&self.config_file()));
+        }
+        Ok(())
+    }
+
+    /// Refuses a machine with a configuration, with metadata, or with anything in the `further` directories.
+    pub(super) fn check_unused(&self, further: &[PathBuf]) -> Result<(), Error> {
+        self.check_unconfigured()?;
+        check_empty(&self.state_dir.join("metadata"))?;
+        further.iter().try_for_each(|folder| check_empty(folder))
+    }
+
+    /// Creates the directories, and so fails before the machine is admitted.
+    pub(super) fn prepare(&self, member: &Member) -> Result<(), Error> {
+        if self.s3_port == self.peer_port
+            || self.admin_port == self.peer_port
+            || self.s3_port == self.admin_port
+        {
+            return Err("--s3-port, --peer-port and --admin-port must differ".into());
+        }
+        let metadata = absolute(self.state_dir.join("metadata"))?;
+        if metadata.starts_with(&member.disk) || member.disk.starts_with(&metadata) {
             return Err(format!(
-                "{} exists, so this machine may belong to a cluster; if not, move it away",
-                path.display()
+                "--disk overlaps with {}; use a separate directory",
+                metadata.display()
             )
             .into());
         }
-        for folder in [&self.config_dir, &self.state_dir, &disk] {
-            quoted(&absolute(folder)?)?;
+        for folder in [&self.config_dir, &self.state_dir, &member.disk] {
+            check_path(&absolute(folder)?)?;
             fs::create_dir_all(folder)
                 .and_then(|()| tempfile::tempfile_in(folder))
                 .map_err(|error| {
@@ -79,110 +133,188 @@ impl Machine {
         Ok(())
     }
 
-    pub(super) fn write(
+    /// Writes the keys, a new certificate and the configuration. `earlier` is that of a machine that rejoins.
+    pub(super) fn install(
         &self,
-        name: &str,
-        founding: &Founding,
-        key: &str,
-        extra: &[(&str, &String)],
+        member: &Member,
+        bundle: &Bundle,
+        earlier: Option<Value>,
     ) -> Result<(), Error> {
-        let (keys, config) = (
-            absolute(self.config_dir.join("keys"))?,
-            self.config_dir.join(CONFIG_FILE),
-        );
-        let (metadata, owner) = (
-            absolute(self.state_dir.join("metadata"))?,
-            fs::metadata(&self.state_dir)?,
-        );
-        let give = |path: &Path| {
-            chown(path, Some(owner.uid()), Some(owner.gid()))
-                .map_err(|error| format!("cannot change the owner of {}: {error}", path.display()))
-        };
-        for folder in [&keys, &metadata, &self.disk()?] {
+        for folder in [
+            &self.config_dir.join("keys"),
+            &self.state_dir.join("metadata"),
+            &member.disk,
+        ] {
             fs::create_dir_all(folder)?;
-            give(folder)?;
+            self.hand_over(folder)?;
         }
-        let own = [
-            ("ca.crt", &*founding.authority),
-            ("node.crt", &founding.certificate),
-            ("node.key", key),
-            ("cluster.secret", &founding.cluster_secret),
-            ("master.key", &founding.master_key),
-        ];
-        for (file, contents) in own
+        let shared = FILES
+            .iter()
+            .filter_map(|(name, _)| bundle.files.get_key_value(*name));
+        for (name, contents) in shared.chain(bundle.previous_keys().map(|(_, name, key)| (name, key))) {
+            keep_if_different(&self.key_path(name)?, contents)?;
+            self.write_key(name, contents)?;
+        }
+        let authority = Authority::read(&self.key_path(CA_CERTIFICATE)?, &self.key_path(CA_KEY)?)?;
+        let issued = authority.issue(&subject(member)?, authority.validity_for(DAYS)?)?;
+        self.write_key(KEY, &issued.key)?;
+        self.write_key(CERTIFICATE, &issued.certificate)?;
+        // Cluster keys that are left in an earlier file must not count as a new edit.
+        let saved = SavedCluster {
+            file_keys: earlier.is_none().then(|| json!({})),
+            ..bundle.cluster.clone()
+        };
+        self.write_key(
+            SETTINGS,
+            &saved.seal(&ClusterSecret::from_file(&self.key_path(CLUSTER_SECRET)?)?)?,
+        )?;
+
+        let mut config = earlier
+            .clone()
+            .map_or_else(|| self.inherited(member, bundle), Ok)?;
+        self.configure(&mut config, member, bundle)?;
+        if earlier.as_ref() != Some(&config) {
+            self.write_config(&config)?;
+        }
+        // An earlier file may use variables that only the service has.
+        if earlier.is_none() {
+            Loader::new().file(&self.config_file()).load()?;
+        }
+        self.advise(member)
+    }
+
+    /// The other machine's node keys, with this machine's listeners and data directory.
+    fn inherited(&self, member: &Member, bundle: &Bundle) -> Result<Value, Error> {
+        let mut config = bundle.node_keys.clone();
+        set(
+            &mut config,
+            "data_dir",
+            absolute(self.state_dir.join("metadata"))?,
+        );
+        for (key, port) in [
+            ("server.listen_addr", self.s3_port),
+            ("cluster.peer_addr", self.peer_port),
+            ("cluster.admin_addr", self.admin_port),
+        ] {
+            set(&mut config, key, SocketAddr::new(self.listen, port));
+        }
+        for pointer in LISTENERS {
+            if let Some(value) = config.pointer_mut(pointer)
+                && let Some(address) = value.as_str().and_then(|text| text.parse::<SocketAddr>().ok())
+                && !(address.ip().is_loopback() || address.ip().is_unspecified())
+            {
+                *value = json!(format!("{}:{}", host_of(member), address.port()));
+            }
+        }
+        if config.pointer("/server/tls").is_some() {
+            set(&mut config, "server.tls.cert_file", self.key_path(CERTIFICATE)?);
+            set(&mut config, "server.tls.key_file", self.key_path(KEY)?);
+        }
+        remove(&mut config, "cache", &["dir", "disk_size"]);
+        Ok(config)
+    }
+
+    /// Sets the keys that make the machine a member.
+    fn configure(&self, config: &mut Value, member: &Member, bundle: &Bundle) -> Result<(), Error> {
+        remove(config, "cluster", &["peers", "join", "discovery"]);
+        // The master key may have been rotated while the machine was away.
+        remove(
+            config,
+            "encryption",
+            &[
+                "master_key",
+                "master_key_file",
+                "master_key_seed",
+                "previous_keys",
+                "vault",
+            ],
+        );
+        if let Some(encryption) = bundle.node_keys.get("encryption") {
+            set(config, "encryption", encryption);
+        }
+        for (index, name, _) in bundle.previous_keys() {
+            config["encryption"]["previous_keys"][index] =
+                json!(format!("file:{}", self.key_path(name)?.display()));
+        }
+        set(config, "node_name", &member.name);
+        set(config, "cluster.advertise_addr", &member.address);
+        set(config, "cluster.tls.renew", true);
+        let shared = FILES
             .into_iter()
-            .chain(extra.iter().map(|(file, contents)| (*file, contents.as_str())))
-        {
-            write_file(&keys.join(file), contents, 0o600, Existing::Keep)?;
-            give(&keys.join(file))?;
+            .filter(|(name, _)| bundle.files.contains_key(*name));
+        let own = [
+            (CERTIFICATE, "cluster.tls.cert_file"),
+            (KEY, "cluster.tls.key_file"),
+            (SETTINGS, "cluster.settings_file"),
+        ];
+        for (name, key) in shared.chain(own) {
+            set(config, key, self.key_path(name)?);
         }
+        if !bundle.cluster.is_founded {
+            let founders = bundle
+                .cluster
+                .founders
+                .iter()
+                .map(|(name, addr)| json!({"name": name, "addr": addr}));
+            set(config, "cluster.peers", Vec::from_iter(founders));
+        }
+        Ok(())
+    }
+
+    fn write_config(&self, config: &Value) -> Result<(), Error> {
+        let file = self.config_file();
+        keep_if_different(&file, SAMPLE)?;
         write_file(
-            &config,
-            &self.configuration(name, founding, &keys, &metadata)?,
+            &file,
+            &format!("{HEADER}{}", yaml_serde::to_string(config)?),
             0o640,
             Existing::Replace,
         )?;
-        chown(&config, None, Some(owner.gid()))?;
+        let group = Some(fs::metadata(&self.state_dir)?.gid());
+        chown(&file, None, group)?;
         if fs::metadata(&self.config_dir)?.mode() & 0o011 == 0 {
-            chown(&self.config_dir, None, Some(owner.gid()))?;
+            chown(&self.config_dir, None, group)?;
             fs::set_permissions(&self.config_dir, fs::Permissions::from_mode(0o750))?;
         }
-        Loader::new().file(&config).load()?;
-        if owner.uid() == 0 {
+        Ok(())
+    }
+
+    pub(super) fn write_key(&self, name: &str, contents: &str) -> Result<(), Error> {
+        let path = self.key_path(name)?;
+        write_file(&path, contents, 0o600, Existing::Replace)?;
+        self.hand_over(&path)
+    }
+
+    /// Gives a file to the owner of the state directory, who runs the node.
+    fn hand_over(&self, path: &Path) -> Result<(), Error> {
+        let owner = fs::metadata(&self.state_dir)?;
+        let changed = chown(path, Some(owner.uid()), Some(owner.gid()));
+        Ok(changed.map_err(|error| format!("cannot change the owner of {}: {error}", path.display()))?)
+    }
+
+    fn advise(&self, member: &Member) -> Result<(), Error> {
+        if fs::metadata(&self.state_dir)?.uid() == 0 {
             eprintln!(
                 "holdfast: {} belongs to root, so only root can run this node; the package creates it for the user holdfast",
                 self.state_dir.display()
             );
         }
-        if let Some(disk) = &self.disk {
+        if !member.disk.starts_with(absolute(&self.state_dir)?) {
             eprintln!(
                 "holdfast: let the service write to its disk: `systemctl edit holdfast`, and add ReadWritePaths={}",
-                absolute(disk)?.display()
+                member.disk.display()
             );
         }
         Ok(())
     }
+}
 
-    fn configuration(
-        &self,
-        name: &str,
-        founding: &Founding,
-        keys: &Path,
-        metadata: &Path,
-    ) -> Result<String, Error> {
-        let (mut peers, mut backends) = (String::new(), String::new());
-        for Member {
-            name, address, disk, ..
-        } in &founding.members
-        {
-            writeln!(peers, "    - {{name: \"{name}\", addr: \"{address}\"}}")?;
-            writeln!(
-                backends,
-                "  - {{name: \"{name}\", type: node, node: \"{name}\", path: {}}}",
-                quoted(disk)?
-            )?;
-        }
-        let [s3, peer, admin] =
-            [self.s3_port, self.peer_port, self.admin_port].map(|port| SocketAddr::new(self.listen, port));
-        let key = |file| quoted(&keys.join(file));
-        Ok(format!(
-            include_str!("config.yaml.in"),
-            name = name,
-            metadata = quoted(metadata)?,
-            s3 = s3,
-            peer = peer,
-            admin = admin,
-            peers = peers,
-            backends = backends,
-            factor = founding.members.len().min(2),
-            secret = key("cluster.secret")?,
-            ca = key("ca.crt")?,
-            ca_key = key("ca.key")?,
-            certificate = key("node.crt")?,
-            key = key("node.key")?,
-            master = key("master.key")?,
-            access_key = founding.access_key,
-            secret_key = founding.secret_key,
-        ))
+/// Keeps a file that is about to be replaced under another name. An old master key may be all that opens a backup.
+fn keep_if_different(path: &Path, contents: &str) -> Result<(), Error> {
+    if fs::read(path).is_ok_and(|old| old != contents.as_bytes()) {
+        let kept = path.with_added_extension(replaced_suffix());
+        fs::hard_link(path, &kept)?;
+        eprintln!("holdfast: kept the old file as {}", kept.display());
     }
+    Ok(())
 }

@@ -1,32 +1,28 @@
-//! `holdfast init` and `holdfast join`: write the configuration, keys and certificates of a new cluster.
-//!
-//! `init` waits until every other machine has run `join`. All then get the same list of founding nodes and disks, so
-//! their files do not drift and any of them can start first.
+//! `holdfast init` and `holdfast join`: write a machine's configuration, keys and certificates.
 
-mod enroll;
 mod files;
+mod found;
+mod join;
 
-use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::io::Read;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
 use raft_types::NodeName;
-use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
 
-use crate::config::{is_host_name, parse_duration};
+use crate::config::{BackendKind, ClusterSettings, is_host_name, parse_duration};
+use crate::enrollment::bundle::Bundle;
+use crate::enrollment::{Member, check_address};
 use crate::lifecycle::AssembleError as Error;
-use crate::peers::AdminName;
-use crate::pki::{Authority, Subject, Validity};
-use crate::renewal::DAYS;
-use enroll::{Enrollment, Token};
+pub(super) use join::join;
 
 /// Where the package keeps the configuration, and where `holdfast admin` looks for it.
 pub(super) const CONFIG_DIR: &str = "/etc/holdfast";
 pub(super) const CONFIG_FILE: &str = "config.yaml";
-const AUTHORITY_DAYS: u32 = 3653;
+/// Several times the largest settings.
+const LARGEST_KIT: u64 = 4 << 20;
 
 #[derive(Args)]
 pub(super) struct InitArgs {
@@ -39,16 +35,28 @@ pub(super) struct InitArgs {
     /// How long the other machines have to join.
     #[arg(long, value_name = "TIME", default_value = "30m", value_parser = parse_duration)]
     wait: Duration,
+    /// Serve S3 over HTTPS, with certificates from the cluster's CA.
+    #[arg(long)]
+    tls: bool,
+    /// Serve the web console, and print its login.
+    #[arg(long)]
+    console: bool,
+    /// Do not create a cluster: set this machine up from a recovery kit, for `restore` or `rebuild`.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "wait", "tls", "console", "disk"])]
+    kit: Option<PathBuf>,
+    /// With --kit: the new address of another machine. Can be repeated.
+    #[arg(long, value_name = "NAME=HOST:PORT", requires = "kit", value_parser = peer)]
+    peer: Vec<(String, String)>,
     #[command(flatten)]
     machine: Machine,
 }
 
 #[derive(Args)]
 pub(super) struct JoinArgs {
-    /// The address that `init` has printed.
+    /// The address from `init` or `admin nodes invite`.
     #[arg(value_name = "HOST:PORT")]
     first: String,
-    /// The token that `init` has printed.
+    /// The token from `init` or `admin nodes invite`.
     #[arg(env = "HOLDFAST_JOIN_TOKEN", hide_env_values = true)]
     token: String,
     /// Host name or IP address at which the other machines reach this one. Defaults to the one it connects from.
@@ -86,30 +94,6 @@ struct Machine {
     admin_port: u16,
 }
 
-/// A founding node, as the others know it.
-#[derive(Clone, Serialize, Deserialize)]
-struct Member {
-    name: String,
-    /// `host:port` of its peer port.
-    address: String,
-    disk: PathBuf,
-    /// In DER. The private key stays on its machine.
-    public_key: Vec<u8>,
-}
-
-/// What every node gets.
-#[derive(Clone, Serialize, Deserialize)]
-struct Founding {
-    members: Vec<Member>,
-    authority: String,
-    /// Of the node that this is sent to.
-    certificate: String,
-    cluster_secret: String,
-    master_key: String,
-    access_key: String,
-    secret_key: String,
-}
-
 fn host(text: &str) -> Result<String, &'static str> {
     match text.parse() {
         Ok(IpAddr::V6(address)) => Ok(format!("[{address}]")),
@@ -119,18 +103,10 @@ fn host(text: &str) -> Result<String, &'static str> {
     }
 }
 
-fn random<const N: usize>() -> Result<[u8; N], Error> {
-    let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(|error| error.to_string())?;
-    Ok(bytes)
-}
-
-fn peer(name: &str) -> Result<Subject, Error> {
-    Ok(Subject::Peer {
-        name: name.parse()?,
-        hosts: Vec::new(),
-        addresses: Vec::new(),
-    })
+fn peer(text: &str) -> Result<(String, String), Error> {
+    let (name, address) = text.split_once('=').ok_or("expected NAME=HOST:PORT")?;
+    check_address(address)?;
+    Ok((NodeName::new(name)?.to_string(), address.to_owned()))
 }
 
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
@@ -138,117 +114,83 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 }
 
 impl Machine {
-    fn member(&self, host: &str, public_key: Vec<u8>) -> Result<Member, Error> {
+    fn member(&self, host: &str) -> Result<Member, Error> {
         let hostname = rustix::system::uname()
             .nodename()
             .to_string_lossy()
             .to_lowercase();
         let short = hostname.split('.').next().unwrap_or_default();
-        let name = self
-            .name
-            .clone()
-            .or(short.parse().ok())
-            .ok_or("the host name is not a valid node name; pass --name")?;
+        let name = self.name.clone().or(short.parse().ok());
         Ok(Member {
-            name: name.to_string(),
+            name: name
+                .ok_or("the host name is not a valid node name; pass --name")?
+                .to_string(),
             address: format!("{host}:{}", self.peer_port),
-            disk: self.disk()?,
-            public_key,
+            disk: absolute(
+                self.disk
+                    .clone()
+                    .unwrap_or_else(|| self.state_dir.join("objects")),
+            )?,
+            found: Vec::new(),
         })
+    }
+
+    fn config_file(&self) -> PathBuf {
+        self.config_dir.join(CONFIG_FILE)
     }
 }
 
-pub(super) fn init(
-    InitArgs {
-        address,
-        nodes,
-        wait,
-        machine,
-    }: InitArgs,
-) -> Result<(), Error> {
-    machine.check()?;
-    let now = OffsetDateTime::now_utc();
-    let (authority, root) = Authority::create("holdfast", Validity::days(now, AUTHORITY_DAYS)?)?;
-    let (validity, (key, public_key)) = (Validity::days(now, DAYS)?, Authority::new_key()?);
-    let own = machine.member(&address, public_key)?;
-    let certify = |member: &Member| {
-        Ok::<_, Error>(authority.certify(&peer(&member.name)?, &member.public_key, validity)?)
-    };
-    let mut founding = Founding {
-        certificate: certify(&own)?,
-        members: vec![own.clone()],
-        authority: root.certificate.clone(),
-        cluster_secret: BASE64_STANDARD.encode(random::<32>()?),
-        master_key: BASE64_STANDARD.encode(random::<32>()?),
-        access_key: hex::encode_upper(random::<10>()?),
-        secret_key: hex::encode(random::<20>()?),
-    };
-    let admin = authority.issue(&Subject::Admin(AdminName::default()), validity)?;
-    let extra = [
-        ("ca.key", &*root.key),
-        ("admin.key", &*admin.key),
-        ("admin.crt", &admin.certificate),
-    ];
-    runtime()?.block_on(async {
-        let mut joined = Vec::new();
-        if nodes > 1 {
-            let enrollment = Enrollment::listen(SocketAddr::new(machine.listen, machine.peer_port), &founding, &key).await?;
-            let tokens = (1..nodes).map(|_| enrollment.token()).collect::<Result<Vec<_>, _>>()?;
-            eprintln!("holdfast: within {} minutes, run one of these lines on each other machine:", wait.as_secs().div_ceil(60));
-            for token in &tokens {
-                super::write_line(&format!("holdfast join {} {token}", own.address))?;
-            }
-            let all = tokio::time::timeout(wait, enrollment.gather(tokens, &own, &certify)).await;
-            joined = all.map_err(|_| "not all machines have joined in time; nothing was written, run `holdfast init` again")??;
-        }
-        founding.members.extend(joined.iter().map(|joiner| joiner.member.clone()));
-        machine.write(&own.name, &founding, &key, &extra)?;
-        for joiner in joined {
-            let name = joiner.member.name.clone();
-            let sent = Founding { certificate: certify(&joiner.member)?, ..founding.clone() };
-            let why = |error| format!("{name} is not set up: {error}; delete config.yaml and keys/ on every machine, and start again");
-            joiner.finish(&sent).await.map_err(why)?;
-        }
-        Ok::<_, Error>(())
-    })?;
-    let (keys, config) = (
-        machine.config_dir.join("keys"),
-        machine.config_dir.join(CONFIG_FILE),
-    );
-    eprintln!(
-        "holdfast: wrote {}. Run `systemctl start holdfast` on every machine, then `holdfast admin status`\n\
-         holdfast: copy these files from {} to a safe place: master.key (decrypts objects), cluster.secret (decrypts \
-         backups) and ca.key (renews certificates)",
-        config.display(),
-        keys.display()
-    );
-    Ok(super::write_line(&format!(
-        "AWS_ENDPOINT_URL=http://{address}:{}\nAWS_ACCESS_KEY_ID={}\nAWS_SECRET_ACCESS_KEY={}",
-        machine.s3_port, founding.access_key, founding.secret_key
-    ))?)
+pub(super) fn init(arguments: &InitArgs) -> Result<(), Error> {
+    match &arguments.kit {
+        Some(kit) => unpack(kit, arguments),
+        None => found::found(arguments),
+    }
 }
 
-pub(super) fn join(
-    JoinArgs {
-        first,
-        token,
+/// Sets a machine up from a recovery kit. It founds nothing.
+fn unpack(
+    kit: &Path,
+    InitArgs {
         address,
+        peer,
         machine,
-    }: JoinArgs,
+        ..
+    }: &InitArgs,
 ) -> Result<(), Error> {
-    let token: Token = token.parse()?;
-    machine.check()?;
-    let (key, public_key) = Authority::new_key()?;
-    runtime()?.block_on(async {
-        let (mut channel, local) = enroll::connect(&first, &token).await?;
-        let own = machine.member(&address.map_or_else(|| host(&local.to_string()), Ok)?, public_key)?;
-        let founding = channel.enroll(&token, &own).await?;
-        machine.write(&own.name, &founding, &key, &[])?;
-        channel.confirm().await
-    })?;
+    let read = || {
+        let mut text = String::new();
+        std::fs::File::open(kit)?
+            .take(LARGEST_KIT)
+            .read_to_string(&mut text)?;
+        Bundle::from_kit(&text)
+    };
+    let mut bundle = read().map_err(|error| format!("cannot use {}: {error}", kit.display()))?;
+    let mut member = machine.member(address)?;
+    let mut own_disks = Vec::new();
+    for backend in ClusterSettings::read(&bundle.cluster.settings)?.backends {
+        if let BackendKind::Node { node, path } = backend.kind {
+            eprintln!(
+                "holdfast: backend {} is expected on {node}, at {}",
+                backend.name,
+                path.display()
+            );
+            own_disks.extend((node.as_str() == member.name).then_some(path));
+        }
+    }
+    member.disk = own_disks.into_iter().next().unwrap_or(member.disk);
+    machine.check_unused(&[])?;
+    machine.prepare(&member)?;
+    bundle.cluster.members.extend(peer.iter().cloned());
+    bundle
+        .cluster
+        .members
+        .insert(member.name.clone(), member.address.clone());
+    machine.install(&member, &bundle, None)?;
     eprintln!(
-        "holdfast: wrote {}. Run `systemctl start holdfast` on every machine",
-        machine.config_dir.join(CONFIG_FILE).display()
+        "holdfast: wrote {} for {}. Start the service on the other machines that hold a disk, then run `holdfast \
+         restore` or `holdfast rebuild` on one machine",
+        machine.config_file().display(),
+        member.name
     );
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! Garbage collection: deletes attempts in `garbage`, reclaims contents in `release` and expires old upload results.
 
+use std::time::Duration;
+
 use node_backend::{BackendKey, ProviderVersion, Target, TargetKind};
 use node_common::names;
 use node_planner::{CollectPlan, Held, Horizon, Sighting, held_releases, plan_garbage, plan_release};
@@ -18,6 +20,9 @@ use crate::replicas::AttachedBackend;
 
 /// Results of completed uploads that are forgotten in one step.
 const EXPIRE_STEP: u32 = 100;
+/// The most that `garbage.min_age` counts for on a disk that is short of space. The automatic backup is written
+/// more often than this meanwhile, so it has recorded a delete before the bytes go.
+const AGE_UNDER_PRESSURE: Duration = Duration::from_secs(35);
 
 /// Whether a step had something to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,6 +88,36 @@ impl Shared {
         })
     }
 
+    pub(super) fn garbage_horizon<'a>(
+        &self,
+        backend: BackendId,
+        sightings: &'a [Sighting],
+    ) -> Result<Horizon<'a>, JobError> {
+        if self.backends.capacity.load().is_under_pressure(backend) {
+            self.horizon_under_pressure(sightings)
+        } else {
+            self.deletion_horizon(sightings)
+        }
+    }
+
+    /// The horizon for a disk that is short of space. Neither a manual backup nor a node that is down holds it back.
+    fn horizon_under_pressure<'a>(&self, sightings: &'a [Sighting]) -> Result<Horizon<'a>, JobError> {
+        let mut horizon = self.deletion_horizon(sightings)?;
+        horizon.min_age = horizon.min_age.min(millis(AGE_UNDER_PRESSURE));
+        horizon.backup_hold = 0;
+        let live = self.metadata.reported_within(AGE_UNDER_PRESSURE);
+        let reports = self
+            .metadata
+            .reports()
+            .into_iter()
+            .filter(|(session, _)| live.contains(session));
+        let of_live_nodes = reports
+            .map(|(_, report)| report.horizon)
+            .fold(self.metadata.horizon(), u64::min);
+        horizon.index = horizon.index.max(of_live_nodes);
+        Ok(horizon)
+    }
+
     /// Every release that is due, in steps; ends early when the node stops.
     pub(super) async fn reclaim_due(&self, stopped: &watch::Receiver<bool>) {
         let pass = self.begin_pass(JobId::Release, None);
@@ -98,7 +133,22 @@ impl Shared {
     /// One step of a release.
     async fn reclaim_one(&self, pass: &Pass) -> Result<Step, JobError> {
         let sightings = self.sightings();
-        let horizon = self.deletion_horizon(&sightings)?;
+        let rows = queries::backends(&self.metadata.local())?;
+        let has_drain = rows.iter().any(|(_, row)| row.state == BackendState::Draining);
+        // Reclaiming deletes no bytes: each backend's garbage still waits for its own minimum age.
+        let horizon = if self.backends.capacity.load().has_pressure() {
+            Horizon {
+                min_age: 0,
+                ..self.horizon_under_pressure(&sightings)?
+            }
+        } else if has_drain {
+            Horizon {
+                min_age: 0,
+                ..self.deletion_horizon(&sightings)?
+            }
+        } else {
+            self.deletion_horizon(&sightings)?
+        };
         let stuck = self.stuck.releases();
         let Some(step) = plan_release(&self.metadata.local(), &horizon, &stuck)? else {
             show_held(
@@ -156,7 +206,7 @@ impl Shared {
         pass: &Pass,
     ) -> Result<Option<GarbageKey>, JobError> {
         let sightings = self.sightings();
-        let horizon = self.deletion_horizon(&sightings)?;
+        let horizon = self.garbage_horizon(attached.id, &sightings)?;
         let view = self.metadata.local();
         let CollectPlan {
             mut batch,

@@ -4,11 +4,10 @@
 //! Writes that were in flight can land behind the walk, so a run repeats it until it neither rewrites nor defers
 //! anything.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::{FutureExt, StreamExt, stream};
+use futures_util::{StreamExt, stream};
 use node_backend::meter::housekeeping;
 use node_common::{chain, names};
 use raft_machine::queries::{
@@ -18,13 +17,11 @@ use raft_trace::Instrument;
 use raft_types::commands::ClearBucketKey;
 use raft_types::records::{Content, ObjectRecord, VersionEntry};
 use raft_types::{BucketId, BucketName, Command, ObjectKey};
-use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-use super::repair::{Cost, Pace, UrgentWork};
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Pass, Progress, Shared};
-use crate::objects::{RewriteError, StoredBody, Throttle};
+use crate::objects::{RewriteError, StoredBody};
 
 const CONCURRENCY: usize = 4;
 const PAGE: usize = 100;
@@ -48,7 +45,6 @@ struct Run<'a> {
     job: JobId,
     encrypts: bool,
     pass: Pass,
-    pace: Arc<Mutex<Pace>>,
 }
 
 impl<const ENCRYPT: bool> Convert<ENCRYPT> {
@@ -91,16 +87,11 @@ impl<const ENCRYPT: bool> Job for Convert<ENCRYPT> {
             progress.walk = Default::default();
             tracing::info!(job = job.name(), "conversion started");
         }
-        let pace = Arc::new(Mutex::new(Pace::new(
-            shared.metadata.reads(),
-            &UrgentWork::default(),
-        )));
         let run = Run {
             shared,
             job,
             encrypts: ENCRYPT,
             pass,
-            pace,
         };
         let interrupted = async {
             while !*stopped.borrow() && shared.may_run(job) {
@@ -286,12 +277,11 @@ impl Run<'_> {
         key: &ObjectKey,
         object: &ObjectRecord,
     ) -> Result<bool, RewriteError> {
+        let gateway = &self.shared.gateway;
+        let pace = self.shared.backends.pace();
         if self.encrypts && matches!(object.content, Content::External(_)) {
-            let throttle = admit(&self.pace, CONCURRENCY).await;
-            return housekeeping(Box::pin(
-                self.shared.gateway.copy_external((bucket, key, object), throttle),
-            ))
-            .await;
+            return housekeeping(pace.run(|throttle| gateway.copy_external((bucket, key, object), throttle)))
+                .await;
         }
         let (metadata, mut has_rewritten) = (&self.shared.metadata, false);
         let mut bodies = StoredBody::all_of(&metadata.local(), object)?;
@@ -301,11 +291,8 @@ impl Run<'_> {
         }
         for body in bodies {
             if body.is_encrypted(&metadata.local())? == Some(!self.encrypts) {
-                let throttle = admit(&self.pace, CONCURRENCY).await;
-                let rewriting =
-                    self.shared
-                        .gateway
-                        .rewrite((bucket, key, object), body, self.encrypts, throttle);
+                let rewriting = pace
+                    .run(|throttle| gateway.rewrite((bucket, key, object), body, self.encrypts, throttle));
                 let span = raft_trace::start(None, || {
                     raft_trace::root!("job", otel.name = format!("job.{}", self.job.name()))
                 });
@@ -314,16 +301,6 @@ impl Run<'_> {
         }
         Ok(has_rewritten)
     }
-}
-
-/// Waits for the turn of one object, and returns the throttle for its bytes.
-pub(super) async fn admit(pace: &Arc<Mutex<Pace>>, concurrency: usize) -> Throttle {
-    pace.lock().await.admit(Cost::Blob, concurrency).await;
-    let pace = Arc::clone(pace);
-    Box::new(move |bytes| {
-        let pace = Arc::clone(&pace);
-        async move { pace.lock().await.admit(Cost::Bytes(bytes), concurrency).await }.boxed()
-    })
 }
 
 async fn clear_key(shared: &Shared, bucket: BucketId) -> Result<(), JobError> {

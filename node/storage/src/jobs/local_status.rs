@@ -1,23 +1,26 @@
 //! Status of the local node, as reported to the leader and to admins.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use node_backend::space::Reserve;
 use node_common::names;
 use parking_lot::Mutex;
 use raft::{Clock, SystemClock};
 use raft_types::FeatureLevel;
 
+use crate::disk_gauge::DiskGauge;
 use crate::jobs::JobStatusRegistry;
-use crate::node_report::{About, Drift};
+use crate::node_report::{About, DiskSpace, Drift};
 
 /// Maximum number of differences and keys per report: enough to act on, small enough to send twice a second.
 const MAX_REPORTED_KEYS: usize = 32;
 const MAX_PROBLEM_CHARS: usize = 600;
+/// How long a condition that often ends by itself must last to count as a problem.
+const LASTING: Duration = Duration::from_secs(60);
 
 /// This node's state relative to the cluster settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,36 +39,20 @@ pub type SharedSettingsStatus = Arc<ArcSwap<SettingsStatus>>;
 /// Describes this node.
 #[derive(Debug)]
 pub struct LocalNodeStatus {
-    data_dir: PathBuf,
+    data_dir: Arc<DiskGauge>,
     s3_address: String,
     began: Instant,
     settings: SharedSettingsStatus,
-    disk: Arc<Disk>,
-    /// Open problems by subject.
-    problems: Mutex<BTreeMap<String, String>>,
+    /// The directories that this node stores objects in, by backend name.
+    directories: Mutex<BTreeMap<String, Arc<DiskGauge>>>,
+    reserve: Reserve,
+    is_managed: bool,
+    /// Open problems by subject, each with the time from which it is reported.
+    problems: Mutex<BTreeMap<String, (Instant, String)>>,
+    /// Node-local keys that were reloaded and take effect at the next start.
+    awaiting_restart: Mutex<Vec<String>>,
     /// What its jobs do.
     pub job_status: Arc<JobStatusRegistry>,
-}
-
-/// Most recently measured capacity of a file system.
-#[derive(Debug, Default)]
-struct Disk {
-    /// Free and total bytes.
-    room: Mutex<(u64, u64)>,
-    /// Set while a measurement runs, so that a hung disk blocks at most one thread.
-    looking: AtomicBool,
-}
-
-impl Disk {
-    /// Keeps the previous values on error.
-    fn measure(&self, path: &Path) {
-        if let Ok(found) = rustix::fs::statvfs(path) {
-            let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-            metrics::gauge!(names::DATA_DIR_FREE).set(bytes(found.f_bavail) as f64);
-            metrics::gauge!(names::DATA_DIR_SIZE).set(bytes(found.f_blocks) as f64);
-            *self.room.lock() = (bytes(found.f_bavail), bytes(found.f_blocks));
-        }
-    }
 }
 
 impl LocalNodeStatus {
@@ -75,33 +62,85 @@ impl LocalNodeStatus {
         began: Instant,
         settings: SharedSettingsStatus,
     ) -> Self {
-        let disk = Arc::<Disk>::default();
-        disk.measure(&data_dir);
+        let reserve = Reserve::default();
+        let data_dir = DiskGauge::new(&data_dir);
+        data_dir.measure(&reserve);
         Self {
             data_dir,
             s3_address,
             began,
             settings,
-            disk,
+            directories: Mutex::default(),
+            reserve,
+            is_managed: false,
             problems: Mutex::default(),
+            awaiting_restart: Mutex::default(),
             job_status: Arc::default(),
         }
     }
 
-    /// Sets or clears the problem that `admin status` shows for a subject.
+    /// Shares the reserve of this node's backends.
+    #[must_use]
+    pub fn with_reserve(self, reserve: Reserve) -> Self {
+        Self { reserve, ..self }
+    }
+
+    #[must_use]
+    pub fn with_managed_settings(self, is_managed: bool) -> Self {
+        Self { is_managed, ..self }
+    }
+
+    /// Sets the reserve and the directories to measure, by backend name.
+    pub fn watch_disks(&self, reserve: Option<u64>, paths: BTreeMap<String, PathBuf>) {
+        self.reserve.set(reserve);
+        let mut directories = self.directories.lock();
+        directories.retain(|name, gauge| paths.get(name) == Some(&gauge.path));
+        for (name, path) in paths {
+            directories.entry(name).or_insert_with(|| DiskGauge::new(&path));
+        }
+    }
+
+    pub fn set_awaiting_restart(&self, keys: Vec<String>) {
+        *self.awaiting_restart.lock() = keys;
+    }
+
+    /// Sets or clears the problem that `admin status` shows for a subject. A subject without a space is a backend's name.
     pub fn set_problem(&self, subject: &str, problem: Option<String>) {
+        self.set_problem_after(Duration::ZERO, subject, problem);
+    }
+
+    /// Like [`set_problem`](Self::set_problem), but the problem shows only once it has stayed set for a minute.
+    pub fn set_lasting_problem(&self, subject: &str, problem: Option<String>) {
+        self.set_problem_after(LASTING, subject, problem);
+    }
+
+    fn set_problem_after(&self, delay: Duration, subject: &str, problem: Option<String>) {
         let mut problems = self.problems.lock();
-        match problem {
-            Some(text) => problems.insert(subject.to_owned(), text.chars().take(MAX_PROBLEM_CHARS).collect()),
-            None => problems.remove(subject),
-        };
+        let earlier = problems.remove(subject);
+        if let Some(text) = problem {
+            let from = earlier.map_or_else(|| Instant::now() + delay, |(from, _)| from);
+            problems.insert(
+                subject.to_owned(),
+                (from, text.chars().take(MAX_PROBLEM_CHARS).collect()),
+            );
+        }
+    }
+
+    fn problems_at(&self, now: Instant) -> Vec<String> {
+        let problems = self.problems.lock();
+        let due = problems.values().filter(|(from, _)| *from <= now);
+        due.take(MAX_REPORTED_KEYS)
+            .map(|(_, text)| text.clone())
+            .collect()
     }
 
     /// Builds the status of this node, given its `applied` index and the number of keys it cannot unwrap. Never blocks;
     /// must be called within a tokio runtime.
     pub fn describe(&self, applied: u64, keys_locked: usize) -> About {
-        self.look_at_disk();
-        let (disk_free, disk_total) = *self.disk.room.lock();
+        let space = self.data_dir.read(&self.reserve);
+        let (disk_free, disk_total) = space.map_or((0, 0), |space| (space.free, space.total));
+        metrics::gauge!(names::DATA_DIR_FREE).set(disk_free as f64);
+        metrics::gauge!(names::DATA_DIR_SIZE).set(disk_total as f64);
         let settings = self.settings.load();
         About {
             applied,
@@ -109,6 +148,9 @@ impl LocalNodeStatus {
             uptime_ms: u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX),
             disk_free,
             disk_total,
+            disk_reserve: space.map_or(0, |space| space.reserve),
+            disks: self.disks(),
+            is_managed: self.is_managed,
             clock_ms: SystemClock.now().0,
             s3_address: self.s3_address.clone(),
             settings_revision: settings.revision,
@@ -116,33 +158,50 @@ impl LocalNodeStatus {
             awaiting_restart: settings
                 .awaiting_restart
                 .iter()
+                .chain(self.awaiting_restart.lock().iter())
                 .take(MAX_REPORTED_KEYS)
                 .cloned()
                 .collect(),
             keys_locked: keys_locked as u64,
             oldest_level: FeatureLevel::OLDEST.0,
             newest_level: FeatureLevel::NEWEST.0,
-            problems: self
-                .problems
-                .lock()
-                .values()
-                .take(MAX_REPORTED_KEYS)
-                .cloned()
-                .collect(),
+            problems: self.problems_at(Instant::now()),
             jobs: self.job_status.reports(),
             ..About::default()
         }
     }
 
-    /// Refreshes the disk capacity in the background, for the next report.
-    fn look_at_disk(&self) {
-        if self.disk.looking.swap(true, Ordering::Relaxed) {
-            return;
+    fn disks(&self) -> BTreeMap<String, DiskSpace> {
+        let mut disks = BTreeMap::new();
+        for (name, gauge) in self.directories.lock().iter() {
+            if let Some(space) = gauge.read(&self.reserve) {
+                metrics::gauge!(names::DISK_USABLE, "backend" => name.clone()).set(space.usable as f64);
+                disks.insert(
+                    name.clone(),
+                    DiskSpace {
+                        usable: space.usable,
+                        reserve: space.reserve,
+                    },
+                );
+            }
         }
-        let (disk, data_dir) = (Arc::clone(&self.disk), self.data_dir.clone());
-        tokio::task::spawn_blocking(move || {
-            disk.measure(&data_dir);
-            disk.looking.store(false, Ordering::Relaxed);
-        });
+        disks
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lasting_problem_shows_after_a_minute_unless_it_is_cleared() {
+        let status = LocalNodeStatus::new("/".into(), String::new(), Instant::now(), Arc::default());
+        status.set_lasting_problem("a job", Some("first".into()));
+        let later = Instant::now() + LASTING;
+        status.set_lasting_problem("a job", Some("second".into()));
+        assert!(status.problems_at(Instant::now()).is_empty());
+        assert_eq!(status.problems_at(later), ["second"]);
+        status.set_lasting_problem("a job", None);
+        assert!(status.problems_at(later).is_empty());
     }
 }

@@ -48,6 +48,7 @@ mod tests;
 mod tick;
 mod transfer;
 mod watch_backends;
+mod watch_load;
 
 pub use control::JobId;
 pub use lifecycle::{Expired, ExpiredItem, ExpiryScan};

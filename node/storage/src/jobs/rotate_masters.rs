@@ -43,10 +43,15 @@ impl Job for FollowMasters {
             .as_ref()
             .err()
             .map(|error| format!("it may be unable to restart or rotate keys: {}", chain(error)));
-        shared.local_status.set_problem("master keys", problem);
+        shared
+            .local_status
+            .set_problem("master keys", problem.or_else(|| masters.credential_problem()));
         Ok(result?)
     }
 }
+
+/// The subject of the rotation's problem in `admin status`.
+const ROTATION: &str = "master key rotation";
 
 #[derive(Default)]
 pub(super) struct RotateMasters {
@@ -91,6 +96,11 @@ impl Job for RotateMasters {
                 (false, _) => tracing::info!(?step, "master key rotation started"),
             }
             self.is_rotating = !matches!(step, Rotation::Complete);
+            let is_waiting = matches!(step, Rotation::AwaitsConfiguration | Rotation::AwaitsUpgrade);
+            let problem = "the master key rotation is waiting; `holdfast admin keys list` shows for what";
+            shared
+                .local_status
+                .set_lasting_problem(ROTATION, is_waiting.then(|| problem.to_owned()));
             let result = shared.keys.advance_rotation(&nodes).await;
             self.has_failed = result.is_err();
             result?;
@@ -98,7 +108,8 @@ impl Job for RotateMasters {
         Ok(())
     }
 
-    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        turn.shared.local_status.set_problem(ROTATION, None);
         *self = Self::default();
         Ok(())
     }

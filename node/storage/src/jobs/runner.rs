@@ -90,6 +90,7 @@ pub(super) async fn run<J: Job>(mut job: J, shared: Shared, stopped: watch::Rece
         requested: false,
         backends: PerBackend::default(),
     };
+    let mut has_failed = false;
     loop {
         tokio::select! {
             biased;
@@ -120,6 +121,14 @@ pub(super) async fn run<J: Job>(mut job: J, shared: Shared, stopped: watch::Rece
             job.stand_by(&mut turn).await
         };
         turn.requested &= !may_run;
+        if outcome.is_err() || has_failed {
+            let why = outcome.as_ref().err().map(|error| node_common::chain(error));
+            let problem = why.map(|why| format!("job {name} keeps failing: {why}"));
+            turn.shared
+                .local_status
+                .set_lasting_problem(&format!("job {name}"), problem);
+        }
+        has_failed = outcome.is_err();
         if let Err(error) = outcome {
             error.report(name);
         }

@@ -1,16 +1,23 @@
 //! The `scrub` job: verifies the replicas of the next batch of blobs at each interval, and wraps around at the end of
 //! the table. Damaged replicas become suspects, which `repair` replaces.
 
+use std::time::Duration;
+
 use node_backend::Operation;
 use node_backend::meter::cost;
 use node_common::ScrubMode;
-use raft_types::BackendId;
-use raft_types::records::{ReplicaState, Resource};
+use raft_types::records::{BlobRecord, ReplicaState, Resource};
+use raft_types::{BackendId, BlobId};
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, JobId, Progress, Shared};
+use super::{JobError, JobId, Pass, Progress, Shared, now};
 use crate::jobs::next_tick;
 use crate::replicas::{Depth, Verification};
+
+/// Blob ids are uniformly random below this, because their first two bytes are zero.
+const ID_SPACE: u128 = 1 << 112;
+/// A run makes up for at most this fraction of the period, so that its position is saved regularly.
+const LONGEST_RUN: f64 = 1.0 / 30.0;
 
 pub(super) struct Scrub;
 
@@ -21,57 +28,104 @@ impl Job for Scrub {
         next_tick(shared.times.repair_tick).await;
     }
 
-    async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
-        let settings = shared.backends.policy().maintenance;
-        let Some(mut progress) = Progress::due(&shared.job_record(JobId::Scrub)?, settings.scrub.interval)
-        else {
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        let shared = &turn.shared;
+        let settings = shared.backends.policy().maintenance.scrub;
+        let Some(mut progress) = Progress::due(&shared.job_record(JobId::Scrub)?, settings.interval) else {
             return Ok(());
         };
+        let began = now().0;
+        let elapsed = Duration::from_millis(began.saturating_sub(progress.finished_ms));
+        let period = shared
+            .backends
+            .pace()
+            .settings()
+            .scrub_period
+            .filter(|_| !progress.requested);
+        let end = period.map(|period| {
+            range_end(
+                progress.after(),
+                elapsed,
+                settings.interval.unwrap_or_default(),
+                period,
+            )
+        });
         let pass = shared.begin_pass(JobId::Scrub, None);
-        let blobs = shared
-            .blobs_after(progress.after(), settings.scrub.batch_size)
-            .await?;
-        for (blob, record) in &blobs {
-            let Some(content) = record.content.as_ref().filter(|_| record.is_live()) else {
-                continue;
-            };
-            for replica in record
-                .replicas
-                .iter()
-                .filter(|replica| replica.state == ReplicaState::Present)
-            {
-                if *stopped.borrow() || !shared.may_run(JobId::Scrub) {
+        loop {
+            let mut blobs = shared.blobs_after(progress.after(), settings.batch_size).await?;
+            blobs.retain(|(blob, _)| end.is_none_or(|end| position(*blob) <= end));
+            for (blob, record) in &blobs {
+                if *turn.stopped.borrow() || !shared.may_run(JobId::Scrub) {
                     return Ok(());
                 }
-                let depth = depth(shared, settings.scrub.mode, replica.backend);
-                let bytes = depth.bytes(content);
-                if !shared.backends.is_usable(replica.backend) {
-                    pass.hold("skipped: the leader cannot use the backend", 1);
-                } else if !shared.affords(
-                    replica.backend,
-                    cost(Operation::Get, bytes),
-                    settings.housekeeping_share,
-                ) {
-                    pass.hold(
-                        "skipped: the backend's housekeeping.share is used up for this month",
-                        1,
-                    );
-                } else {
-                    match shared
-                        .reader
-                        .verify(&shared.keys, *blob, content, replica, depth)
-                        .await
-                    {
-                        Verification::Unreadable(why) => pass.hold(why, 1),
-                        Verification::Sound | Verification::Damaged(_) => pass.advance(1, bytes),
-                    }
-                }
+                verify(shared, &pass, *blob, record).await;
+            }
+            let last = blobs.last().filter(|_| blobs.len() >= settings.batch_size);
+            progress.set_after(last.map(|(blob, _)| *blob));
+            if last.is_none() || end.is_none() {
+                break;
             }
         }
-        let last = blobs.last().filter(|_| blobs.len() >= settings.scrub.batch_size);
-        progress.set_after(last.map(|(blob, _)| *blob));
         progress.finish();
+        if let Some(end) = end {
+            progress.set_after((end < ID_SPACE).then(|| BlobId(end.to_be_bytes())));
+            // The time that this run took counts towards the next one's range.
+            progress.finished_ms = began;
+        }
         progress.save(shared, JobId::Scrub).await
+    }
+}
+
+fn position(blob: BlobId) -> u128 {
+    u128::from_be_bytes(blob.0)
+}
+
+/// The last id of a run. Each run covers the same fraction of all ids as of the period, however many blobs there are.
+fn range_end(after: Option<BlobId>, elapsed: Duration, interval: Duration, period: Duration) -> u128 {
+    let longest = period.mul_f64(LONGEST_RUN).max(2 * interval);
+    let fraction = elapsed.min(longest).div_duration_f64(period);
+    let end = after
+        .map_or(0, position)
+        .saturating_add((fraction * ID_SPACE as f64) as u128);
+    if end < ID_SPACE { end } else { u128::MAX }
+}
+
+async fn verify(shared: &Shared, pass: &Pass, blob: BlobId, record: &BlobRecord) {
+    let settings = shared.backends.policy().maintenance;
+    let Some(content) = record.content.as_ref().filter(|_| record.is_live()) else {
+        return;
+    };
+    for replica in record
+        .replicas
+        .iter()
+        .filter(|replica| replica.state == ReplicaState::Present)
+    {
+        let depth = depth(shared, settings.scrub.mode, replica.backend);
+        let bytes = depth.bytes(content);
+        if !shared.backends.is_usable(replica.backend) {
+            pass.hold("skipped: the leader cannot use the backend", 1);
+        } else if !shared.affords(
+            replica.backend,
+            cost(Operation::Get, bytes),
+            settings.housekeeping_share,
+        ) {
+            pass.hold(
+                "skipped: the backend's housekeeping.share is used up for this month",
+                1,
+            );
+        } else {
+            let worker = shared.backends.pace().worker();
+            worker.admit(bytes).await;
+            match shared
+                .reader
+                .verify(&shared.keys, blob, content, replica, depth)
+                .await
+            {
+                Verification::Unreadable(why) => pass.hold(why, 1),
+                Verification::Sound | Verification::Damaged(_) => pass.advance(1, bytes),
+            }
+            worker.finish().await;
+        }
     }
 }
 
@@ -88,5 +142,25 @@ fn depth(shared: &Shared, mode: ScrubMode, backend: BackendId) -> Depth {
         ScrubMode::Sample => Depth::Sample,
         ScrubMode::Auto if is_egress_scarce => Depth::Sample,
         ScrubMode::Auto | ScrubMode::Full => Depth::Full,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ranges_cover_all_ids_in_one_period() {
+        let interval = Duration::from_mins(10);
+        let period = Duration::from_hours(30 * 24);
+        for elapsed in [interval, 7 * interval] {
+            let mut end = 0_u128;
+            let mut total = Duration::ZERO;
+            while end != u128::MAX {
+                end = range_end(Some(BlobId(end.to_be_bytes())), elapsed, interval, period);
+                total += elapsed;
+            }
+            assert!(total.abs_diff(period) <= elapsed, "{total:?}");
+        }
     }
 }

@@ -24,7 +24,7 @@ use crate::replicas::{Discarded, Suspicion};
 /// What each job does in one turn, when a test says so.
 #[derive(Debug)]
 pub struct Steps {
-    shared: Shared,
+    pub(super) shared: Shared,
     discards: mpsc::Receiver<Discarded>,
     suspicions: mpsc::Receiver<Suspicion>,
     running: watch::Receiver<bool>,

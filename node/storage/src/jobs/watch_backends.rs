@@ -46,7 +46,7 @@ impl Job for ProbeBackends {
     }
 }
 
-/// Learns which backends fail for other nodes.
+/// Learns which backends fail for other nodes, how full their disks are, and whether they have clients.
 #[derive(Default)]
 pub(super) struct FollowHints(Option<Vec<Report>>);
 
@@ -67,9 +67,14 @@ impl Job for FollowHints {
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         if let Some(reports) = self.0.take() {
+            let recent = reports.iter().filter(|report| report.age < HINT_KEPT);
+            let nodes: Vec<_> = recent
+                .map(|report| NodeReport::decode(report.content.clone()).about)
+                .collect();
             shared
                 .backends
                 .take_hints(&failing_elsewhere(reports, shared.metadata.session().id()));
+            shared.follow_load(&nodes)?;
         }
         Ok(())
     }

@@ -34,6 +34,11 @@ pub trait KeyService: Send + Sync {
 
     /// Renews the credentials, and returns whether the service's key was rotated after it encrypted `sealed`.
     fn maintain<'a>(&'a self, sealed: &'a [u8]) -> BoxFuture<'a, Result<bool, String>>;
+
+    /// A warning if the last [`maintain`](Self::maintain) found that the credentials will expire.
+    fn credential_problem(&self) -> Option<String> {
+        None
+    }
 }
 
 /// The configured master keys. Without a `primary`, new versions come from the `service`.
@@ -66,6 +71,10 @@ pub struct MasterKeys {
 }
 
 impl MasterKeys {
+    pub(crate) fn credential_problem(&self) -> Option<String> {
+        self.sources.load().service.as_ref()?.credential_problem()
+    }
+
     pub fn new(metadata: Metadata, identity: Identity, sources: MasterSources) -> Self {
         Self {
             domain: DomainId(identity.domain.0),
@@ -205,7 +214,7 @@ impl MasterKeys {
     }
 
     /// Fails if `sources` have some keys, but not every key in use. A node without any key may run, unready.
-    pub(super) fn check(&self, sources: &MasterSources) -> Result<(), KeysError> {
+    pub fn check(&self, sources: &MasterSources) -> Result<(), KeysError> {
         let (held, versions) = (self.held_with(sources), self.versions()?);
         let is_missing = |KnownMaster {
                               entry, bucket_keys, ..

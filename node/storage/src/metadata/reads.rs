@@ -5,9 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
-
-use super::Latencies;
 
 /// The running reads, counted by the index that was applied when each began.
 #[derive(Debug, Clone, Default)]
@@ -17,7 +14,6 @@ pub struct Reads(Arc<Shared>);
 struct Shared {
     running: Mutex<BTreeMap<u64, usize>>,
     begun: AtomicU64,
-    latencies: Mutex<Latencies>,
 }
 
 /// Keeps a read registered until it is dropped.
@@ -25,7 +21,6 @@ struct Shared {
 pub struct ReadGuard {
     reads: Arc<Shared>,
     index: u64,
-    began: Instant,
 }
 
 impl Reads {
@@ -36,7 +31,6 @@ impl Reads {
         *self.0.running.lock().entry(applied).or_default() += 1;
         ReadGuard {
             reads: Arc::clone(&self.0),
-            began: Instant::now(),
             index: applied,
         }
     }
@@ -46,24 +40,11 @@ impl Reads {
         self.0.begun.load(Ordering::Relaxed)
     }
 
-    /// How long all reads of bodies so far have waited for their first bytes.
-    pub(crate) fn latencies(&self) -> Latencies {
-        self.0.latencies.lock().clone()
-    }
-
     /// Everything that died up to this index is no longer needed by any read: the smaller of
     /// `applied` and the index of the oldest running read.
     pub fn horizon(&self, applied: u64) -> u64 {
         let oldest = self.0.running.lock().first_key_value().map(|(index, _)| *index);
         oldest.map_or(applied, |oldest| oldest.min(applied))
-    }
-}
-
-impl ReadGuard {
-    /// The read has the first bytes of its body.
-    pub(crate) fn note_first_bytes(&self) {
-        let waited = self.began.elapsed();
-        self.reads.latencies.lock().record(waited);
     }
 }
 

@@ -147,7 +147,6 @@ impl ObjectBody {
         reading.look_up(view).await?;
         let memory = Some(reading.source.budget.take(reading.memory_for(length)).await?);
         let first = reading.next().await?;
-        reading.source.guard.note_first_bytes();
         if first.as_ref().is_some_and(|first| first.len() as u64 == length) {
             return Ok(Self {
                 first,

@@ -60,6 +60,8 @@ pub(crate) fn place_failed(error: PlaceError) -> Error {
     match error {
         PlaceError::Fault(fault) => state_fault(fault),
         PlaceError::NoCapacity { .. } => no_capacity(&error),
+        PlaceError::DisksFull => no_space(&error, BACKENDS_FULL),
+        PlaceError::MetadataFull => no_space(&error, METADATA_FULL),
         PlaceError::OverBudget => over_budget("PutObject", "write", Error::QuotaExceeded),
         PlaceError::TooFew { .. } => {
             tracing::warn!(%error, "write rejected");
@@ -80,6 +82,16 @@ fn no_capacity(error: &dyn std::error::Error) -> Error {
     Error::QuotaExceeded
 }
 
+const BACKENDS_FULL: &str = "The disks that store objects are full. Delete objects, or add storage.";
+const METADATA_FULL: &str =
+    "The disks that store the metadata are full. Delete objects, or free space on the nodes.";
+
+/// 507 with the cause in its message.
+fn no_space(error: &dyn std::error::Error, message: &str) -> Error {
+    no_capacity(error);
+    Error::refused(api::s3::ErrorCode::QuotaExceeded, message)
+}
+
 /// A body was not written.
 pub(crate) fn write_failed(error: WriteError) -> Error {
     match error {
@@ -95,6 +107,7 @@ pub(crate) fn write_failed(error: WriteError) -> Error {
         WriteError::Backends {
             source: Some(cause), ..
         } if cause.is_over_budget() => over_budget("PutObject", "write", Error::QuotaExceeded),
+        WriteError::Full(cause) => no_space(&cause, BACKENDS_FULL),
         WriteError::Backends { .. } | WriteError::Key(_) => {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,

@@ -204,7 +204,12 @@ impl Gateway {
             body.length(),
         ) {
             Ok(route) => route.fully_replicated().ok_or(NO_BACKENDS)?,
-            Err(PlaceError::TooFew { .. } | PlaceError::NoCapacity { .. }) => return Err(NO_BACKENDS),
+            Err(
+                PlaceError::TooFew { .. }
+                | PlaceError::NoCapacity { .. }
+                | PlaceError::DisksFull
+                | PlaceError::MetadataFull,
+            ) => return Err(NO_BACKENDS),
             Err(PlaceError::OverBudget) => return Err(OVER_BUDGET),
             Err(PlaceError::Fault(fault)) => return Err(fault.into()),
         };
@@ -243,6 +248,7 @@ impl Gateway {
         let written = self.write_body(&USER.into(), facts, body, route).await;
         let (body, _) = written.map_err(|error| match error {
             Error::QuotaExceeded | Error::Unavailable { .. } => NO_BACKENDS,
+            Error::Refused(refusal) if refusal.code == api::s3::ErrorCode::QuotaExceeded => NO_BACKENDS,
             Error::SlowDown { .. } => RewriteError::Wait("clients hold all of server.body_memory"),
             error => error.into(),
         })?;

@@ -14,10 +14,12 @@ use raft_types::address::PhysicalKey;
 use raft_types::ids::BackendId;
 use raft_types::{BackendName, MillisUtc};
 
+use super::capacity::Capacity;
 use super::hedge::ResponseTimes;
 use super::policy::StoragePolicy;
 use super::quotas::Quotas;
 use super::retry_budget::RetryBudget;
+use crate::pace::Pace;
 use crate::telemetry::copies;
 use crate::usage::Usage;
 
@@ -133,6 +135,8 @@ pub struct Backends {
     by_id: ArcSwap<BTreeMap<BackendId, Arc<AttachedBackend>>>,
     policy: ArcSwap<StoragePolicy>,
     quotas: Quotas,
+    pub(crate) capacity: ArcSwap<Capacity>,
+    pace: Arc<Pace>,
     usage: Usage,
     /// Serializes the configuration of circuit breakers, so that none keeps outdated settings.
     configuring: Mutex<()>,
@@ -143,6 +147,16 @@ pub struct Backends {
 impl Backends {
     pub fn usage(&self) -> &Usage {
         &self.usage
+    }
+
+    /// Whether garbage is deleted early on some disk.
+    pub fn has_space_pressure(&self) -> bool {
+        self.capacity.load().has_pressure()
+    }
+
+    /// The pace of background work.
+    pub fn pace(&self) -> &Arc<Pace> {
+        &self.pace
     }
 
     /// The current storage policy.

@@ -2,7 +2,7 @@
 //!
 //! A blob never changes, so no entry is ever stale. Bytes from disk are verified exactly like bytes from a backend.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -15,18 +15,18 @@ use foyer::{
     HybridCachePolicy, S3FifoConfig,
 };
 use node_backend::BodyMemory;
+use node_backend::space::Reserve;
 use node_common::names;
 use raft_types::BlobId;
 use tracing::Instrument;
+
+use super::cache_files;
+use crate::disk_gauge::DiskGauge;
 
 /// The memory that an entry takes besides its bytes.
 const ENTRY_OVERHEAD: u64 = 384;
 /// The disk tier is a ring of files, each held open: at most this many, of at least this size.
 const DISK_FILES: (usize, usize) = (256, 16 << 20);
-/// How foyer names these files.
-const DISK_FILE_PREFIX: &str = "foyer-storage-direct-fs-";
-/// Locked by the node that uses the directory. Holds the size that the files were made for.
-const LOCK_FILE: &str = "holdfast-cache.lock";
 
 /// A range of a blob's plaintext that consists of whole chunks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -42,6 +42,8 @@ pub struct ReadCache {
     /// Used for its disk tier alone, so that every entry in memory is charged to `alive`.
     disk: Option<HybridCache<CacheKey, Bytes>>,
     disk_lock: Option<File>,
+    disk_gauge: Option<Arc<DiskGauge>>,
+    reserve: Reserve,
     /// Covers the entries in `memory`, those being fetched, and evicted ones that slow clients still hold.
     alive: BodyMemory,
     max_read: u64,
@@ -87,17 +89,26 @@ impl ReadCache {
             memory,
             disk: None,
             disk_lock: None,
+            disk_gauge: None,
+            reserve: Reserve::default(),
             alive: BodyMemory::new(size.saturating_add(size / 2)),
             max_read,
         }
     }
 
+    /// Sets the reserve that a disk tier added afterwards leaves free.
+    #[must_use]
+    pub fn with_reserve(self, reserve: Reserve) -> Self {
+        Self { reserve, ..self }
+    }
+
     /// Adds a tier of `size` bytes in `directory`, with the entries that an earlier process left there.
     ///
     /// # Errors
-    /// The directory is not writable, or another node uses it.
+    /// The directory is not writable, or another node uses it. `StorageFull` if the tier does not fit.
     pub async fn with_disk(mut self, directory: &Path, size: u64) -> io::Result<Self> {
-        self.disk_lock = Some(claim(directory, size)?);
+        self.disk_lock = Some(cache_files::claim(directory, size)?);
+        cache_files::check_space(directory, size, &self.reserve)?;
         let device = FsDeviceBuilder::new(directory)
             .with_capacity(size as usize)
             .build()
@@ -113,6 +124,8 @@ impl ReadCache {
             .storage()
             .with_engine_config(engine);
         self.disk = Some(disk.build().await.map_err(io::Error::other)?);
+        cache_files::allocate(directory)?;
+        self.disk_gauge = Some(DiskGauge::new(directory));
         Ok(self)
     }
 
@@ -145,6 +158,12 @@ impl ReadCache {
         let load = {
             let (key, alive, has_fetched) = (key.clone(), self.alive.clone(), Arc::clone(&has_fetched));
             let disk = self.disk.clone().filter(|_| is_encrypted);
+            // A copy-on-write file system needs free space even to overwrite allocated blocks.
+            let space = self
+                .disk_gauge
+                .as_ref()
+                .and_then(|gauge| gauge.read(&self.reserve));
+            let has_space = space.is_none_or(|space| space.usable > 0);
             async move {
                 let for_plaintext = alive.try_take(key.weight())?;
                 let for_stored = alive.try_take(if disk.is_some() { key.weight() } else { 0 })?;
@@ -159,7 +178,7 @@ impl ReadCache {
                 };
                 let filled = fill(on_disk.map_or(
                     Fill::Fetch {
-                        records: disk.is_some(),
+                        records: disk.is_some() && has_space,
                     },
                     Fill::Decode,
                 ))
@@ -187,30 +206,6 @@ impl ReadCache {
             is_hit,
         })
     }
-}
-
-/// Creates and locks `directory`. Empties it if the size has changed, because foyer would leave surplus files behind.
-fn claim(directory: &Path, size: u64) -> io::Result<File> {
-    fs::create_dir_all(directory).map_err(|error| match error.kind() {
-        io::ErrorKind::AlreadyExists => io::ErrorKind::NotADirectory.into(),
-        _ => error,
-    })?;
-    let path = directory.join(LOCK_FILE);
-    let lock = File::options().create(true).append(true).open(&path)?;
-    lock.try_lock().map_err(|error| match error {
-        TryLockError::WouldBlock => io::Error::other("another node is using it"),
-        TryLockError::Error(error) => error,
-    })?;
-    if fs::read(&path)? != size.to_string().as_bytes() {
-        for entry in fs::read_dir(directory)? {
-            let entry = entry?;
-            if entry.file_name().to_string_lossy().starts_with(DISK_FILE_PREFIX) {
-                fs::remove_file(entry.path())?;
-            }
-        }
-        fs::write(&path, size.to_string())?;
-    }
-    Ok(lock)
 }
 
 impl CacheKey {
@@ -253,6 +248,8 @@ impl EventListener for CountEvictions {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     const ENTRY: u64 = 10_000;
@@ -341,5 +338,29 @@ mod tests {
         let encrypted = read(&cache, 1, true).await.unwrap();
         assert!(encrypted.is_hit && encrypted.bytes == vec![1; ENTRY as usize]);
         assert!(!read(&cache, 2, true).await.unwrap().is_hit);
+    }
+
+    #[tokio::test]
+    async fn the_disk_tier_is_allocated_in_advance_and_keeps_the_reserve() {
+        use std::os::unix::fs::MetadataExt;
+        let folder = tempfile::tempdir().unwrap();
+        let allocated = || -> u64 {
+            let files = fs::read_dir(folder.path()).unwrap();
+            files
+                .map(|file| file.unwrap().metadata().unwrap().blocks() * 512)
+                .sum()
+        };
+        let reserve = Reserve::default();
+        let open = || {
+            ReadCache::new(1 << 20, 1 << 10)
+                .with_reserve(reserve.clone())
+                .with_disk(folder.path(), 64 << 20)
+        };
+        drop(open().await.unwrap());
+        assert!(allocated() >= 64 << 20);
+
+        reserve.set(Some(u64::MAX));
+        assert_eq!(open().await.unwrap_err().kind(), io::ErrorKind::StorageFull);
+        assert!(allocated() < 1 << 20);
     }
 }

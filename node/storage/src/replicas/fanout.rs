@@ -264,7 +264,14 @@ impl<'a> FanOut<'a> {
 
     /// Reports a failed put in preference to a refused attempt, because the client's retry of a put may succeed.
     fn failure(&mut self, refusal: Option<BeginError>) -> WriteError {
+        let is_full = |cause: &node_backend::Error| {
+            matches!(cause.kind(), node_backend::ErrorKind::Full) && !cause.is_over_budget()
+        };
+        let are_all_full = self.finished.failed.iter().all(|failed| is_full(&failed.cause));
         match (self.finished.failed.pop(), refusal) {
+            (Some(failed), _) if are_all_full && !self.route.has_untried(&self.holders) => {
+                WriteError::Full(failed.cause)
+            }
             (None, Some(refusal)) => refusal.into(),
             (Some(failed), _) if is_client_pause(&failed.cause) => BodyError::TimedOut.into(),
             (failed, _) => WriteError::Backends {

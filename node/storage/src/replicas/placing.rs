@@ -143,6 +143,16 @@ impl Backends {
 
     /// The [`candidates`](Self::candidates) with their records.
     pub(crate) fn survey(&self, tables: &impl ReadTables) -> Result<Vec<(Candidate, BackendRecord)>, Fault> {
+        let mut survey = self.survey_by_quota(tables)?;
+        self.capacity.load().limit(&mut survey);
+        Ok(survey)
+    }
+
+    /// Like [`survey`](Self::survey), but ignores the free space of disks, which changes all the time.
+    pub(crate) fn survey_by_quota(
+        &self,
+        tables: &impl ReadTables,
+    ) -> Result<Vec<(Candidate, BackendRecord)>, Fault> {
         let policy = self.policy();
         let mut candidates = Vec::new();
         for (backend, row) in queries::backends(tables)? {

@@ -30,6 +30,12 @@ pub(crate) enum PlaceError {
         /// The body's length.
         bytes: u64,
     },
+    /// The body would fit if disks had more free space.
+    #[error("too few disks have free space")]
+    DisksFull,
+    /// The remaining space for metadata is kept for deletes.
+    #[error("the disks of the data directories are full")]
+    MetadataFull,
     /// Too few backends currently accept writes.
     #[error("too few writable backends: {usable} available, {needed} required")]
     TooFew {
@@ -72,6 +78,10 @@ impl Route {
         bucket: &BucketName,
         bytes: u64,
     ) -> Result<Self, PlaceError> {
+        let capacity = backends.capacity.load();
+        if capacity.is_metadata_full {
+            return Err(PlaceError::MetadataFull);
+        }
         let policy = backends.policy();
         let own = policy.buckets.get(bucket);
         let mut replication = policy.replication;
@@ -121,6 +131,12 @@ impl Route {
             return Err(PlaceError::OverBudget);
         }
         if with_room < needed && route.active().count() >= needed {
+            if route
+                .active()
+                .any(|candidate| capacity.lacks(candidate.backend, bytes))
+            {
+                return Err(PlaceError::DisksFull);
+            }
             return Err(PlaceError::NoCapacity { bytes });
         }
         Err(PlaceError::TooFew { usable, needed })
@@ -163,6 +179,11 @@ impl Route {
     /// Whether a spare backend may be available for failover.
     pub(super) fn has_spares(&self) -> bool {
         self.active().count() > self.width()
+    }
+
+    /// Whether a retry by the client could use another backend.
+    pub(super) fn has_untried(&self, holders: &[BackendId]) -> bool {
+        !self.place(1, holders).is_empty()
     }
 
     /// The replication factor.
@@ -235,10 +256,7 @@ impl Route {
         stored: u64,
     ) -> Result<Destination, BeginError> {
         let id = backend.id;
-        let has_quota = self
-            .candidates
-            .iter()
-            .any(|candidate| candidate.backend == id && candidate.quota.is_some());
+        let has_quota = self.backends.quotas().limit(backend.backend.name()).is_some();
         let bytes = if has_quota { stored + self.to_come } else { stored };
         let held = self
             .claims

@@ -46,6 +46,9 @@ const BLOB_BYTES: u64 = raft_types::limits::BLOB_SIZE;
 /// Why a body was not written. Attempts already started are discarded when their tickets are dropped.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
+    /// Every backend that could take the blob is full.
+    #[error(transparent)]
+    Full(node_backend::Error),
     /// The client's body failed its verification, or ended early.
     #[error(transparent)]
     Body(#[from] BodyError),

@@ -2,26 +2,21 @@
 
 use api::admin::proto::usage_server::Usage;
 use api::admin::proto::{Activity, ActivityInterval, GetActivityRequest};
-use api::port::admin::{AdminGateway, ClusterStatus, NodeStatus, Role};
+use api::port::admin::{ClusterStatus, NodeStatus, Role};
 use maud::{Markup, html};
 
 use crate::admin::console::charts::Chart;
 use crate::admin::console::html::{Page, badge, card, count, heading, prose, table, tile};
 use crate::admin::console::visit::{Problem, Visit};
-use crate::admin::losses;
 use crate::human::{bytes, span};
 
 pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
     let (node, _) = visit.authorize("GetStatus")?;
     let (status, activity) = tokio::join!(
-        Box::pin(node.status()),
+        node.service()?.assess(),
         visit.call("GetActivity", Usage::get_activity, GetActivityRequest {})
     );
-    let (status, service) = (status?, node.service()?);
-    let (factor, needs_repair) = (
-        service.backends.policy().replication.factor,
-        !losses::problems(&service.metadata.local())?.is_empty(),
-    );
+    let (status, redundancy) = status?;
     let voters = || {
         status
             .nodes
@@ -29,19 +24,15 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
             .filter(|node| matches!(node.role, Role::Leader | Role::Follower))
     };
     let (total, up) = (voters().count(), voters().filter(|node| node.reachable).count());
-    let margin = match up.checked_sub(total / 2 + 1).filter(|_| status.leader.is_some()) {
-        None => "Lost".to_owned(),
-        Some(0) => "None".to_owned(),
-        Some(1) => "1 node".to_owned(),
-        Some(spare) => format!("{spare} nodes"),
-    };
+    let survivable =
+        |failures: Option<u32>| failures.map_or_else(|| "Unknown".to_owned(), |count| count.to_string());
     let content = html! {
         (heading("Overview", html! { "Seen from " (status.answered_by) }, html! {}))
         (health(&status))
         div.tiles {
             (tile("Leader", status.leader.as_deref().unwrap_or("None"), format!("Term {}", status.term)))
-            (tile("Quorum margin", margin, format!("{up} of {total} voters reachable")))
-            (tile("Replication", if needs_repair { "Needs repair" } else { "No repair due" }, format!("Factor {factor}")))
+            (tile("Node failures survivable", survivable(redundancy.survivable_node_failures), format!("{up} of {total} voters reachable")))
+            (tile("Backend failures survivable", survivable(redundancy.survivable_backend_failures), format!("Replication factor {}", redundancy.replication_factor)))
             (tile("Metadata backup", status.backup_age_ms.map_or_else(|| "None".to_owned(), |age| format!("{} ago", span(age))), "Automatic or manual"))
         }
         (traffic(&activity?))

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use node_common::{Webhook, chain, event_type, names, selects_event};
+use node_common::{Webhook, event_type, names, selects_event};
 use parking_lot::Mutex;
 use raft_machine::{Fault, queries};
 use raft_types::Command;
@@ -84,6 +84,11 @@ impl Job for Notify {
                 }))
                 .await?;
         }
+        let is_failing = self.tasks.values().any(|task| task.failure.lock().is_some());
+        let problem = "events cannot be delivered to a webhook; `holdfast admin jobs` shows which and why";
+        shared
+            .local_status
+            .set_lasting_problem(DELIVERY, is_failing.then(|| problem.to_owned()));
         if webhooks.is_empty() && queue.next == 0 {
             return Ok(());
         }
@@ -115,12 +120,16 @@ impl Job for Notify {
 
     async fn stand_by(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         self.tasks.clear();
+        shared.local_status.set_problem(DELIVERY, None);
         if !shared.metadata.leads() && self.dropped.take().is_some() {
             metrics::gauge!(names::NOTIFICATION_QUEUE).set(0.0);
         }
         Ok(())
     }
 }
+
+/// The subject of this job's problem in `admin status`.
+const DELIVERY: &str = "event delivery";
 
 async fn serve(shared: Shared, webhook: Webhook, failure: Arc<Mutex<Option<String>>>) {
     let client = match webhook::client() {
@@ -129,11 +138,11 @@ async fn serve(shared: Shared, webhook: Webhook, failure: Arc<Mutex<Option<Strin
     };
     loop {
         match deliver_page(&shared, &client, &webhook, &failure).await {
-            Ok(true) => *failure.lock() = None,
+            Ok(true) => {}
             Ok(false) => next_tick(POLL).await,
             Err(error) => {
                 error.report(JobId::Notify.name());
-                *failure.lock() = Some(chain(&error));
+
                 next_tick(shared.times.repair_tick).await;
             }
         }
@@ -188,7 +197,7 @@ async fn deliver_page(
     for lane in lanes {
         deliveries.push(async move {
             for (row, event, position) in lane {
-                let failed = |error| *failure.lock() = Some(error);
+                let failed = |error| *failure.lock() = error;
                 webhook::deliver(
                     client,
                     webhook,

@@ -68,13 +68,13 @@ pub(super) fn body(row: &EventsRecord, event: &Event, position: (u64, usize)) ->
     json.to_string().into()
 }
 
-/// Returns when the endpoint has accepted the event or `max_retries` is reached. Reports each failure to `failed`.
+/// Returns when the endpoint has accepted the event or `max_retries` is reached. Reports each try's error, if any.
 pub(super) async fn deliver(
     client: &Client,
     webhook: &Webhook,
     kind: &'static str,
     body: Bytes,
-    failed: impl Fn(String),
+    report: impl Fn(Option<String>),
 ) {
     let labels = [
         ("endpoint", webhook.name.clone()),
@@ -87,6 +87,7 @@ pub(super) async fn deliver(
         metrics::histogram!(names::NOTIFICATION_DURATION, "endpoint" => webhook.name.clone())
             .record(started.elapsed());
         let Err(error) = sent.unwrap_or_else(|_| Err("no response within the timeout".to_owned())) else {
+            report(None);
             return metrics::counter!(names::NOTIFICATIONS_SENT, &labels).increment(1);
         };
         metrics::counter!(names::NOTIFICATIONS_FAILED, &labels).increment(1);
@@ -97,7 +98,7 @@ pub(super) async fn deliver(
             is_dropped,
             "cannot deliver an event"
         );
-        failed(error);
+        report(Some(error));
         if is_dropped {
             return metrics::counter!(names::NOTIFICATIONS_DROPPED).increment(1);
         }

@@ -8,18 +8,18 @@
 mod backoff;
 mod claims;
 mod forecast;
-mod pace;
 mod rebalance;
 mod safety_stop;
 mod scan;
 mod task;
 mod transfer;
+mod urgent;
 mod walk;
 mod work;
 mod worker_pool;
 
 pub(super) use claims::Claims;
-pub(super) use pace::{Cost, Pace, UrgentWork};
+
 pub(super) use rebalance::Rebalance;
 pub use rebalance::RebalancePlan;
 pub(super) use walk::Walk;

@@ -43,6 +43,7 @@ impl RebalancePlan {
         let (policy, mut survey) = (backends.policy(), backends.survey(tables)?);
         survey.sort_by_key(|(candidate, _)| candidate.rank);
         let (mut loads, mut bytes, mut replicas) = (Vec::new(), 0, 0);
+        let mut uses_capacity = false;
         for (candidate, row) in survey {
             let counters = queries::backend_counters(tables, candidate.backend)?;
             (bytes, replicas) = (bytes + counters.stored_bytes, replicas + counters.replicas);
@@ -50,6 +51,7 @@ impl RebalancePlan {
                 && !row.cordoned
                 && candidate.availability != Availability::Down
             {
+                uses_capacity |= candidate.quota != backends.quotas().limit(&row.name);
                 loads.push(Load {
                     backend: candidate.backend,
                     stored: counters.stored_bytes,
@@ -58,8 +60,19 @@ impl RebalancePlan {
             }
         }
         let ceiling = bytes.div_ceil(policy.replication.factor.max(1).into());
+        let strategy = policy.maintenance.rebalance.strategy;
+        let mut balance = Balance::new(strategy, &loads, ceiling);
+        // Large disks differ by little in utilization even if one is empty, so compare with the fullest.
+        let utilization = |load: &Load| {
+            load.quota
+                .map_or(1.0, |quota| load.stored as f64 / quota.max(1) as f64)
+        };
+        let fullest = loads.iter().map(utilization).fold(0.0, f64::max);
+        if uses_capacity && strategy == RoutingStrategy::Spread && fullest > 0.0 {
+            balance.imbalance /= fullest;
+        }
         Ok(Self {
-            balance: Balance::new(policy.maintenance.rebalance.strategy, &loads, ceiling),
+            balance,
             mean_bytes: (bytes / replicas.max(1)).max(1),
             is_held: super::safety_stop::has_paused(tables)?,
         })

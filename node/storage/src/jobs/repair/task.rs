@@ -13,8 +13,8 @@ use raft_types::records::{BackendState, Replica};
 use raft_types::{AttemptAddress, BackendId, BlobId, Command, Feature, Outcome, limits};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::pace::UrgentWorkGuard;
-use super::transfer::{CopyError, Transfer, Urgency};
+use super::transfer::{CopyError, Transfer};
+use super::urgent::UrgentWorkGuard;
 use super::worker_pool::Context;
 use crate::jobs::{JobError, Pass};
 use crate::replicas::Suspicion;
@@ -40,7 +40,7 @@ pub(super) struct RepairTask {
     /// The right to move bytes. Given back before each command, so that the next transfer does not wait for the log.
     pub(super) permit: Option<OwnedSemaphorePermit>,
     /// Held while the blob is at risk.
-    pub(super) haste: Option<UrgentWorkGuard>,
+    pub(super) urgent: Option<UrgentWorkGuard>,
 }
 
 impl RepairTask {
@@ -81,19 +81,14 @@ impl RepairTask {
             (Ok(Some(step)), Some(content)) => (step, content),
             (planned, _) => return Ok(Flow::Break(planned.err())),
         };
-        let urgency = if policy.is_at_risk(&record) {
-            Urgency::AtRisk
-        } else {
-            Urgency::CanWait
-        };
-        self.haste = (urgency == Urgency::AtRisk).then(|| context.haste.call_for());
+        self.urgent = policy.is_at_risk(&record).then(|| context.urgent.begin());
         self.take(
             step,
             &Transfer {
                 context: &context,
                 blob,
                 content,
-                urgency,
+                worker: context.shared.backends.pace().worker(),
             },
         )
         .await

@@ -8,9 +8,9 @@ use raft_machine::queries;
 use raft_types::records::BlobContent;
 use raft_types::{AttemptAddress, BackendId, BlobId, Incarnation, PhysicalKey};
 
-use super::pace::Cost;
 use super::worker_pool::Context;
 use crate::jobs::JobError;
+use crate::pace::Worker;
 use crate::replicas::{AttachedBackend, BeginError, CheckedBody, Destination, VerifiedReplica};
 
 /// A blob up to this many bytes is verified before its put begins, and put in one piece. A streamed one holds more
@@ -28,22 +28,13 @@ pub(super) enum CopyError {
     Target(JobError),
 }
 
-/// Whether work makes way for clients.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Urgency {
-    /// The blob has too few copies.
-    AtRisk,
-    /// Its copies only lie in the wrong places.
-    CanWait,
-}
-
 /// Reads and writes of one blob.
 #[derive(Debug)]
 pub(super) struct Transfer<'a> {
     pub(super) context: &'a Context,
     pub(super) blob: BlobId,
     pub(super) content: &'a BlobContent,
-    pub(super) urgency: Urgency,
+    pub(super) worker: Worker,
 }
 
 impl Transfer<'_> {
@@ -51,8 +42,9 @@ impl Transfer<'_> {
     pub(super) async fn verify(&self, address: AttemptAddress) -> Result<(), JobError> {
         let mut body = self.open(address).await?;
         while let Some(piece) = body.next().await? {
-            self.make_way(Cost::Bytes(piece.len())).await;
+            self.admit(piece.len()).await;
         }
+        self.finish().await;
         Ok(())
     }
 
@@ -82,7 +74,7 @@ impl Transfer<'_> {
                     return Err(of_source(error));
                 }
             };
-            self.make_way(Cost::Bytes(bytes.len())).await;
+            self.admit(bytes.len()).await;
             destination.put(Body::from_bytes(bytes), crc).await
         } else {
             let (writer, body) = Body::channel(stored);
@@ -94,6 +86,7 @@ impl Transfer<'_> {
         self.confirm(copy.replica.address())
             .await
             .map_err(CopyError::Target)?;
+        self.finish().await;
         Ok(copy)
     }
 
@@ -111,7 +104,7 @@ impl Transfer<'_> {
     /// Fails only for the source. Where the put takes no more, it says why itself.
     async fn feed(&self, mut source: CheckedBody, mut writer: BodyWriter) -> Result<(), Error> {
         while let Some(piece) = source.next().await? {
-            self.make_way(Cost::Bytes(piece.len())).await;
+            self.admit(piece.len()).await;
             if writer.write(piece).await.is_err() {
                 break;
             }
@@ -137,7 +130,6 @@ impl Transfer<'_> {
     }
 
     async fn open(&self, address: AttemptAddress) -> Result<CheckedBody, JobError> {
-        self.make_way(Cost::Blob).await;
         let (attached, key) = self.locate(address)?;
         Ok(CheckedBody::open(&*attached.backend, key, self.content).await?)
     }
@@ -166,11 +158,15 @@ impl Transfer<'_> {
             .ok_or(JobError::NotAttached(backend))
     }
 
-    async fn make_way(&self, cost: Cost) {
-        if self.urgency == Urgency::AtRisk {
-            return;
+    async fn admit(&self, bytes: usize) {
+        if !self.context.urgent.exists() {
+            self.worker.admit(bytes as u64).await;
         }
-        let mut pace = self.context.pace.lock().await;
-        pace.admit(cost, self.context.settings().concurrency).await;
+    }
+
+    async fn finish(&self) {
+        if !self.context.urgent.exists() {
+            self.worker.finish().await;
+        }
     }
 }

@@ -4,7 +4,7 @@
 //! The scan wraps around and plans each page under the current policy. A change during a pass therefore needs one
 //! more pass but no restart, and a flapping backend cannot keep the scan from reaching the end of the table.
 //!
-//! Non-urgent work may take days under load (ADR 39). Under-replicated blobs do not queue behind it.
+//! Non-urgent work is paced (ADR 39). Under-replicated blobs do not queue behind it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -147,7 +147,7 @@ impl Walk {
 
     /// Begins the visits of all blobs at risk, wherever the cursor stands: under each new policy, and at intervals.
     async fn rescue(&mut self, pass: &Arc<Pass>) -> Result<(), JobError> {
-        let policy = self.pool.context.policies(&self.shared.metadata.local())?;
+        let policy = self.pool.context.comparable_policies()?;
         if let Some((earlier, again)) = &self.rescued
             && !policy.differs_from(earlier)
             && Instant::now() < *again

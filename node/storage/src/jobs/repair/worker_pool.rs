@@ -6,22 +6,22 @@ use std::time::{Duration, Instant};
 
 use node_backend::meter::housekeeping;
 use node_common::ReplicationSettings;
-use node_planner::Availability;
 use node_planner::repair::{Findings, Lane, Move, Obstacle, Page, Policies, Policy};
+use node_planner::{Availability, Candidate};
 use parking_lot::Mutex;
 use raft::View;
 use raft_machine::{Fault, queries};
 use raft_trace::Instrument;
-use raft_types::records::BackendState;
+use raft_types::records::{BackendRecord, BackendState};
 use raft_types::{BackendId, BlobId};
-use tokio::sync::{Mutex as AsyncMutex, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinError, JoinSet};
 
 use super::backoff::Backoff;
 use super::claims::Claims;
-use super::pace::{Pace, UrgentWork};
 use super::safety_stop;
 use super::task::RepairTask;
+use super::urgent::UrgentWork;
 use crate::jobs::{JobId, Pass, Shared};
 
 /// Repair tasks per permitted transfer. The extra tasks wait for their commands, which share log syncs.
@@ -41,8 +41,7 @@ const TARGET_FAILURES: u32 = 2;
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) shared: Shared,
-    pub(super) pace: AsyncMutex<Pace>,
-    pub(super) haste: UrgentWork,
+    pub(super) urgent: UrgentWork,
     /// Backends that refuse copies. Their breakers stay closed where they answer that they are full or forbid it.
     pub(super) targets: Mutex<Backoff<BackendId>>,
     blobs: Mutex<Backoff<(Lane, BlobId)>>,
@@ -75,8 +74,18 @@ impl Context {
     }
 
     pub(super) fn policies(&self, view: &View) -> Result<Policies, Fault> {
+        self.policies_for(view, self.shared.backends.survey(view)?)
+    }
+
+    /// The policies without the free space of disks, so that a write does not count as a change of policy.
+    pub(super) fn comparable_policies(&self) -> Result<Policies, Fault> {
+        let view = self.shared.metadata.local();
+        self.policies_for(&view, self.shared.backends.survey_by_quota(&view)?)
+    }
+
+    fn policies_for(&self, view: &View, survey: Vec<(Candidate, BackendRecord)>) -> Result<Policies, Fault> {
         let settings = self.shared.backends.policy();
-        let (mut backends, rows): (Vec<_>, Vec<_>) = self.shared.backends.survey(view)?.into_iter().unzip();
+        let (mut backends, rows): (Vec<_>, Vec<_>) = survey.into_iter().unzip();
         let (now, mut refusing) = (Instant::now(), Vec::new());
         for (candidate, row) in backends.iter_mut().zip(&rows) {
             let backend = candidate.backend;
@@ -141,11 +150,9 @@ pub(super) struct WorkerPool {
 impl WorkerPool {
     pub(super) fn new(job: JobId, shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
         let tick = shared.times.repair_tick;
-        let haste = UrgentWork::default();
         let context = Context {
             shared: shared.clone(),
-            pace: AsyncMutex::new(Pace::new(shared.metadata.reads(), &haste)),
-            haste,
+            urgent: UrgentWork::default(),
             targets: Mutex::new(Backoff::new(tick, tick * TARGET_REST, TARGET_FAILURES)),
             blobs: Mutex::new(Backoff::new(tick, tick * BLOB_REST, 0)),
             job,
@@ -164,18 +171,8 @@ impl WorkerPool {
     /// Whether the policy has changed since the last call, or an operator has `requested` a run. Either resets all
     /// backoffs.
     pub(super) fn take_news(&mut self, requested: bool) -> Result<bool, Fault> {
-        let Context {
-            shared,
-            pace,
-            blobs,
-            targets,
-            ..
-        } = &*self.context;
-        // A task that holds the lock has just observed the load.
-        if let Ok(mut pace) = pace.try_lock() {
-            pace.observe();
-        }
-        let policy = self.context.policies(&shared.metadata.local())?;
+        let Context { blobs, targets, .. } = &*self.context;
+        let policy = self.context.comparable_policies()?;
         let has_changed = self
             .policy
             .as_ref()
@@ -278,7 +275,7 @@ impl WorkerPool {
             moving,
             findings: Findings::default(),
             permit: None,
-            haste: None,
+            urgent: None,
         };
         let span = raft_trace::span!("repair", s3o.blob = %blob);
         self.tasks.spawn(async move {

@@ -5,4 +5,5 @@ mod discarding;
 mod looping;
 mod repairing;
 mod sessions;
+mod space;
 mod sweeping;

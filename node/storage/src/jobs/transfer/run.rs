@@ -1,6 +1,5 @@
 //! One run of a transfer: its phases, retries and saved progress.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::port::Error;
@@ -12,15 +11,13 @@ use raft_machine::{Fault, queries};
 use raft_types::commands::{SaveTransfer, TransferChange};
 use raft_types::keys::TransferKey;
 use raft_types::records::{SkippedRecord, TransferPhase, TransferProgress, TransferRecord};
-use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-use crate::jobs::repair::{Pace, UrgentWork};
 use crate::jobs::{JobId, Pass, Shared, now};
 use crate::objects::{RewriteError, Source};
 
 /// Objects in flight.
-pub(super) const CONCURRENCY: usize = 8;
+const CONCURRENCY: usize = 8;
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a run checks whether an operator has changed its transfer.
 const POLL: Duration = Duration::from_millis(250);
@@ -36,7 +33,6 @@ pub(super) struct Run {
     pub(super) key: TransferKey,
     /// With the progress that has not been saved yet.
     pub(super) row: TransferRecord,
-    pub(super) pace: Arc<Mutex<Pace>>,
     pass: Pass,
     /// This node's name.
     node: String,
@@ -82,17 +78,12 @@ impl Run {
             transfer: key.transfer,
             spec: row.spec.clone(),
         };
-        let pace = Arc::new(Mutex::new(Pace::new(
-            shared.metadata.reads(),
-            &UrgentWork::default(),
-        )));
         row.progress.waits_for.clear();
         Ok(Self {
             shared: shared.clone(),
             source,
             key: key.clone(),
             row,
-            pace,
             pass: shared.begin_pass(JobId::Transfer, None),
             node,
         })

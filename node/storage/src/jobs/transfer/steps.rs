@@ -8,8 +8,7 @@ use raft_types::commands::{FoundOriginals, ObjectKeys, TransferChange};
 use raft_types::limits::TRANSFER_KEYS;
 use raft_types::records::{Content, Original, SkippedRecord};
 
-use super::run::{CONCURRENCY, Run, Step};
-use crate::jobs::convert::admit;
+use super::run::{Run, Step};
 use crate::objects::RewriteError;
 
 const CHANGED: RewriteError = RewriteError::Wait("the transfer has been changed");
@@ -159,14 +158,12 @@ impl Run {
             else {
                 return Ok(None);
             };
-            let throttle = admit(&self.pace, CONCURRENCY).await;
-            match Box::pin(
+            let copy = |throttle| {
                 self.shared
                     .gateway
-                    .copy_external((self.key.bucket, key, &object), throttle),
-            )
-            .await
-            {
+                    .copy_external((self.key.bucket, key, &object), throttle)
+            };
+            match self.shared.backends.pace().run(copy).await {
                 Ok(true) => return Ok(Some(object.size)),
                 Ok(false) => {}
                 Err(RewriteError::Store(error)) if error.is_not_found() && self.is_gone(key).await? => {
@@ -264,11 +261,12 @@ impl Run {
         }
         step.next = page.next.and(keys.last().cloned());
         let written = self.for_each(keys, &mut step.skipped, |key| async move {
-            Box::pin(
-                self.source
-                    .export(&object_key(&key)?, admit(&self.pace, CONCURRENCY).await),
-            )
-            .await
+            let key = object_key(&key)?;
+            self.shared
+                .backends
+                .pace()
+                .run(|throttle| self.source.export(&key, throttle))
+                .await
         });
         written
             .await?

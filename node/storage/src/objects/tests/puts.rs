@@ -241,8 +241,14 @@ async fn a_failed_put_on_the_only_backend_is_told_and_leaves_nothing() {
             let script = world.backends[0].script.clone();
             let rule = script.on(Operation::Put, When::First(1), fault.clone());
             let put = world.put("k", &bytes(2, size)).await;
+            let expected = if *what == "full" {
+                "objects are full"
+            } else {
+                "temporarily unavailable"
+            };
             assert!(
-                matches!(put, Err(Error::Unavailable { .. })),
+                put.as_ref()
+                    .is_err_and(|error| error.to_string().contains(expected)),
                 "{what} {size}: {put:?}"
             );
             assert_eq!(script.fired(rule), 1, "{what}");

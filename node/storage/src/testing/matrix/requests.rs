@@ -61,7 +61,9 @@ async fn range() {
 async fn judge_write(cell: &mut Cell, answer: Result<(), Error>, new: Bytes) {
     cell.world.assert_handed_over().await;
     cell.end_fault(&[Put]);
-    if cell.blocks(Put) && !cell.row.lies_about(Put) {
+    if cell.blocks(Put) && cell.row.name == "quota full" {
+        assert!(answer.unwrap_err().to_string().contains("objects are full"));
+    } else if cell.blocks(Put) && !cell.row.lies_about(Put) {
         assert!(matches!(answer, Err(Error::Unavailable { .. })), "{answer:?}");
     } else {
         answer.unwrap();

@@ -151,3 +151,32 @@ async fn a_full_bucket_takes_only_writes_that_do_not_grow_it() {
     ));
     world.finish().await;
 }
+
+#[tokio::test]
+async fn scrubbing_by_period_takes_as_many_batches_as_it_needs() {
+    let mut world = world(1, 1).await;
+    let hour = Some(Duration::from_hours(1));
+    world.change_policy(|policy| {
+        policy.maintenance.scrub = ScrubSettings {
+            interval: hour,
+            batch_size: 2,
+            mode: ScrubMode::Full,
+        }
+    });
+    let mut background = node_common::BackgroundSettings::default();
+    background.scrub_period = hour;
+    world.jobs.shared.backends.pace().configure(background);
+    put_many(&world, 7).await;
+    let jobs = Jobs::start(world.take_jobs());
+    until("the run", || async {
+        let reports = world.local_status.job_status.reports();
+        let verified = reports
+            .iter()
+            .find(|report| report.job == JobId::Scrub.name())
+            .map_or(0, |report| report.items);
+        (verified == 7).then_some(()).ok_or(verified.to_string())
+    })
+    .await;
+    jobs.stop().await;
+    world.finish().await;
+}

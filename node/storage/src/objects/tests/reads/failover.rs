@@ -344,13 +344,3 @@ async fn an_only_replica_is_asked_twice_unless_its_backend_wants_patience() {
     }
     world.finish().await;
 }
-
-#[tokio::test]
-async fn the_time_to_the_first_bytes_is_kept_for_the_pace_of_drains() {
-    let world = World::new().await;
-    world.put("k", &bytes(1, 100)).await.unwrap();
-    let before = world.metadata.reads().latencies();
-    world.get("k").await.unwrap();
-    assert_eq!(world.metadata.reads().latencies().since(&before).count(), 1);
-    world.finish().await;
-}

@@ -1,0 +1,217 @@
+//! Machines that are set up with `holdfast init` and `join`, as an operator does it.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Command, Output};
+use std::time::Duration;
+
+use cluster_tests_kit::process::Process;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::admin::{Said, admin_at};
+use crate::port::Port;
+use crate::{Client, node, tools, wait};
+
+/// The limit for each wait.
+pub const PATIENCE: Duration = Duration::from_secs(90);
+
+/// A directory with `etc` and `var`, and the node that runs in it.
+pub struct Machine {
+    /// The node name.
+    pub name: String,
+    folder: TempDir,
+    /// S3, peer and admin.
+    pub ports: [Port; 3],
+    /// Dropping it kills the node.
+    pub process: Option<Process>,
+}
+
+impl Machine {
+    /// An empty machine.
+    pub fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            folder: TempDir::new().unwrap(),
+            ports: [(); 3].map(|()| Port::reserve()),
+            process: None,
+        }
+    }
+
+    /// A path on the machine.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// The program, with arguments separated by spaces.
+    pub fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(node::binary());
+        command
+            .args(words.split(' '))
+            .current_dir(self.folder.path())
+            .env("HOLDFAST_CONTEXT", self.path("context"));
+        command
+    }
+
+    /// `init` or `join` with this machine's name, directories and ports.
+    pub fn setup(&self, words: &str) -> Command {
+        let [s3, peer, admin] = self.ports.each_ref().map(|port| port.address().port());
+        self.command(&format!("{words} --name {} --config-dir etc --state-dir var --listen 127.0.0.1 --s3-port {s3} --peer-port {peer} --admin-port {admin}", self.name))
+    }
+
+    /// Replaces text in the config file.
+    pub fn configure(&self, from: &str, to: &str) {
+        let yaml = fs::read_to_string(self.path("etc/config.yaml")).unwrap();
+        assert!(yaml.contains(from), "{from:?} in {yaml}");
+        fs::write(self.path("etc/config.yaml"), yaml.replace(from, to)).unwrap();
+    }
+
+    /// Starts the node.
+    pub fn serve(&mut self) {
+        self.process = Some(
+            Process::spawn(
+                &mut self.command("serve --config etc/config.yaml"),
+                &self.path("log"),
+            )
+            .unwrap(),
+        );
+    }
+
+    /// Runs `holdfast admin` against its node.
+    pub fn admin(&self, words: &str) -> Said {
+        admin_at(&self.path("var/metadata"), &words.split(' ').collect::<Vec<_>>())
+    }
+
+    /// Waits until `status` finds no problem.
+    pub async fn until_healthy(&self) {
+        wait::until("a healthy cluster", PATIENCE, || async {
+            let said = self.admin("status");
+            (said.code == 0)
+                .then_some(())
+                .ok_or(format!("{}{}", said.out, said.words))
+        })
+        .await;
+    }
+
+    /// The files of the automatic backups on its disk.
+    pub fn backups(&self) -> Vec<PathBuf> {
+        let entries = |folder: PathBuf| {
+            fs::read_dir(folder)
+                .into_iter()
+                .flatten()
+                .map(|entry| entry.unwrap().path())
+        };
+        entries(self.path("var/objects/.holdfast/backups"))
+            .flat_map(entries)
+            .collect()
+    }
+
+    /// Sets up a cluster of this one machine, and returns its access key.
+    pub fn init(&self, flags: &str) -> [String; 2] {
+        let output =
+            tools::succeed(&mut self.setup(format!("init --address 127.0.0.1 --nodes 1 {flags}").trim()));
+        let printed = String::from_utf8(output.stdout).unwrap();
+        ["AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY="].map(|name| {
+            printed
+                .lines()
+                .find_map(|line| line.strip_prefix(name))
+                .unwrap()
+                .to_owned()
+        })
+    }
+
+    /// An S3 client of its node.
+    pub fn client(&self, [id, secret]: &[String; 2]) -> Client {
+        Client::new(self.ports[0].address(), id, secret)
+    }
+
+    /// Repeats an admin command until it succeeds, and returns its output.
+    pub async fn until_admin(&self, words: &str) -> String {
+        wait::until(words, PATIENCE, || async {
+            let said = self.admin(words);
+            (said.code == 0).then_some(said.out).ok_or(said.words)
+        })
+        .await
+    }
+
+    /// Waits until `status` prints `text`.
+    pub async fn until_status(&self, text: &str) {
+        wait::until(text, PATIENCE, || async {
+            let said = self.admin("status");
+            said.out
+                .contains(text)
+                .then_some(())
+                .ok_or(format!("{}{}", said.out, said.words))
+        })
+        .await;
+    }
+
+    /// Returns the arguments of the `join` line from `nodes invite`.
+    pub async fn invite(&self, flags: &str) -> String {
+        let line = self.until_admin(format!("nodes invite {flags}").trim()).await;
+        line.trim().strip_prefix("holdfast ").unwrap().to_owned()
+    }
+
+    /// Stops the node, runs a `join` line and starts the node. Returns the messages of `join`.
+    pub fn join(&mut self, line: &str) -> String {
+        self.process = None;
+        let output = tools::succeed(&mut self.setup(line));
+        self.serve();
+        String::from_utf8(output.stderr).unwrap()
+    }
+
+    /// Kills the node and empties these directories.
+    pub fn wipe(&mut self, folders: &[&str]) {
+        self.process = None;
+        for folder in folders {
+            fs::remove_dir_all(self.path(folder)).unwrap();
+            fs::create_dir(self.path(folder)).unwrap();
+        }
+    }
+
+    /// Applies the output of `settings show` after `edit` has changed it.
+    pub fn change_settings(&self, edit: impl FnOnce(&mut Value)) -> Said {
+        let mut settings = self.admin("settings show --json").expect(0).json()["settings"].take();
+        edit(&mut settings);
+        fs::write(self.path("settings.yaml"), settings.to_string()).unwrap();
+        self.admin(&format!(
+            "settings apply {}",
+            self.path("settings.yaml").display()
+        ))
+    }
+
+    /// What the node has logged in all its runs.
+    pub fn log(&self) -> String {
+        fs::read_to_string(self.path("log")).unwrap_or_default()
+    }
+}
+
+/// The message of a command that must exit with 1.
+pub fn refusal(output: std::io::Result<Output>) -> String {
+    let output = output.unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    String::from_utf8(output.stderr).unwrap()
+}
+
+/// A running cluster that has grown from one machine, with the bucket `bucket`, and its access key.
+pub async fn grown<const N: usize>() -> ([Machine; N], [String; 2]) {
+    let mut machines = std::array::from_fn(|index| Machine::new(&format!("node-{}", index + 1)));
+    let key = machines[0].init("");
+    machines[0].configure(
+        "backup:\n",
+        "garbage: {interval: 300ms}\nbackup:\n  log_interval: 1s\n",
+    );
+    machines[0].serve();
+    for index in 1..N {
+        let line = machines[index - 1].invite("").await;
+        machines[index].join(&line);
+    }
+    if N >= 3 {
+        machines[0].until_status("can survive 1 node failure").await;
+    }
+    for machine in &machines {
+        machine.until_healthy().await;
+    }
+    machines[0].client(&key).put("/bucket", "").await.expect(200);
+    (machines, key)
+}

@@ -1,0 +1,230 @@
+//! Machines are added, replaced and retired with invitations, and a cluster is restored from its recovery kit.
+
+use std::fs;
+use std::process::Command;
+
+use cluster_tests::machine::{Machine, PATIENCE, grown, refusal};
+use cluster_tests::{Client, backend, tools, wait};
+use serde_json::json;
+
+const OBJECTS: u8 = 18;
+
+pub(crate) async fn fill(s3: &Client) {
+    for n in 0..OBJECTS {
+        s3.put(&format!("/bucket/{n}"), vec![n; 20_000]).await.expect(200);
+    }
+}
+
+pub(crate) async fn read_all(s3: &Client) {
+    for n in 0..OBJECTS {
+        assert!(
+            s3.get(&format!("/bucket/{n}")).await.expect(200).body == vec![n; 20_000],
+            "{n}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_machine_is_replaced_and_another_is_retired() {
+    let ([mut first, second, mut third], key) = grown().await;
+    fill(&first.client(&key)).await;
+    assert!(
+        second
+            .admin("nodes invite --replace node-1")
+            .expect(1)
+            .words
+            .contains("is running")
+    );
+
+    first.wipe(&["var/metadata", "var/objects"]);
+    first.serve();
+    wait::until_true("the wait", PATIENCE, || {
+        first.log().contains("invite --replace node-1")
+    })
+    .await;
+    first.admin("status").expect(4);
+    second
+        .until_status("can survive 0 node failures or 0 backend failures")
+        .await;
+    let line = second.invite("--replace node-1").await;
+    assert!(refusal(first.setup(&line).output()).contains("systemctl stop"));
+    first.join(&line);
+    first.until_status("can survive 1 node failure").await;
+    first.until_healthy().await;
+    assert!(backend::attempts(&first.path("var/objects")).len() >= usize::from(OBJECTS) / 2);
+
+    // Deleted parts must not hold the drain up for garbage.min_age.
+    let s3 = first.client(&key);
+    s3.put_in_parts("/bucket/parts", &[vec![1; 5 << 20], vec![2]])
+        .await;
+    s3.delete("/bucket/parts").await.expect(204);
+    third.admin("nodes retire node-3 --now").expect(0);
+    let exit = tools::end_within(&mut third.process.as_mut().unwrap().0, PATIENCE);
+    assert_eq!(exit.code(), Some(5));
+    second.until_healthy().await;
+    assert!(!second.admin("settings show").out.contains("node-3"));
+    assert!(
+        first
+            .admin("nodes retire node-2")
+            .expect(1)
+            .words
+            .contains("replication factor")
+    );
+    read_all(&s3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_never_abandons_the_last_replica() {
+    let ([first, mut second], key) = grown().await;
+    first
+        .change_settings(|settings| settings["replication"]["factor"] = json!(1))
+        .expect(0);
+    fill(&first.client(&key)).await;
+    second.process = None;
+    fs::rename(second.path("var/objects"), second.path("unmounted")).unwrap();
+    let mut successor = Machine::new("successor");
+    successor.join(&first.invite("--replace node-2").await);
+    first.until_status("a drain is stalled").await;
+    first.until_status("have no reachable replica").await;
+    assert!(first.admin("backends lost").out.contains("no objects"));
+
+    // The disk turns up, and is mounted in the place of the new one.
+    successor.wipe(&["var/objects"]);
+    fs::rename(second.path("unmounted"), successor.path("var/objects")).unwrap();
+    let line = first.invite("--replace successor").await;
+    assert!(successor.join(&line).contains("disk node-2 keeps its objects"));
+    first.until_healthy().await;
+    read_all(&first.client(&key)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invitation_expires_can_be_revoked_and_survives_a_refusal() {
+    let ([first], _) = grown().await;
+    let mut second = Machine::new("node-2");
+    let expired = first.invite("--ttl 1s").await;
+    let twin = Machine::new("node-1");
+    wait::until_true("the expiry", PATIENCE, || {
+        refusal(twin.setup(&expired).output()).contains("has expired")
+    })
+    .await;
+    let revoked = first.admin("nodes invite --json").json();
+    first
+        .admin(&format!("nodes revoke-token {}", revoked["id"].as_str().unwrap()))
+        .expect(0);
+    let revoked = revoked["command"]
+        .as_str()
+        .unwrap()
+        .strip_prefix("holdfast ")
+        .unwrap();
+    assert!(refusal(second.setup(revoked).output()).contains("was revoked"));
+    let token = format!(
+        "join {} {}",
+        first.ports[1].address(),
+        first.admin("nodes token").out.trim()
+    );
+    assert!(refusal(second.setup(&token).output()).contains("nodes invite"));
+
+    let line = first.invite("").await;
+    assert!(refusal(twin.setup(&line).output()).contains("already has a machine named node-1"));
+    assert!(second.join(&line).contains("raised to 2"));
+    assert!(refusal(Machine::new("node-3").setup(&line).output()).contains("has been used"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kit_rebuilds_a_cluster_from_its_disks_alone() {
+    let ([mut first, mut second], key) = grown().await;
+    fill(&first.client(&key)).await;
+    let kit = first.path("kit");
+    let write_kit = format!("recovery-kit {}", kit.display());
+    second.admin(&write_kit).expect(0);
+    assert_eq!(
+        first.admin("status --json").json()["health"]["recovery_kit"],
+        "current"
+    );
+    first
+        .change_settings(|settings| settings["background"]["share"] = json!(0.9))
+        .expect(0);
+    first
+        .until_status("out of date after a change of the settings")
+        .await;
+    first.admin(&write_kit).expect(0);
+    first
+        .admin(&format!(
+            "recovery-kit {}",
+            first.path("etc/keys/master.key").display()
+        ))
+        .expect(1);
+
+    for machine in [&mut first, &mut second] {
+        machine.wipe(&["etc", "var/metadata"]);
+        tools::succeed(&mut machine.setup(&format!("init --address 127.0.0.1 --kit {}", kit.display())));
+    }
+    first.serve();
+    wait::until_true("the wait", PATIENCE, || {
+        first.log().contains("serves its disks and waits")
+    })
+    .await;
+    tools::succeed(&mut second.command("rebuild --no-backup --config etc/config.yaml"));
+    second.serve();
+    first.join(&second.invite("--replace node-1").await);
+    first.until_admin("rebuild accept --yes").await;
+    first.until_healthy().await;
+    read_all(&first.client(&key)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_whole_file_with_a_silent_node_disk_founds_no_cluster() {
+    let mut machine = Machine::new("node-1");
+    machine.init("");
+    machine.configure("  settings_file:", "  # settings_file:");
+    let disks = ["node-1", "node-2"]
+        .map(|node| json!({"name": node, "type": "node", "node": node, "path": machine.path("var/objects")}));
+    machine.configure(
+        "encryption:\n",
+        &format!("backends: {}\nencryption:\n  enabled: true\n", json!(disks)),
+    );
+    machine.serve();
+    let exit = tools::end_within(&mut machine.process.as_mut().unwrap().0, PATIENCE);
+    assert_eq!(exit.code(), Some(5));
+    assert!(machine.log().contains("node-2 may belong to a cluster"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_joined_machine_inherits_tls_and_the_console() {
+    let mut first = Machine::new("node-1");
+    first.init("--tls --console");
+    let previous = first.path("etc/keys/cluster.secret");
+    first.configure(
+        "encryption:\n",
+        &format!(
+            "admin_api: {{token: a-token-of-the-tests}}\nencryption:\n  previous_keys: ['file:{}']\n",
+            previous.display()
+        ),
+    );
+    first.serve();
+    let mut second = Machine::new("node-2");
+    second.join(&first.invite("").await);
+    second.until_healthy().await;
+    let curl = |path: &str, flags: &[&str]| {
+        let url = format!("https://{}{path}", second.ports[0].address());
+        let mut curl = Command::new("curl");
+        curl.args(flags)
+            .args(["--noproxy", "*", &url, "--cacert"])
+            .arg(first.path("etc/keys/ca.crt"));
+        String::from_utf8(tools::succeed(&mut curl).stdout).unwrap()
+    };
+    assert!(curl("/ui/", &["--location"]).contains("password"));
+    let calls = curl(
+        "/admin/api/openapi.json",
+        &["--oauth2-bearer", "a-token-of-the-tests"],
+    );
+    assert!(
+        calls.contains("/GetHealth\"") && !calls.contains("/GetRecoveryKit\""),
+        "{calls}"
+    );
+    let config = fs::read_to_string(second.path("etc/config.yaml")).unwrap();
+    assert!(
+        !config.contains("backends:") && config.contains("keys/previous-0.key"),
+        "{config}"
+    );
+}

@@ -1,0 +1,113 @@
+//! `status` reports what an operator must act on.
+
+use std::fs;
+use std::os::unix::fs::chown;
+
+use cluster_tests::machine::{Machine, grown, refusal};
+use cluster_tests::tools;
+use serde_json::json;
+
+use crate::machines::{fill, read_all};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_lost_with_an_abandoned_disk_are_reported() {
+    let ([first, _second, mut third], key) = grown().await;
+    fill(&first.client(&key)).await;
+    first.admin("jobs pause replicate").expect(0);
+    third.process = None;
+    first.until_status("unreachable from the leader").await;
+    let preview = first.admin("backends lost --without node-2 --json").json();
+    assert!(
+        !preview.as_array().unwrap().is_empty(),
+        "the dead disk does not count"
+    );
+
+    first
+        .until_admin("backends remove node-3 --accept-loss --yes")
+        .await;
+    first.admin("nodes remove node-3").expect(0);
+    first
+        .until_status("fewer reachable replicas than their replication factor")
+        .await;
+    first.admin("jobs resume replicate").expect(0);
+    first
+        .until_status("can survive 0 node failures or 1 backend failure")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_disk_refuses_writes_and_is_reported() {
+    let ([machine], key) = grown().await;
+    let s3 = machine.client(&key).without_retries();
+    fill(&s3).await;
+    let free = machine.admin("status --json").json()["nodes"][0]["report"]["disk_free"]
+        .as_u64()
+        .unwrap();
+    machine
+        .change_settings(|settings| settings["disk_reserve"] = json!(2 * free))
+        .expect(0);
+    machine
+        .until_status("the disk of backend node-1 is nearly full")
+        .await;
+    assert!(
+        s3.put("/bucket/more", "x")
+            .await
+            .expect(507)
+            .text()
+            .contains("disks that store objects are full")
+    );
+    read_all(&s3).await;
+    s3.delete("/bucket/0").await.expect(204);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expiring_certificates_and_a_pending_restart_are_reported() {
+    let mut machine = Machine::new("one");
+    machine.init("--tls");
+    tools::succeed(&mut machine.command("pki issue one --dir etc/keys --out short --days 1"));
+    for kind in ["crt", "key"] {
+        fs::copy(
+            machine.path(&format!("short/one.{kind}")),
+            machine.path(&format!("etc/keys/node.{kind}")),
+        )
+        .unwrap();
+    }
+    fs::write(machine.path("etc/keys/ca.key"), "unusable").unwrap();
+    machine.serve();
+    machine
+        .until_status("this node's certificate expires within a day")
+        .await;
+    machine.until_status("S3 listener expires within a day").await;
+    machine.until_status("cannot renew certificates").await;
+
+    machine.configure(
+        "  tls:\n    cert_file",
+        "  tls:\n    min_version: '1.3'\n    cert_file",
+    );
+    machine.process.as_ref().unwrap().signal("HUP");
+    machine
+        .until_status("needs a restart to apply these settings: server.tls.min_version")
+        .await;
+}
+
+#[test]
+fn config_check_finds_keys_that_the_service_cannot_read() {
+    let machine = Machine::new("one");
+    machine.init("");
+    tools::succeed(&mut machine.command("config check etc/config.yaml"));
+    // Only root can give a directory away, and only root reads more than the service.
+    if chown(machine.path("var/metadata"), Some(65_534), None).is_ok() {
+        assert!(
+            refusal(machine.command("config check etc/config.yaml").output()).contains("ca.key; run `chown")
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disk_that_is_emptied_under_an_idle_node_is_reported() {
+    let ([first, second], key) = grown().await;
+    fill(&first.client(&key)).await;
+    fs::rename(second.path("var/objects/.holdfast"), second.path("gone")).unwrap();
+    first.until_status("invite --replace node-2").await;
+    first.until_status("0 backend failures").await;
+}

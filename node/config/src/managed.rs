@@ -1,0 +1,170 @@
+//! Managed settings: the cluster holds them, and each node keeps a copy in `cluster.settings_file` (ADR 48).
+//!
+//! The copy outlives the data directory. It tells a node without metadata which disks to serve, where its peers are,
+//! and that it must not found a cluster.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fmt, io};
+
+use node_crypto::{ClusterSecret, Purpose};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value as Json};
+
+use crate::effective::written;
+use crate::field::FromSection;
+use crate::schema::{Form, RootKeys, Scope};
+use crate::statement::works;
+use crate::tree::{Origin, Section, Value};
+use crate::{ClusterSettings, Config, JoinConfig, Problem, Secret, TokenSource};
+
+/// The first line of the file, and the associated data of the rest.
+const HEADER: &str = "holdfast cluster settings 1";
+
+/// The content of `cluster.settings_file`. Secret.
+#[doc(hidden)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SavedCluster {
+    /// The settings document.
+    pub settings: String,
+    /// Peer addresses by node name.
+    pub members: BTreeMap<String, String>,
+    /// What `init` wrote to `cluster.peers`.
+    pub founders: BTreeMap<String, String>,
+    /// Whether the cluster exists.
+    pub is_founded: bool,
+    /// The token with which this node joins, until it has joined.
+    pub join_token: Option<String>,
+    /// The cluster keys of this node's file when it was last loaded.
+    pub file_keys: Option<Json>,
+}
+
+/// The keys that a configuration file sets, with variables expanded. Secret.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct FileSource {
+    pub node_keys: Json,
+    /// With the connection keys.
+    pub cluster_keys: Json,
+    /// `cluster.settings_file`.
+    pub settings_file: Option<PathBuf>,
+    /// Its content; the default while it does not exist.
+    pub saved: SavedCluster,
+}
+
+impl fmt::Debug for FileSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("FileSource(..)")
+    }
+}
+
+impl FileSource {
+    pub fn is_managed(&self) -> bool {
+        self.settings_file.is_some()
+    }
+}
+
+impl SavedCluster {
+    /// The text of the file.
+    pub fn seal(&self, secret: &ClusterSecret) -> io::Result<String> {
+        let sealed = secret.seal(Purpose::Settings, HEADER.as_bytes(), &serde_json::to_vec(self)?);
+        Ok(format!(
+            "{HEADER}\n{}\n",
+            hex::encode(sealed.map_err(io::Error::other)?)
+        ))
+    }
+
+    pub fn read(path: &Path, secret_file: &Path) -> io::Result<Self> {
+        let text = match std::fs::read_to_string(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
+            text => text?,
+        };
+        let secret = ClusterSecret::from_file(secret_file).map_err(io::Error::other)?;
+        let sealed = text
+            .strip_prefix(HEADER)
+            .and_then(|rest| hex::decode(rest.trim()).ok());
+        let json = sealed.and_then(|sealed| secret.open(Purpose::Settings, HEADER.as_bytes(), &sealed).ok());
+        let why = "it is damaged or belongs to another cluster secret; if the secret is right, delete the file, and the \
+            node fetches the settings from its cluster";
+        Ok(serde_json::from_slice(
+            &json.ok_or_else(|| io::Error::other(why))?,
+        )?)
+    }
+}
+
+/// Completes `config` from `cluster.settings_file`, and records what its own file sets.
+pub(super) fn complete(config: &mut Config, tree: &Section) -> Result<(), Vec<Problem>> {
+    let key = &RootKeys::from_section(tree).cluster.settings_file;
+    let mut file = FileSource {
+        node_keys: given(tree, &|scope| scope == Scope::Node).into(),
+        cluster_keys: given(tree, &|scope| scope != Scope::Node).into(),
+        settings_file: key.value(),
+        saved: SavedCluster::default(),
+    };
+    if let Some(path) = &file.settings_file
+        && let Some(cluster) = &mut config.node.cluster
+        && let Some(secret_file) = &cluster.secret_file
+    {
+        let unusable = |error| {
+            vec![Problem::new(
+                key.path(),
+                format!("cannot use {}: {error}", path.display()),
+            )]
+        };
+        file.saved = SavedCluster::read(path, secret_file).map_err(unusable)?;
+        let saved = &file.saved;
+        if saved.is_founded {
+            // Founders move and leave. An address that an operator has entered since still applies.
+            cluster
+                .peers
+                .retain(|peer| saved.founders.get(peer.name.as_str()) != Some(&peer.addr));
+        }
+        if let Some(token) = &saved.join_token {
+            cluster.join = Some(JoinConfig {
+                token: TokenSource::Text(Secret::new(token.clone())),
+                addresses: saved.members.values().cloned().collect(),
+            });
+        }
+        // Otherwise the node has no settings until it has reached its cluster.
+        if !saved.settings.is_empty() || tree.gives("backends") {
+            let mut json = yaml_serde::from_str(&saved.settings).unwrap_or_default();
+            crate::merge(&mut json, &file.cluster_keys);
+            config.cluster = ClusterSettings::read(&json.to_string())
+                .map_err(|problems| Vec::from_iter(problems.iter().cloned()))?;
+        }
+    }
+    config.cluster.file = Arc::new(file);
+    Ok(())
+}
+
+/// The values that the file sets in the selected scopes, as a file would have them.
+fn given(section: &Section, selects: &dyn Fn(Scope) -> bool) -> Map<String, Json> {
+    let text = |text: &str| Json::from(text.replace('$', "$$"));
+    let mut found = Map::new();
+    for key in section.keys.iter().filter(|key| works(key)) {
+        let Some((value, Origin::Given)) = section.values.get(key.name) else {
+            continue;
+        };
+        let json = match value {
+            Value::Section(below) => match given(below, selects) {
+                keys if keys.is_empty() => continue,
+                keys => keys.into(),
+            },
+            _ if !selects(key.scope) => continue,
+            Value::Sections(items) => items.iter().map(|item| given(item, &|_| true)).collect(),
+            Value::Texts(texts) => texts.iter().map(|item| text(item)).collect(),
+            Value::Secret(lines) if matches!(key.form, Form::Secrets) => lines
+                .expose()
+                .split(['\0', '\n'])
+                .filter(|line| !line.is_empty())
+                .map(text)
+                .collect(),
+            Value::Secret(secret) => text(secret.expose()),
+            scalar => yaml_serde::from_str(&written(scalar)).unwrap_or_default(),
+        };
+        found.insert(key.name.to_owned(), json);
+    }
+    found
+}

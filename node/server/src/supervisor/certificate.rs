@@ -1,0 +1,50 @@
+//! The certificate of the S3 listener, and its expiry.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use node_config::TlsConfig;
+use node_config::tls::TlsError;
+use node_config::tls::expiry::{Ending, end_of_file};
+use rustls::pki_types::UnixTime;
+
+use crate::http::tls::ReloadableTls;
+
+/// Seconds before its expiry from which the file is reread. Longer than the warning period.
+const DUE_WITHIN: u64 = 30 * 86_400;
+
+pub(super) struct ListenerCertificate {
+    pub(super) tls: Arc<ReloadableTls>,
+    file: PathBuf,
+    /// When the certificate in use expires, in seconds since 1970.
+    until: AtomicU64,
+}
+
+impl ListenerCertificate {
+    pub(super) fn load(config: TlsConfig) -> Result<Self, TlsError> {
+        Ok(Self {
+            until: end_of_file(&config.cert_file).unwrap_or(u64::MAX).into(),
+            file: config.cert_file.clone(),
+            tls: Arc::new(ReloadableTls::load(config)?),
+        })
+    }
+
+    /// Blocks on the disk.
+    pub(super) fn reload(&self) -> Result<(), TlsError> {
+        let until = end_of_file(&self.file).unwrap_or(u64::MAX);
+        self.tls.reload()?;
+        self.until.store(until, Ordering::Relaxed);
+        Ok(())
+    }
+
+    pub(super) fn is_due(&self) -> bool {
+        self.until.load(Ordering::Relaxed) < UnixTime::now().as_secs() + DUE_WITHIN
+    }
+
+    pub(super) fn problem(&self) -> Option<String> {
+        let until = self.until.load(Ordering::Relaxed);
+        let ending = Ending::of("the certificate of its S3 listener", until, UnixTime::now())?;
+        Some(format!("{ending}; renew {}", self.file.display()))
+    }
+}

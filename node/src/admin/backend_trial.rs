@@ -1,0 +1,98 @@
+//! Tries the backends of new managed settings before they apply. A mistake would reach every node at once, and a
+//! replaced secret cannot be shown again.
+
+use api::port::admin::Error;
+use node_backend::identity::Found;
+use raft_machine::queries;
+
+use super::service::{AdminService, fault};
+use crate::attachment::access::BackendAccess;
+use crate::attachment::open::found_on;
+use crate::config::{BackendKind, BackendSettings, ClusterSettings, SettingChange};
+use crate::lifecycle::chain;
+
+const CREDENTIAL_KEYS: [&str; 4] = [
+    "access_key_id",
+    "secret_access_key",
+    "session_token",
+    "credential_source",
+];
+
+impl AdminService {
+    pub(super) async fn try_backends(
+        &self,
+        old: &ClusterSettings,
+        new: &ClusterSettings,
+        changes: &[SettingChange],
+    ) -> Result<(), Error> {
+        check_credentials(old, new)?;
+        for backend in new
+            .backends
+            .iter()
+            .filter(|backend| !new.replaced.contains_key(&backend.name))
+        {
+            let before = old.backends.iter().find(|before| before.name == backend.name);
+            let keys = CREDENTIAL_KEYS.map(|key| format!("backends[{}].{key}", backend.name));
+            let is_changed = before.is_none_or(|before| before.kind != backend.kind)
+                || changes.iter().any(|change| keys.contains(&change.key));
+            if is_changed && !old.replaced.contains_key(&backend.name) {
+                self.try_backend(backend, new).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn try_backend(&self, backend: &BackendSettings, new: &ClusterSettings) -> Result<(), Error> {
+        let name = &backend.name;
+        let row = queries::backend_by_name(&self.metadata.local(), name).map_err(fault)?;
+        let row = row.filter(|(_, row)| row.state.takes_replicas());
+        let mut config = self.config.lock().clone();
+        if let Some(owner) = backend.node().filter(|owner| **owner != config.node.name) {
+            if row.is_some_and(|(id, _)| self.backends.is_usable(id)) {
+                return Err(Error::Refused(format!(
+                    "only {owner} can check the new place of backend {name}; run this against that node"
+                )));
+            }
+            return Ok(());
+        }
+        // Clones share their secrets, and the ones in use must stay as they are.
+        let in_use = std::mem::take(&mut config.node.backend_secrets);
+        if new.credentials.source(name).is_none() {
+            config.node.backend_secrets.update(&in_use);
+        }
+        config.cluster = new.clone();
+        let access = BackendAccess::new(&config).map_err(|error| Error::Internal(chain(&error)))?;
+        let found = found_on(backend, &access, Some(self.backends.usage().account(name)));
+        let why = match (tokio::time::timeout(new.backend_timeout, found).await, row) {
+            (Ok(Ok(_)), None) => return Ok(()),
+            (Ok(Ok(Found::Identity(identity))), Some((_, row))) if identity.nonce == row.nonce => {
+                return Ok(());
+            }
+            (Ok(Ok(_)), Some(_)) => "its data is not there".to_owned(),
+            (Ok(Err(error)), _) => chain(&error),
+            (Err(_), _) => "it does not respond".to_owned(),
+        };
+        Err(Error::Refused(format!(
+            "nothing was changed, because backend {name} fails with the new settings; check its location and credentials: {why}"
+        )))
+    }
+}
+
+/// Refuses a provider that is added without credentials, or loses them.
+fn check_credentials(old: &ClusterSettings, new: &ClusterSettings) -> Result<(), Error> {
+    for backend in new
+        .backends
+        .iter()
+        .filter(|backend| matches!(backend.kind, BackendKind::S3(_)))
+    {
+        let name = &backend.name;
+        let is_in_files =
+            old.backends.iter().any(|known| known.name == *name) && old.credentials.source(name).is_none();
+        if !is_in_files && new.credentials.source(name).is_none() {
+            return Err(Error::Invalid(format!(
+                "backend {name} needs access_key_id and secret_access_key, or credential_source: default_chain"
+            )));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,184 @@
+//! Counts the blobs by the set of backends that hold them.
+//!
+//! The count is independent of which backends are up, so one scan serves through any failure.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::records::{BackendState, BlobRecord, ReplicaState, WorkKind};
+use raft_types::{BackendId, BlobId, BucketId};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use super::Caller;
+use crate::metadata::Metadata;
+
+const PAGE: usize = 1000;
+/// An operator gets a new scan whenever the last one took less than this.
+const QUICK: Duration = Duration::from_millis(500);
+/// Otherwise a scan is repeated after this multiple of its duration, and so takes 1 % of a core at most.
+const REST: u32 = 100;
+/// How long a caller waits for a scan, which goes on without it.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Live blobs by their bucket and the backends with a sound replica.
+pub(super) type Placements = BTreeMap<(BucketId, Vec<BackendId>), u64>;
+
+#[derive(Debug)]
+pub(in crate::admin) struct Census {
+    pub(super) placements: Placements,
+    basis: Basis,
+    ended: Instant,
+    took: Duration,
+}
+
+/// Cheap figures that change whenever the placements do.
+#[derive(Debug, PartialEq, Eq)]
+struct Basis {
+    /// The backends that hold any replica. A census from before a drain would count on the emptied one.
+    in_use: Vec<BackendId>,
+    counters: Vec<[u64; 3]>,
+    awaiting_repair: Placements,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct CensusCache {
+    latest: Arc<parking_lot::Mutex<Option<Arc<Census>>>>,
+    scanning: Arc<Mutex<()>>,
+    task: parking_lot::Mutex<tokio::task::JoinSet<()>>,
+}
+
+impl CensusCache {
+    /// `None` until a scan has finished since the node started or a backend was emptied.
+    pub(in crate::admin) async fn get(
+        &self,
+        metadata: &Metadata,
+        caller: Caller,
+    ) -> Result<Option<Arc<Census>>, Fault> {
+        let basis = Basis::of(&metadata.local())?;
+        let valid = || {
+            let latest = self.latest.lock().clone();
+            latest.filter(|census| {
+                census
+                    .basis
+                    .in_use
+                    .iter()
+                    .all(|backend| basis.in_use.contains(backend))
+            })
+        };
+        let is_due = || {
+            valid().is_none_or(|census| {
+                let has_rested = census.ended.elapsed() >= census.took * REST;
+                census.basis != basis && (has_rested || (caller == Caller::Operator && census.took < QUICK))
+            })
+        };
+        if is_due() {
+            // After a timeout, the last census serves.
+            let _ = timeout(PATIENCE, self.refresh(metadata, is_due)).await;
+        }
+        Ok(valid())
+    }
+
+    async fn refresh(&self, metadata: &Metadata, is_due: impl Fn() -> bool) {
+        let guard = Arc::clone(&self.scanning).lock_owned().await;
+        if !is_due() {
+            return;
+        }
+        let latest = Arc::clone(&self.latest);
+        let metadata = metadata.clone();
+        let mut task = tokio::task::JoinSet::new();
+        task.spawn(async move {
+            match scan(&metadata).await {
+                Ok(census) => *latest.lock() = Some(Arc::new(census)),
+                Err(error) => tracing::warn!(%error, "cannot count the replicas"),
+            }
+            drop(guard);
+        });
+        *self.task.lock() = task;
+        drop(self.scanning.lock().await);
+    }
+}
+
+impl Basis {
+    fn of(tables: &impl ReadTables) -> Result<Self, Fault> {
+        let mut basis = Self {
+            in_use: Vec::new(),
+            counters: Vec::new(),
+            awaiting_repair: awaiting_repair(tables)?,
+        };
+        for (id, row) in queries::backends(tables)? {
+            let counters = queries::backend_counters(tables, id)?;
+            basis
+                .in_use
+                .extend((counters.replicas > 0 && row.state != BackendState::Removed).then_some(id));
+            basis
+                .counters
+                .push([counters.replicas, counters.stored_bytes, counters.garbage]);
+        }
+        Ok(basis)
+    }
+}
+
+/// The first page of the blobs that are known to need repair. It is current even while the census is not.
+pub(super) fn awaiting_repair(tables: &impl ReadTables) -> Result<Placements, Fault> {
+    let mut placements = Placements::new();
+    for &kind in WorkKind::ALL {
+        for (blob, _) in queries::work(tables, kind, None, PAGE)? {
+            if let Some(record) = queries::blob(tables, blob)? {
+                count(tables, blob, &record, &mut placements)?;
+            }
+        }
+    }
+    Ok(placements)
+}
+
+async fn scan(metadata: &Metadata) -> Result<Census, crate::lifecycle::AssembleError> {
+    let began = Instant::now();
+    let basis = Basis::of(&metadata.local())?;
+    let mut placements = Placements::new();
+    let mut after = None;
+    loop {
+        let view = metadata.local();
+        let page = tokio::task::spawn_blocking(move || {
+            let blobs = queries::blobs_after(&view, after, PAGE)?;
+            for (blob, record) in &blobs {
+                count(&view, *blob, record, &mut placements)?;
+            }
+            Ok::<_, Fault>((placements, blobs.last().map(|(blob, _)| *blob)))
+        });
+        (placements, after) = page.await??;
+        if after.is_none() {
+            return Ok(Census {
+                placements,
+                basis,
+                ended: Instant::now(),
+                took: began.elapsed(),
+            });
+        }
+    }
+}
+
+fn count(
+    tables: &impl ReadTables,
+    blob: BlobId,
+    record: &BlobRecord,
+    placements: &mut Placements,
+) -> Result<(), Fault> {
+    let Some(content) = record.content.as_ref().filter(|_| record.is_live()) else {
+        return Ok(());
+    };
+    // An upload that is still writing its last replicas is no problem yet.
+    if node_planner::repair::pending_backends(tables, blob, record)?.is_empty() {
+        let sound = record
+            .replicas
+            .iter()
+            .filter(|replica| replica.state == ReplicaState::Present);
+        let mut backends: Vec<_> = sound.map(|replica| replica.backend).collect();
+        backends.sort_unstable();
+        backends.dedup();
+        *placements.entry((content.bucket, backends)).or_default() += 1;
+    }
+    Ok(())
+}

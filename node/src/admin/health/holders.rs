@@ -1,0 +1,99 @@
+//! Which backends can be read now, and how many failures a set of replicas survives.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_types::records::{BackendRecord, NodeRecord};
+use raft_types::{BackendId, NodeId, NodeName};
+
+use crate::admin::service::{AdminService, ReceivedReport};
+use crate::admin::status::is_recent;
+use crate::config::NO_NODE;
+
+/// The reachable backends, each with its node if it is a node disk.
+pub(in crate::admin) struct Holders(BTreeMap<BackendId, Option<NodeName>>);
+
+/// The reachable replicas of a blob.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Spread {
+    pub(super) backends: usize,
+    /// How many nodes must fail to take them all; `usize::MAX` if one of them depends on no node.
+    pub(super) nodes: usize,
+}
+
+impl Holders {
+    pub(in crate::admin) fn of(
+        service: &AdminService,
+        rows: &[(BackendId, BackendRecord)],
+        nodes: &[(NodeId, NodeRecord)],
+        reports: &BTreeMap<NodeId, ReceivedReport>,
+    ) -> Self {
+        let configured = service
+            .current_settings()
+            .map(|settings| settings.backends)
+            .unwrap_or_default();
+        let can_use = |node: NodeId, backend| {
+            if node == service.agreement.node {
+                return service.backends.is_usable(backend);
+            }
+            reports
+                .get(&node)
+                .is_some_and(|received| is_recent(received.age) && received.report.can_use(backend))
+        };
+        let mut reachable = BTreeMap::new();
+        for (id, row) in rows
+            .iter()
+            .filter(|(_, row)| row.state.takes_replicas() && !row.is_abandoned())
+        {
+            let owner = configured
+                .iter()
+                .find(|backend| backend.name == row.name)
+                .and_then(|backend| backend.node());
+            // Other nodes notice a lost disk only at their next request, so its own node decides.
+            let is_reachable = match nodes.iter().find(|(_, node)| Some(&node.name) == owner) {
+                Some((node, _)) => can_use(*node, *id),
+                None if owner.is_some_and(|owner| owner.as_str() == NO_NODE) => false,
+                None => nodes.iter().any(|(node, _)| can_use(*node, *id)),
+            };
+            reachable.extend(is_reachable.then(|| (*id, owner.cloned())));
+        }
+        Self(reachable)
+    }
+
+    pub(in crate::admin) fn is_reachable(&self, backend: BackendId) -> bool {
+        self.0.contains_key(&backend)
+    }
+
+    pub(super) fn spread(&self, backends: &[BackendId]) -> Spread {
+        let owners = || backends.iter().filter_map(|backend| self.0.get(backend));
+        let nodes: Option<BTreeSet<_>> = owners().map(Option::as_ref).collect();
+        Spread {
+            backends: owners().count(),
+            nodes: nodes.map_or(usize::MAX, |nodes| nodes.len()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn disks_of_one_node_fail_together_and_a_provider_with_no_node() {
+        let owners =
+            [Some("a"), Some("a"), Some("b"), None].map(|node| node.map(|name| name.parse().unwrap()));
+        let holders = Holders((1..).map(BackendId).zip(owners).collect());
+        for (ids, backends, nodes) in [
+            ([1, 2], 2, 1),
+            ([1, 3], 2, 2),
+            ([1, 4], 2, usize::MAX),
+            ([1, 9], 1, 1),
+            ([8, 9], 0, 0),
+        ] {
+            assert_eq!(
+                holders.spread(&ids.map(BackendId)),
+                Spread { backends, nodes },
+                "{ids:?}"
+            );
+        }
+    }
+}

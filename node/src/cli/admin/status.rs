@@ -1,0 +1,91 @@
+//! `holdfast admin status`.
+
+use std::process::ExitCode;
+
+use api::admin::AdminClient;
+use api::admin::proto::cluster_client::ClusterClient;
+use api::admin::proto::{GetHealthRequest, Health};
+use api::port::admin::{ClusterStatus, Problem};
+use serde::Serialize;
+
+use super::table::{bytes, table, text};
+use super::{AdminError, FAILED, OutputFormat, UNAVAILABLE, show};
+
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    status: ClusterStatus,
+    /// `None` from a node of an earlier release.
+    health: Option<Health>,
+}
+
+/// `own_problem` concerns the caller's certificate, which only this side knows.
+pub(super) async fn status(
+    node: &mut AdminClient,
+    own_problem: Option<String>,
+    form: OutputFormat,
+) -> Result<ExitCode, AdminError> {
+    let mut cluster = ClusterClient::new(node.channel());
+    let (status, health) = tokio::join!(node.status(), cluster.get_health(GetHealthRequest::default()));
+    let mut report = Report {
+        status: status?,
+        health: health.ok().map(tonic::Response::into_inner),
+    };
+    report
+        .status
+        .problems
+        .extend(own_problem.map(|what| Problem { node: None, what }));
+    form.write(&report, |Report { status, health }| match health {
+        Some(health) => format!("{}\n{}", headline(health), show::status(status, &details(health))),
+        None => show::status(status, ""),
+    })?;
+    Ok(ExitCode::from(
+        match (&report.status.leader, report.status.problems.is_empty()) {
+            (None, _) => UNAVAILABLE,
+            (Some(_), false) => FAILED,
+            (Some(_), true) => 0,
+        },
+    ))
+}
+
+fn headline(health: &Health) -> String {
+    let Some((nodes, backends)) = health
+        .survivable_node_failures
+        .zip(health.survivable_backend_failures)
+    else {
+        return "survivable failures are unknown".to_owned();
+    };
+    if health.unreadable_blobs > 0 {
+        return "some objects cannot be read now".to_owned();
+    }
+    let failures = |count: u32, kind| format!("{count} {kind} failure{}", if count == 1 { "" } else { "s" });
+    let mut line = format!(
+        "can survive {} or {} now",
+        failures(nodes, "node"),
+        failures(backends, "backend")
+    );
+    if health.replication_factor == 1 {
+        line.push_str("\neach object has one replica; with a second backend, set replication.factor to 2");
+    }
+    line
+}
+
+fn details(health: &Health) -> String {
+    let mut out = String::new();
+    if !health.disks.is_empty() {
+        let mut disks = table(&["DISK", ">USED", ">FREE FOR OBJECTS", ">RESERVE"]);
+        for disk in &health.disks {
+            disks.add_row([
+                disk.backend.clone(),
+                bytes(disk.used_bytes),
+                bytes(disk.usable_bytes),
+                bytes(disk.reserve_bytes),
+            ]);
+        }
+        out = format!("\n{}\n", text(&disks));
+    }
+    if health.recovery_kit == "missing" {
+        out.push_str("\nno recovery kit yet; write one with `holdfast admin recovery-kit FILE`\n");
+    }
+    out
+}

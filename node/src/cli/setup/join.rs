@@ -1,0 +1,244 @@
+//! `holdfast join`: as a founder, or with an invitation to a running cluster.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use node_backend::KeyPrefix;
+use node_backend::fs::{FsBackend, FsOptions, RootPolicy};
+use node_backend::identity::{Found, read_identity};
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::files::replaced_suffix;
+use super::{Error, JoinArgs, Machine, host, runtime};
+use crate::assembly::ballast;
+use crate::enrollment::bundle::CA_CERTIFICATE;
+use crate::enrollment::channel::{Connection, Token, connect, receive, reply, send};
+use crate::enrollment::{Admitted, Member, Vacancy, disks};
+use crate::human::printable;
+use crate::lifecycle::chain;
+
+/// How long the cluster may take to respond. It may have to remove the replaced node.
+const PATIENCE: Duration = Duration::from_secs(120);
+/// The entries of a data directory that are not moved aside, by the start of their names.
+const STAYING: [&str; 3] = ["LOCK", "lost+found", "replaced-"];
+
+pub(in crate::cli) fn join(arguments: &JoinArgs) -> Result<(), Error> {
+    let token: Token = arguments.token.parse()?;
+    runtime()?.block_on(Box::pin(async {
+        let connection = connect(&arguments.first, &token).await?;
+        let address = arguments
+            .address
+            .clone()
+            .map_or_else(|| host(&connection.local.to_string()), Ok)?;
+        let member = arguments.machine.member(&address)?;
+        if token.is_founding {
+            as_founder(connection, &arguments.machine, &member).await
+        } else {
+            as_invited(connection, arguments, member).await
+        }
+    }))?;
+    let place = if token.is_founding {
+        " on every machine"
+    } else {
+        ""
+    };
+    eprintln!(
+        "holdfast: wrote {}. Run `systemctl start holdfast`{place}",
+        arguments.machine.config_file().display()
+    );
+    Ok(())
+}
+
+async fn as_founder(
+    Connection { mut stream, .. }: Connection,
+    machine: &Machine,
+    member: &Member,
+) -> Result<(), Error> {
+    machine.check_unused(&[member.disk.join(".holdfast")])?;
+    machine.prepare(member)?;
+    send(&mut stream, member).await?;
+    reply::<()>(&mut stream).await?;
+    eprintln!(
+        "holdfast: joined as {} at {}; waiting for the other machines",
+        member.name, member.address
+    );
+    let bundle = receive(&mut stream)
+        .await
+        .map_err(|error| format!("`holdfast init` has not finished: {error}; nothing was written"))?;
+    machine.install(member, &bundle, None)?;
+    send(&mut stream, &()).await
+}
+
+async fn as_invited(connection: Connection, arguments: &JoinArgs, mut member: Member) -> Result<(), Error> {
+    let Connection {
+        mut stream,
+        authority,
+        ..
+    } = connection;
+    let machine = &arguments.machine;
+    let vacancy: Vacancy = timeout(PATIENCE, reply(&mut stream)).await??;
+    let earlier = earlier_config(machine, &authority)?;
+    let mut data_dir = machine.state_dir.join("metadata");
+    match &earlier {
+        Some(config) => {
+            keep_identity(config, arguments, &mut member);
+            data_dir = crate::config::data_dir(&machine.config_file())?;
+            if machine.disk.is_none() && vacancy.replaces.as_ref() == Some(&member.name) {
+                member.disk = vacancy.disks.first().cloned().unwrap_or(member.disk);
+            }
+        }
+        // A reinstalled machine may have kept its state directory.
+        None if vacancy.replaces.is_some() => machine.check_unconfigured()?,
+        None => machine.check_unused(&[])?,
+    }
+    let _lock = lock(&data_dir)?;
+    machine.prepare(&member)?;
+    for path in [member.disk.clone()].into_iter().chain(vacancy.disks) {
+        member
+            .found
+            .extend(label_of(&path).await?.map(|label| (path, label)));
+    }
+    // The machine has the old disk in its old place, so the default directory is not wanted beside it.
+    if machine.disk.is_none()
+        && let Some((path, _)) = member.found.first()
+    {
+        member.disk = path.clone();
+    }
+    if let Some(disk) = [&member.disk]
+        .into_iter()
+        .chain(member.found.iter().map(|(path, _)| path))
+        .find(|disk| disk.starts_with(&data_dir))
+    {
+        return Err(format!(
+            "{} is inside the data directory; choose another --disk",
+            disk.display()
+        )
+        .into());
+    }
+
+    send(&mut stream, &member).await?;
+    let Admitted { bundle, notes } = timeout(PATIENCE, reply(&mut stream)).await??;
+    let installed = move_aside(&data_dir).and_then(|()| machine.install(&member, &bundle, earlier));
+    installed.map_err(|error| {
+        format!(
+            "{error}; fix this, and join with `holdfast admin nodes invite --replace {}`",
+            member.name
+        )
+    })?;
+    eprintln!("holdfast: joined as {} at {}", member.name, member.address);
+    for note in notes {
+        eprintln!("holdfast: {}", printable(&note));
+    }
+    Ok(())
+}
+
+/// The configuration of a machine that was in this cluster before. It is not validated: its certificate may have
+/// expired.
+fn earlier_config(machine: &Machine, authority: &str) -> Result<Option<Value>, Error> {
+    let known = fs::read_to_string(machine.key_path(CA_CERTIFICATE)?).unwrap_or_default();
+    if known.trim().is_empty() || !(authority.contains(known.trim()) || known.contains(authority.trim())) {
+        return Ok(None);
+    }
+    let file = machine.config_file();
+    let text = fs::read_to_string(&file).unwrap_or_default();
+    let config: Value = yaml_serde::from_str(text.trim_start_matches('\u{feff}'))
+        .map_err(|error| format!("{}: {error}", file.display()))?;
+    Ok(config["cluster"].is_object().then_some(config))
+}
+
+/// A machine that rejoins keeps its name and address, unless the command line gives others.
+fn keep_identity(config: &Value, arguments: &JoinArgs, member: &mut Member) {
+    if let Some(name) = config["node_name"]
+        .as_str()
+        .filter(|_| arguments.machine.name.is_none())
+    {
+        name.clone_into(&mut member.name);
+    }
+    let cluster = &config["cluster"];
+    let mut founders = cluster["peers"].as_array().into_iter().flatten();
+    let as_founder = founders
+        .find(|peer| peer["name"] == config["node_name"])
+        .map(|peer| &peer["addr"]);
+    let address = cluster
+        .get("advertise_addr")
+        .or(as_founder)
+        .and_then(Value::as_str);
+    if let Some((host, port)) = address.and_then(|address| address.rsplit_once(':')) {
+        member.address = format!("{}:{port}", arguments.address.as_deref().unwrap_or(host));
+    }
+}
+
+/// Keeps the node from starting while its files are replaced.
+fn lock(data_dir: &Path) -> Result<Option<File>, Error> {
+    let Ok(file) = File::open(data_dir.join("LOCK")) else {
+        return Ok(None);
+    };
+    file.try_lock()
+        .map_err(|_| "the node is running on this machine; run `systemctl stop holdfast` first")?;
+    Ok(Some(file))
+}
+
+/// Which backend a directory holds, if any.
+async fn label_of(path: &Path) -> Result<Option<String>, Error> {
+    if !path.join(".holdfast").try_exists()? {
+        return Ok(None);
+    }
+    let options = FsOptions {
+        path: path.to_owned(),
+        root: RootPolicy::MustExist,
+    };
+    let read = async {
+        Ok::<_, Error>(
+            read_identity(
+                &FsBackend::open("disk".parse()?, options).await?,
+                &KeyPrefix::root(),
+            )
+            .await?,
+        )
+    };
+    match read
+        .await
+        .map_err(|error| format!("cannot read {}: {}", path.display(), chain(&*error)))?
+    {
+        Found::Identity(identity) => Ok(Some(disks::label(identity.cluster, identity.nonce))),
+        Found::Missing => Ok(None),
+        Found::Unreadable => Err(format!(
+            "{} holds a backend with a damaged identity; move it away",
+            path.display()
+        )
+        .into()),
+    }
+}
+
+/// Moves old metadata into a subdirectory, because the data directory may be a mount point.
+fn move_aside(data_dir: &Path) -> Result<(), Error> {
+    // It may not exist, and holds nothing.
+    let _ = fs::remove_file(data_dir.join(ballast::FILE));
+    let mut names = Vec::<PathBuf>::new();
+    for entry in fs::read_dir(data_dir).into_iter().flatten() {
+        let name = entry?.file_name();
+        if !STAYING
+            .iter()
+            .any(|start| name.to_string_lossy().starts_with(start))
+        {
+            names.push(name.into());
+        }
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    let aside = data_dir.join(replaced_suffix());
+    fs::create_dir(&aside)?;
+    for name in names {
+        fs::rename(data_dir.join(&name), aside.join(&name))?;
+    }
+    File::open(&aside)?.sync_all()?;
+    File::open(data_dir)?.sync_all()?;
+    eprintln!(
+        "holdfast: moved the old metadata to {}; delete it once the cluster is healthy",
+        aside.display()
+    );
+    Ok(())
+}

@@ -1,0 +1,46 @@
+//! Follows the node reports for the free space of disks and for client activity.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use raft_machine::queries;
+use raft_types::records::BackendState;
+
+use super::{JobError, Shared, now};
+use crate::node_report::{ACTIVITY_INTERVAL_MS, About};
+use crate::replicas::Capacity;
+
+/// Clients count as active from this many S3 requests in the last five to ten seconds.
+const ACTIVE_REQUESTS: u64 = 10;
+
+impl Shared {
+    pub(super) fn follow_load(&self, nodes: &[About]) -> Result<(), JobError> {
+        let since = (now().0 / ACTIVITY_INTERVAL_MS).saturating_sub(1);
+        let intervals = nodes.iter().flat_map(|node| node.activity.range(since..));
+        let requests: u64 = intervals.map(|(_, activity)| activity.requests).sum();
+        self.backends
+            .pace()
+            .set_clients_active(requests >= ACTIVE_REQUESTS);
+
+        let view = self.metadata.local();
+        let mut capacity = Capacity::clone(&self.backends.capacity.load());
+        for (id, row) in queries::backends(&view)? {
+            let reported = nodes.iter().filter_map(|node| node.disks.get(row.name.as_str()));
+            let Some(disk) = reported
+                .min_by_key(|disk| disk.usable)
+                .filter(|_| row.state != BackendState::Removed)
+            else {
+                continue;
+            };
+            capacity.disks.insert(id, *disk);
+            let counters = queries::backend_counters(&view, id)?;
+            if disk.is_short(counters.garbage_bytes) {
+                capacity.short_at.insert(id, Instant::now());
+            }
+        }
+        let full = nodes.iter().filter(|node| node.is_metadata_full()).count();
+        capacity.is_metadata_full = full > 0 && 2 * full >= nodes.len();
+        self.backends.capacity.store(Arc::new(capacity));
+        Ok(())
+    }
+}
