@@ -1,7 +1,6 @@
 //! Follows the node reports for the free space of disks and for client activity.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use raft_machine::queries;
 use raft_types::records::BackendState;
@@ -32,11 +31,7 @@ impl Shared {
             else {
                 continue;
             };
-            capacity.disks.insert(id, *disk);
-            let counters = queries::backend_counters(&view, id)?;
-            if disk.is_short(counters.garbage_bytes) {
-                capacity.short_at.insert(id, Instant::now());
-            }
+            capacity.record(id, *disk, &queries::backend_counters(&view, id)?);
         }
         let full = nodes.iter().filter(|node| node.is_metadata_full()).count();
         capacity.is_metadata_full = full > 0 && 2 * full >= nodes.len();

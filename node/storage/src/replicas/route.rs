@@ -131,10 +131,7 @@ impl Route {
             return Err(PlaceError::OverBudget);
         }
         if with_room < needed && route.active().count() >= needed {
-            if route
-                .active()
-                .any(|candidate| capacity.lacks(candidate.backend, bytes))
-            {
+            if route.active().any(|candidate| capacity.lacks(candidate, bytes)) {
                 return Err(PlaceError::DisksFull);
             }
             return Err(PlaceError::NoCapacity { bytes });

@@ -53,8 +53,9 @@ async fn put(world: &World, count: u64) -> [usize; 2] {
 #[tokio::test]
 async fn writes_go_elsewhere_and_then_name_the_cause() {
     let world = world(RoutingStrategy::Pack).await;
-    report(&world, &[0, GIB]);
-    assert_eq!(put(&world, 2).await, [0, 2]);
+    // The first write uses up the reported space.
+    report(&world, &[8000, GIB]);
+    assert_eq!(put(&world, 3).await, [1, 2]);
     report(&world, &[0, 0]);
     let error = world.put("more", &bytes(0, 10)).await.unwrap_err();
     assert!(error.to_string().contains("store objects are full"), "{error}");
