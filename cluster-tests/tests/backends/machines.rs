@@ -71,6 +71,7 @@ async fn the_first_machine_is_replaced_and_another_is_retired() {
             .contains("replication factor")
     );
     read_all(&s3).await;
+    assert!(!second.log().contains("no address is known"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -76,7 +76,8 @@ async fn a_node_of_one_is_administered_by_its_owner_without_certificates() {
     let mut node = Node::start(&NodeConfig::default()).await;
     let status = until(&node, &["status"], 0).await;
     let lines: Vec<_> = status.out.lines().collect();
-    assert!(lines[1].starts_with("leader node-1, term "), "{}", status.out);
+    assert_eq!(lines[0], "can survive 0 node failures or 0 backend failures now");
+    assert!(lines[3].starts_with("leader node-1, term "), "{}", status.out);
     assert!(lines.contains(&"no problems found"), "{}", status.out);
     assert_eq!(status.words, "");
 

@@ -327,7 +327,12 @@ impl PeerNetwork {
         let server = raft.server_metrics();
         let server = server.borrow_watched();
         let members = server.membership_config.nodes();
-        let names = members.filter_map(|(_, peer)| NodeName::new(peer.name.as_str()).ok());
+        let names = members.filter_map(|(_, peer)| {
+            let name = NodeName::new(peer.name.as_str()).ok()?;
+            // Two followers that have joined have no other occasion to learn where the other is.
+            self.remember(&name, &peer.address);
+            Some(name)
+        });
         names.filter(|name| *name != self.own).collect()
     }
 
