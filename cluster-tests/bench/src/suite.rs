@@ -75,10 +75,12 @@ pub(crate) enum Part {
     ProviderDistant,
     /// Three nodes over two providers that sometimes stall: tail latency of GETs, and multipart read-ahead.
     Hedging,
-    /// Repair and drain, compared with rclone, and the impact of a drain on clients.
+    /// Repair and drain, compared with rclone.
     Moves,
     /// Repair and drain behind a delay proxy.
     DistantMoves,
+    /// A drain and a migration of 4 KiB objects: their rates beside clients, and the clients' latency.
+    Background,
 }
 
 /// What a run is made with.

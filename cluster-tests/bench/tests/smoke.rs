@@ -8,7 +8,7 @@ fn every_part_over_providers_gives_its_figures() {
     let test = std::env::current_exe().unwrap();
     let build = test.ancestors().nth(2).unwrap();
     let arguments = "suite --holdfast ./holdfast --state-size unused --out bench-smoke --seconds 1 --rounds 1 --objects 100 \
-                     --mebibytes 16 --only provider-small,provider-huge,provider-distant,moves,distant-moves";
+                     --mebibytes 16 --only provider-small,provider-huge,provider-distant,moves,distant-moves,background";
     let mut bench = Command::new(build.join("holdfast-bench"));
     assert!(
         bench
@@ -19,6 +19,6 @@ fn every_part_over_providers_gives_its_figures() {
             .success()
     );
     let report = std::fs::read_to_string(build.join("bench-smoke/report.txt")).unwrap();
-    assert_eq!(report.lines().count(), 17, "{report}");
+    assert_eq!(report.lines().count(), 23, "{report}");
     assert!(!report.contains("NaN"), "{report}");
 }

@@ -1,5 +1,6 @@
 //! Benchmarks of three nodes over two `s3s-fs` buckets, compared with sending the same requests directly.
 
+mod background;
 mod distant;
 mod hedging;
 mod moves;
@@ -21,6 +22,7 @@ pub(super) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
             Part::Hedging => hedging::measure(plan, report)?,
             Part::Moves => moves::measure(plan, Distance::Near, report)?,
             Part::DistantMoves => moves::measure(plan, Distance::Far, report)?,
+            Part::Background => background::measure(plan, report)?,
             _ => {}
         }
     }

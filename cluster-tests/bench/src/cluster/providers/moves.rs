@@ -1,25 +1,19 @@
-//! Repair and drain of 1 MiB objects compared with `rclone copy`, and the impact of a drain on clients.
+//! Repair and drain of 1 MiB objects compared with `rclone copy`.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use cluster_tests_provider::{ACCESS_KEY, BUCKET, SECRET_KEY};
 use serde_json::json;
 
 use super::rig::{NAMES, Rig};
 use super::way::Distance;
-use crate::cluster::load;
-use crate::load::{Load, Until};
 use crate::report::{Figure, Goal, Report};
 use crate::servers::output;
-use crate::suite::{KIB_4, MIB, Plan, SuiteError, checked};
+use crate::suite::{MIB, Plan, SuiteError};
 
 /// Copies that rclone makes at a time: the default of `replication.concurrency`.
 const TRANSFERS: &str = "5";
-/// Small objects, and the clients that read them in the foreground.
-const READERS: usize = 32;
-/// Their GETs per second together.
-const PACE: f64 = 400.0;
 
 pub(super) fn measure(plan: &Plan, distance: Distance, report: &mut Report) -> Result<(), SuiteError> {
     let title = if distance == Distance::Near {
@@ -41,14 +35,7 @@ pub(super) fn measure(plan: &Plan, distance: Distance, report: &mut Report) -> R
             detail: json!({ "objects": plan.mebibytes, "seconds": seconds, "rclone_seconds": rclone }),
         });
     }
-    // Where one request in a hundred stalls, chance decides on which side of a stall the p99 lies.
-    let distance = if distance == Distance::Far {
-        Distance::Steady
-    } else {
-        distance
-    };
-    rig.set(distance);
-    foreground(plan, &rig, title, report)
+    Ok(())
 }
 
 /// Seconds until what was written during an outage has its second copy.
@@ -93,39 +80,4 @@ fn rclone(rig: &Rig<'_>) -> Result<f64, SuiteError> {
     let seconds = begun.elapsed().as_secs_f64();
     std::fs::remove_dir_all(rig.providers[1].folder().join("rclone"))?;
     Ok(seconds)
-}
-
-/// All lies on the second backend, and is drained back to the first.
-fn foreground(plan: &Plan, rig: &Rig<'_>, title: &str, report: &mut Report) -> Result<(), SuiteError> {
-    let leader = rig.leader()?;
-    leader.fill("small", READERS, KIB_4)?;
-    rig.nodes.admin(&["backends", "cancel", NAMES[0]])?;
-    let gets = || {
-        let until = Until::Elapsed(Duration::from_secs(plan.seconds * plan.rounds as u64 * 2));
-        let heads = leader.heads("GET", "small", READERS, 0);
-        let paced = Load {
-            pace: Some(PACE),
-            ..load(vec![leader.address], READERS, until, heads, Vec::new())
-        };
-        checked("read in the foreground", paced.run()?)
-    };
-    let calm = gets()?;
-    let before = rig.replicas(NAMES[1])?;
-    // Nobody looks at it meanwhile: each look is a process, which clients would feel as they do the drain.
-    rig.nodes.admin(&["backends", "drain", NAMES[1], "--detach"])?;
-    let busy = gets()?;
-    let left = rig.replicas(NAMES[1])?;
-    if left == 0 || left == before {
-        return Err(SuiteError::Stuck(format!(
-            "{left} of {before} copies are left: the drain has not run throughout; try more --mebibytes"
-        )));
-    }
-    report.add(Figure {
-        name: format!("{title}: 4 KiB GET under a drain, p99 of calm"),
-        value: busy.p99_us as f64 / calm.p99_us as f64,
-        unit: "times",
-        goal: Goal::Under(1.5),
-        detail: json!({ "calm": calm, "under_a_drain": busy, "moved_per_second": (before - left) as f64 / busy.seconds }),
-    });
-    Ok(())
 }

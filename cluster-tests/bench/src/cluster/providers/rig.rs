@@ -20,7 +20,7 @@ pub(super) const NAMES: [&str; 2] = ["a", "b"];
 /// How often a job is looked at: each look starts a process.
 const POLL: Duration = Duration::from_millis(100);
 /// How long a job may take before the benchmark fails.
-const JOB_LIMIT: Duration = Duration::from_secs(600);
+pub(super) const JOB_LIMIT: Duration = Duration::from_secs(600);
 
 /// Fields end in their order: the nodes, the providers, their folders.
 pub(super) struct Rig<'a> {
@@ -69,6 +69,11 @@ impl Side {
 
 impl<'a> Rig<'a> {
     pub(super) fn start(plan: &'a Plan, copies: usize) -> Result<Self, SuiteError> {
+        Self::start_with(plan, copies, "")
+    }
+
+    /// `settings` are further lines for every node's configuration.
+    pub(super) fn start_with(plan: &'a Plan, copies: usize, settings: &str) -> Result<Self, SuiteError> {
         let folders = Folders([&plan.memory, &plan.disk].map(|folder| folder.join("providers")));
         let [bytes, metadata] = &folders.0;
         let ways = NAMES.map(|name| Arc::new(Way::to(name)));
@@ -89,7 +94,7 @@ impl<'a> Rig<'a> {
         }
         storage += &format!(
             "routing_strategy: pack\nreplication: {{factor: {copies}}}\nbuckets: [{{name: {BUCKET}}}]\n\
-             backend_circuit_breaker: {{open_timeout: 200ms}}\n"
+             backend_circuit_breaker: {{open_timeout: 200ms}}\n{settings}"
         );
         let nodes = Nodes::start_over(plan, storage, data_in(metadata))?;
         let rig = Self {

@@ -15,11 +15,9 @@ const STALL: Duration = Duration::from_secs(2);
 pub(super) enum Distance {
     /// At once.
     Near,
-    /// After 40 ± 20 ms, evenly spread.
-    Steady,
-    /// Likewise, but of a hundred requests one fails and one stalls for 2 s.
+    /// After 40 ± 20 ms, evenly spread, but of a hundred requests one fails and one stalls for 2 s.
     Far,
-    /// Like `Steady`, but two requests of a hundred stall for 2 s.
+    /// After the same delay, but two requests of a hundred stall for 2 s.
     Stalling,
     /// Not at all.
     Away,
@@ -30,6 +28,7 @@ pub(super) struct Way {
     name: &'static str,
     distance: Mutex<Distance>,
     requests: AtomicU64,
+    puts: AtomicU64,
 }
 
 impl Way {
@@ -38,7 +37,13 @@ impl Way {
             name,
             distance: Mutex::new(Distance::Near),
             requests: AtomicU64::new(0),
+            puts: AtomicU64::new(0),
         }
+    }
+
+    /// How many PUT requests have arrived.
+    pub(super) fn puts(&self) -> u64 {
+        self.puts.load(Ordering::Relaxed)
     }
 
     pub(super) fn set(&self, distance: Distance) {
@@ -47,7 +52,10 @@ impl Way {
 }
 
 impl Front for Way {
-    fn before(&self, _: &RequestHead) -> Treatment {
+    fn before(&self, request: &RequestHead) -> Treatment {
+        if request.method == "PUT" {
+            self.puts.fetch_add(1, Ordering::Relaxed);
+        }
         let mut hasher = DefaultHasher::new();
         (self.name, self.requests.fetch_add(1, Ordering::Relaxed)).hash(&mut hasher);
         let drawn = hasher.finish();
