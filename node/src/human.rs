@@ -1,6 +1,7 @@
 //! Sizes, times and names as people read and write them, for the CLI and the console.
 
 use raft::{Clock, SystemClock};
+use raft_types::records::ObjectRecord;
 use time::OffsetDateTime;
 
 /// Formats a size in binary units, with about three digits.
@@ -81,6 +82,18 @@ pub(crate) fn parse_expiry(text: &str) -> Result<u64, &'static str> {
         .ok()
         .and_then(|time| u64::try_from(time.as_millisecond()).ok());
     millis.ok_or("expected an expiry such as 90d, 2030-01-31 or 2030-01-31T12:00:00Z")
+}
+
+/// The Object Lock that protects a version now.
+pub(crate) fn lock_of(object: &ObjectRecord) -> Option<String> {
+    let attributes = object.attributes()?;
+    match attributes
+        .retention
+        .filter(|retention| retention.until > SystemClock.now())
+    {
+        Some(retention) => Some(format!("locked until {}", moment(retention.until.0))),
+        None => attributes.legal_hold.then(|| "under legal hold".to_owned()),
+    }
 }
 
 #[cfg(test)]

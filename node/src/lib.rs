@@ -31,6 +31,7 @@ mod peering;
 mod rebuild;
 mod recovery;
 mod renewal;
+mod restore;
 mod secret;
 mod settings;
 

@@ -33,8 +33,20 @@ pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn now(&self) -> MillisUtc {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        MillisUtc(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+        FakeClock::installed().map_or_else(system_time, |fake| fake.now())
+    }
+}
+
+fn system_time() -> MillisUtc {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    MillisUtc(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// The calling thread's [`SystemClock`], for use on other threads.
+pub(crate) fn inherited() -> Arc<dyn Clock> {
+    match FakeClock::installed() {
+        Some(fake) => fake,
+        None => Arc::new(SystemClock),
     }
 }
 

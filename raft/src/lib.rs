@@ -70,7 +70,9 @@ pub use handle::{
     Applied, BarrierError, Boot, Leadership, Member, MemberRole, MetadataHandle, NodeIdentity, Overview,
     OverviewError, ProposeError, ReadIndex, Report, ReportError, Role, TransferError,
 };
-pub use incarnation::{Beginning, NewLife, OtherNode, Rebuilding, Scratch, ScratchRow, Survey, Whereabouts};
+pub use incarnation::{
+    Beginning, NewLife, OtherNode, Rebuilding, Replacement, Scratch, ScratchRow, Survey, Whereabouts,
+};
 pub use network::{Admission, Dial, PeerIo, PeerStream, Peering};
 pub use node::{Join, Node, NodeOptions, Witness};
 pub use session::{ExecuteError, OpenSessionError, Session, SessionOptions};

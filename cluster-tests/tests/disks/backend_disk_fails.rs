@@ -1,4 +1,4 @@
-//! A full or failing backend disk: writes get 503 and leave nothing behind, other requests are served, and writes
+//! A full or failing backend disk: writes get 507 or 503 and leave nothing behind, other requests are served, and writes
 //! resume once the disk recovers.
 
 use cluster_tests::{Disk, Node, NodeConfig, Rng};
@@ -32,14 +32,13 @@ async fn a_full_backend_refuses_writes_without_a_trace_and_takes_them_once_there
     let used = disk.stats().expect("the counters").space.used;
     disk.set_space_budget(Some(used + ROOM)).expect("a smaller disk");
     for length in TOO_LARGE {
-        let new = s3.put("/full/new", rng.bytes(length)).await.expect(503);
-        assert!(new.header("retry-after").is_some(), "{:?}", new.headers);
-        s3.put("/full/old", rng.bytes(length)).await.expect(503);
+        s3.put("/full/new", rng.bytes(length)).await.expect(507);
+        s3.put("/full/old", rng.bytes(length)).await.expect(507);
         s3.send(Method::PUT, "/full/parts", &part, &[], rng.bytes(length))
             .await
-            .expect(503);
+            .expect(507);
     }
-    assert!(disk.stats().expect("the counters").space.refused > 0);
+
     // Nothing of what was refused is there, and everything that needs no room is served.
     s3.get("/full/new").await.expect(404);
     assert!(s3.get("/full/old").await.expect(200).body == old);
@@ -97,8 +96,9 @@ async fn a_failing_backend_refuses_writes_without_a_trace_and_takes_them_once_it
             let fault = Fault::new(class, "backend/.holdfast/**", Effect::Fail(error));
             let fault = disk.inject(fault).expect("a fault");
             eprintln!("{class:?} fails with {error:?} for {length} bytes");
-            s3.put("/failing/new", rng.bytes(length)).await.expect(503);
-            s3.put("/failing/old", rng.bytes(length)).await.expect(503);
+            let status = if error == FaultError::NoSpace { 507 } else { 503 };
+            s3.put("/failing/new", rng.bytes(length)).await.expect(status);
+            s3.put("/failing/old", rng.bytes(length)).await.expect(status);
             assert!(disk.fault_count(fault).expect("its count").fired > 0);
             disk.clear_faults().expect("a disk that is well");
             s3.get("/failing/new").await.expect(404);
@@ -158,6 +158,7 @@ async fn start(test: &str) -> Option<(Node, Disk)> {
     let disk = Disk::mount(test)?;
     let config = NodeConfig {
         backend: Some(disk.folder("backend")),
+        extra: "disk_reserve: 0\n".to_owned(),
         ..NodeConfig::default()
     };
     Some((Node::start(&config).await, disk))

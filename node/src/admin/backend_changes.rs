@@ -15,6 +15,7 @@ use super::sample::Sample;
 use super::service::{AdminService, backend_named, fault, name_of, no_outcome, require};
 use super::status::is_recent;
 use crate::attachment::open::enter_backend;
+use crate::backup::position::Position;
 use crate::lifecycle::chain;
 
 /// Timeout for checking whether a supposedly failed backend responds. The admin's request waits for it.
@@ -80,7 +81,9 @@ impl AdminService {
                 found => found?,
             };
             let view = self.metadata.local();
+            let backs_up = self.config.lock().node.backup.enabled;
             let is_needed = backend.holds.replicas > 0
+                || (backs_up && Position::read(&view).map_err(fault)?.needs(backend.id))
                 || queries::external_on(&view, backend.id).map_err(fault)? > 0
                 || queries::keyring(&view)
                     .map_err(fault)?

@@ -17,6 +17,7 @@ use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;
 use super::service::{fault, name_of, require};
+use crate::backup::position::Position;
 use crate::jobs::{JobId, Progress};
 use crate::keys::{BucketKeyState, BucketKeys, KeysError, Rotation};
 use crate::lifecycle::chain;
@@ -38,6 +39,7 @@ impl Keys for Administrator {
         );
         let (keys, mut reports) = (Arc::clone(&service.keys), service.latest_reports().await?);
         reports.retain(|_, received| received.age < LIVE_WITHIN);
+        let backs_up = service.config.lock().node.backup.enabled;
         let list = service.query(move |tables| {
             let names = reports
                 .keys()
@@ -50,7 +52,7 @@ impl Keys for Administrator {
             let page = queries::buckets_after(tables, after.as_ref(), PAGE).map_err(fault)?;
             let job = queries::job(tables, JobId::Rewrap.name()).map_err(fault)?;
             Ok(KeyList {
-                master_keys: master_keys(tables, &keys, &names, &nodes)?,
+                master_keys: master_keys(tables, &keys, &names, &nodes, backs_up)?,
                 rotation: describe(&keys.rotation(&nodes).map_err(failed)?).map(str::to_owned),
                 buckets: page
                     .iter()
@@ -196,6 +198,7 @@ fn master_keys(
     keys: &BucketKeys,
     names: &[String],
     nodes: &[About],
+    backs_up: bool,
 ) -> Result<Vec<MasterKey>, Error> {
     let versions = keys.masters.versions().map_err(|error| failed(error.into()))?;
     let active = versions
@@ -206,6 +209,7 @@ fn master_keys(
         .map_err(fault)?
         .map_or(0, |keyring| keyring.revision);
     let backup = queries::backups(tables).map_err(fault)?.completed;
+    let not_backed_up = Position::read(tables).map_err(fault)?.next;
     let ids: Vec<_> = versions
         .iter()
         .map(|known| keys.masters.id_of(known).unwrap_or_default())
@@ -235,6 +239,10 @@ fn master_keys(
                 .iter()
                 .zip(nodes)
                 .filter(|(_, node)| node.master_keys.contains(id));
+            let awaits_backup = backs_up
+                && record.is_some_and(|record| {
+                    record.replaced.is_some() && record.replaced_index >= not_backed_up
+                });
             MasterKey {
                 version: known.entry.version.0,
                 id: id.clone(),
@@ -243,10 +251,12 @@ fn master_keys(
                 bucket_keys: known.bucket_keys,
                 held_by: holders.map(|(name, _)| name.clone()).collect(),
                 replaced_ms: record.and_then(|record| Some(record.replaced?.0)),
-                needed_by_last_backup: backup
-                    .zip(record)
-                    .is_some_and(|(backup, record)| backup.index < record.replaced_index),
-                safe_to_drop: (0..=last).all(|other| ids[other] != *id || state_of(other) == "retired"),
+                needed_by_last_backup: awaits_backup
+                    || backup
+                        .zip(record)
+                        .is_some_and(|(backup, record)| backup.index < record.replaced_index),
+                safe_to_drop: !awaits_backup
+                    && (0..=last).all(|other| ids[other] != *id || state_of(other) == "retired"),
             }
         });
     Ok(listed.collect())

@@ -1,8 +1,9 @@
 //! `backends lost`, and the replication problems reported by `status`.
 
+use api::admin::proto::VersionLocks;
 use api::port::admin::{Error, ListLosses, Loss, LossPage, Problem};
 use raft_machine::ReadTables;
-use raft_machine::queries::{self, LostContent};
+use raft_machine::queries::{self, Lookup, LostContent};
 use raft_types::BackendId;
 use raft_types::records::{BackendRecord, BackendState, WorkKind};
 
@@ -34,6 +35,33 @@ impl AdminService {
     }
 }
 
+pub(super) fn locks(tables: &impl ReadTables, request: VersionLocks) -> Result<VersionLocks, Error> {
+    if request.versions.len() > 1_000 {
+        return Err(Error::Invalid(
+            "name at most 1,000 versions in one request".to_owned(),
+        ));
+    }
+    let mut found = VersionLocks::default();
+    for mut named in request.versions {
+        let (Ok(bucket), Ok(key), Ok(version)) =
+            (named.bucket.parse(), named.key.parse(), named.version.parse())
+        else {
+            return Err(Error::Invalid(
+                "a bucket name, key or version id is not valid".to_owned(),
+            ));
+        };
+        if let Some((bucket, _)) = queries::bucket_by_name(tables, &bucket).map_err(fault)?
+            && let Lookup::Object(object) =
+                queries::lookup(tables, bucket, &key, Some(&version)).map_err(fault)?
+            && let Some(lock) = crate::human::lock_of(&object)
+        {
+            named.lock = lock;
+            found.versions.push(named);
+        }
+    }
+    Ok(found)
+}
+
 /// Problems reported by `status` while data is lost or under-replicated.
 pub(super) fn problems(tables: &impl ReadTables) -> Result<Vec<Problem>, Error> {
     let mut found = Vec::new();
@@ -46,9 +74,13 @@ pub(super) fn problems(tables: &impl ReadTables) -> Result<Vec<Problem>, Error> 
                 "replicas are missing or damaged: `holdfast admin backends lost` lists objects with no healthy \
                  replica"
             }
-            WorkKind::Lost => "objects were lost with a backend: `holdfast admin backends lost` lists them",
+            WorkKind::Lost => {
+                "objects were lost with a backend or in a restore: `holdfast admin backends lost` lists them"
+            }
         };
-        found.extend(has_work(tables, kind)?.then(|| Problem {
+        let applies = has_work(tables, kind)?
+            || (kind == WorkKind::Lost && !removed_with_originals(tables)?.is_empty());
+        found.extend(applies.then(|| Problem {
             node: None,
             what: what.to_owned(),
         }));
@@ -67,6 +99,17 @@ pub(super) fn too_few_backends(backends: &[(BackendId, BackendRecord)], factor: 
              remain; add one, or lower the factor"
         ),
     })
+}
+
+/// The removed backends that held the only copy of imported objects.
+fn removed_with_originals(tables: &impl ReadTables) -> Result<Vec<BackendId>, Error> {
+    let mut found = Vec::new();
+    for (id, row) in queries::backends(tables).map_err(fault)? {
+        if row.state == BackendState::Removed && queries::external_on(tables, id).map_err(fault)? > 0 {
+            found.push(id);
+        }
+    }
+    Ok(found)
 }
 
 /// A replica that its upload is still writing does not count as work.
@@ -92,6 +135,7 @@ fn page(
     let mut gone: Vec<_> = rows.filter_map(|(id, row)| is_gone(&row).then_some(id)).collect();
     // A preview must not count on a replica that cannot be read now.
     gone.extend(unreachable);
+    gone.extend(removed_with_originals(tables)?);
     if let Some(name) = &request.without {
         gone.push(backend_named(tables, name)?.0);
     }

@@ -130,7 +130,7 @@ fn last_rebuild(tables: &impl ReadTables) -> Result<Rebuild, Error> {
 fn meaning(kind: FindingKind) -> &'static str {
     match kind {
         FindingKind::Object => {
-            "recovered from its footer; it may have been deleted, or rejected by a precondition"
+            "undeleted, or recovered from its footer; it may have been deleted, or rejected by a precondition"
         }
         FindingKind::Part => "recovered into an open upload, which may have been completed or aborted",
         FindingKind::Superseded => "left out because a later write replaced it",

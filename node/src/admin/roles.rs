@@ -18,7 +18,7 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
     (AdminRole::Operator, &[
         "ChangeBackend", "CheckVault", "ControlJob", "Cordon", "DismissIncident", "ListFindings", "ListLogLines",
         "ListLosses", "ListSkipped", "ListTokens", "PreviewLifecycle", "ProbeBackend", "RotateBucketKey", "SetLogLevel",
-        "StatObject", "TransferLeadership", "VerifyObject",
+        "StatObject", "TransferLeadership", "VerifyObject", "FindLocks",
     ]),
     (AdminRole::Admin, &[
         "AcceptRebuild", "ApplySettings", "Backup", "CancelTransfer", "CommitImport", "ConfirmBackup",

@@ -93,7 +93,7 @@ impl AdminService {
             .completed
             .map(|mark| mark.at.0);
         let automatic = Some(
-            crate::backup::shipper::Position::read(&view)
+            crate::backup::position::Position::read(&view)
                 .map_err(fault)?
                 .written_ms,
         )

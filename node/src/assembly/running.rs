@@ -23,6 +23,7 @@ use crate::admin::{AdminServers, Console, HttpApi};
 use crate::attachment::keep_attaching::KeepAttaching;
 use crate::attachment::stores::ConfiguredStores;
 use crate::backup::Backup;
+use crate::backup::shipper::Shipper;
 use crate::config::{ClusterSettings, NodeConfig};
 use crate::jobs::{Jobs, LocalNodeStatus};
 use crate::keys::BucketKeys;
@@ -36,6 +37,8 @@ use crate::settings::managed::LoadedConfig;
 
 /// Timeout for transferring leadership at shutdown.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
+/// Timeout for the last metadata backup at shutdown.
+const BACKUP_LIMIT: Duration = Duration::from_secs(8);
 
 /// Timeout for closing the epoch and session at shutdown while there is a quorum. Covers several commits on a busy
 /// disk, and is a third of the total shutdown time.
@@ -76,6 +79,8 @@ pub struct RunningNode {
 pub(super) struct Parts {
     /// Backups, the monitor and the upkeep of local files.
     pub(super) tasks: tokio::task::JoinSet<()>,
+    /// `None` without automatic backups.
+    pub(super) shipper: Option<Arc<Shipper>>,
     pub(super) admins: AdminServers,
     pub(super) following: KeepAdopted,
     pub(super) jobs: Jobs,
@@ -99,6 +104,7 @@ impl RunningNode {
             return;
         };
         let Parts {
+            shipper,
             mut tasks,
             admins,
             following,
@@ -115,6 +121,15 @@ impl RunningNode {
         drop(following);
         drop(attaching);
         jobs.stop().await;
+        if let Some(shipper) = shipper {
+            let outcome = timeout(BACKUP_LIMIT, shipper.finish().boxed()).await;
+            if let Err(error) = outcome.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+                tracing::warn!(
+                    error = crate::lifecycle::chain(&*error),
+                    "the last changes may not be backed up until the cluster runs again"
+                );
+            }
+        }
         drop(gauges);
         drop(inventory);
         let has_majority = || self.metadata.can_serve_reads(MAJORITY_LIMIT);

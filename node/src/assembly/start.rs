@@ -32,7 +32,7 @@ use crate::backup::shipper::Shipper;
 use crate::config::{CacheConfig, ClusterSettings, Config, EncryptionMode, ListenHost, NodeConfig};
 use crate::http::bind;
 use crate::identity_access::Grants;
-use crate::jobs::{JobParts, JobTimes, Jobs};
+use crate::jobs::{JobParts, JobTimes, Jobs, Schedule};
 use crate::jobs::{LocalNodeStatus, SharedSettingsStatus};
 use crate::joining;
 use crate::keys::{BucketKeys, MasterKeys};
@@ -80,6 +80,14 @@ impl NodeAssembly {
         self,
         config: Config,
     ) -> Result<(S3Service<Gateway>, Arc<RunningNode>), AssembleError> {
+        self.start_with(config, Schedule::Timed).await
+    }
+
+    pub(crate) async fn start_with(
+        self,
+        config: Config,
+        schedule: Schedule,
+    ) -> Result<(S3Service<Gateway>, Arc<RunningNode>), AssembleError> {
         let Config {
             node: local,
             cluster: own,
@@ -107,6 +115,7 @@ impl NodeAssembly {
         )
         .await?;
         let started = Started {
+            schedule,
             backend_access: access,
             backends,
             local,
@@ -132,6 +141,7 @@ impl NodeAssembly {
 }
 
 struct Started<'a> {
+    schedule: Schedule,
     backend_access: BackendAccess,
     backends: Arc<Backends>,
     local: &'a NodeConfig,
@@ -151,6 +161,7 @@ fn no_admission() -> watch::Sender<Admission> {
 
 /// The components of a running node, except for the Raft node.
 struct NodeComponents {
+    shipper: Option<Arc<Shipper>>,
     console: Console,
     tasks: tokio::task::JoinSet<()>,
     config: LoadedConfig,
@@ -171,6 +182,7 @@ struct NodeComponents {
 impl NodeComponents {
     fn running(self, node: raft::Node, peers: Option<Peers>, admins: AdminServers) -> RunningNode {
         let Self {
+            shipper,
             console,
             tasks,
             config,
@@ -190,6 +202,7 @@ impl NodeComponents {
         let session_lost = jobs.session_lost();
         let admin_api = admins.http_api();
         let parts = Mutex::new(Some(Parts {
+            shipper,
             tasks,
             admins,
             following,
@@ -227,6 +240,7 @@ impl Started<'_> {
         observer: Arc<dyn RequestObserver>,
     ) -> Result<(S3Service<Gateway>, NodeComponents), AssembleError> {
         let Self {
+            schedule,
             backend_access,
             backends,
             local,
@@ -391,20 +405,36 @@ impl Started<'_> {
                 max_staleness: local.max_staleness,
             },
         });
-        let jobs = Jobs::start(JobParts {
-            gateway: gateway.clone(),
-            reader: Arc::clone(&reader),
-            metadata: metadata.clone(),
-            backends: Arc::clone(&backends),
-            epochs: Arc::clone(&epochs),
-            keys: Arc::clone(&keys),
-            local_status: Arc::clone(&local_status),
-            cluster: identity.cluster,
-            incarnation: identity.incarnation,
-            discards: discarded,
-            suspicions,
-            times: job_times(settings, local),
+        let backup = Backup::new(metadata.clone(), Arc::clone(&agreement.secret));
+        let shipper = local.backup.enabled.then(|| {
+            Arc::new(Shipper {
+                backup: backup.clone(),
+                backends: Arc::clone(&backends),
+                identity: identity.clone(),
+                status: Arc::clone(&local_status),
+                config: local.backup.clone(),
+                log: local.metadata.clone(),
+                progress: Default::default(),
+            })
         });
+        let jobs = Jobs::start_with(
+            JobParts {
+                gateway: gateway.clone(),
+                reader: Arc::clone(&reader),
+                metadata: metadata.clone(),
+                backends: Arc::clone(&backends),
+                epochs: Arc::clone(&epochs),
+                keys: Arc::clone(&keys),
+                local_status: Arc::clone(&local_status),
+                cluster: identity.cluster,
+                incarnation: identity.incarnation,
+                discards: discarded,
+                suspicions,
+                times: job_times(settings, local),
+            },
+            shipper.clone().map(|shipper| shipper as _),
+            schedule,
+        );
         let config = S3Config {
             domain: settings.domain.clone(),
             region: settings.region.clone(),
@@ -430,14 +460,6 @@ impl Started<'_> {
         let s3 = S3Service::with_options(gateway, config, options, bodies, observer);
         wait_until_active(&metadata, &backends).await?;
         let attaching = KeepAttaching::start(&attach, Arc::clone(&agreement), &settings.backends);
-        let backup = Backup::new(metadata.clone(), Arc::clone(&agreement.secret));
-        let shipper = Shipper {
-            backup: backup.clone(),
-            backends: Arc::clone(&backends),
-            identity: identity.clone(),
-            status: Arc::clone(&local_status),
-            config: local.backup.clone(),
-        };
         let gauges = Gauges::start(GaugeParts {
             metadata: metadata.clone(),
             keys: Arc::clone(&keys),
@@ -448,7 +470,10 @@ impl Started<'_> {
             node: local.clone(),
             cluster: own.clone(),
         }));
-        let mut tasks = shipper.start();
+        let mut tasks = tokio::task::JoinSet::new();
+        if let Some(shipper) = shipper.clone().filter(|_| schedule == Schedule::Timed) {
+            tasks.spawn(shipper.run());
+        }
         tasks.spawn(super::ballast::keep(local.data_dir.clone()));
         if own.file.is_managed() {
             tasks.spawn(keep_saved(
@@ -477,6 +502,7 @@ impl Started<'_> {
         Ok((
             s3.clone(),
             NodeComponents {
+                shipper,
                 console: Console::new(administrator, s3, local.console.clone()),
                 tasks,
                 config,

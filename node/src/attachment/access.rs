@@ -81,6 +81,16 @@ impl BackendAccess {
         Ok(())
     }
 
+    /// Adds the addresses of nodes that have none yet.
+    pub(crate) fn learn(&self, members: &[(NodeName, String)]) {
+        for (name, address) in members {
+            self.addresses
+                .lock()
+                .entry(name.clone())
+                .or_insert_with(|| address.clone());
+        }
+    }
+
     pub(crate) fn members(&self) -> Vec<NodeName> {
         self.members.lock().clone()
     }

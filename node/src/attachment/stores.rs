@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use node_backend::meter::Meter;
 use node_backend::plain::{Directory, PlainStore};
 use node_backend::s3::{KeySource, S3Backend};
 use node_backend::{Error, ErrorKind, Operation, Reply};
 use parking_lot::Mutex;
 use raft_types::BackendName;
 
-use crate::config::{BackendKind, BackendSecrets, NodeConfig, Remote};
+use crate::config::{BackendKind, BackendSecrets, ClusterSettings, NodeConfig, Remote};
 use crate::objects::Stores;
 use crate::replicas::Backends;
 use crate::settings::agreement::Agreement;
@@ -43,52 +44,71 @@ impl ConfiguredStores {
     }
 
     async fn open_anew(&self, name: &BackendName, is_backend: bool) -> node_backend::Result<Opened> {
-        let failed = |why: String| {
-            Error::new(ErrorKind::Denied, Operation::Open, &Arc::new(name.clone())).with_source(why)
-        };
         let (revision, settings) = self
             .agreement
             .present()
-            .map_err(|error| failed(error.to_string()))?;
-        let directory = |path| {
-            Ok((
-                revision,
-                Arc::new(Directory::new(name.clone(), path)) as Arc<dyn PlainStore>,
-            ))
+            .map_err(|error| refusal(name, &error.to_string()))?;
+        let store = if is_backend {
+            open_backend(
+                name,
+                &settings,
+                &self.secrets,
+                Some(self.backends.usage().account(name)),
+            )
+            .await?
+        } else {
+            let remote = self.remotes.lock().get(name).cloned();
+            open_remote(name, remote, &settings).await?
         };
-        let (options, keys) =
-            if is_backend {
-                let kind = settings
-                    .backends
-                    .into_iter()
-                    .find(|backend| backend.name == *name)
-                    .map(|backend| backend.kind);
-                match (kind, self.secrets.source(name)) {
-                    (Some(BackendKind::Fs { path, .. }), _) => return directory(path),
-                    (Some(BackendKind::Node { .. }), _) => {
-                        return Err(failed(
-                            "a backend of type node cannot be imported from; migrate from a remote instead"
-                                .into(),
-                        ));
-                    }
-                    (Some(BackendKind::S3(options)), Some(keys)) => (options, keys),
-                    _ => return Err(failed(
-                        "this node's configuration has no directory or bucket of that name under `backends`"
-                            .into(),
-                    )),
-                }
-            } else {
-                let remote = self.remotes.lock().get(name).cloned();
-                match remote.ok_or_else(|| {
-                    failed("add it to `remotes` in every node's configuration, and reload".into())
-                })? {
-                    Remote::Directory(path) => return directory(path),
-                    Remote::S3(options, key) => (options, KeySource::new(move || key.clone())),
-                }
-            };
-        let meter = is_backend.then(|| self.backends.usage().account(name) as _);
-        let bucket = S3Backend::open(name.clone(), *options, keys, settings.backend_timeout).await?;
-        Ok((revision, Arc::new(bucket.with_meter(meter))))
+        Ok((revision, store))
+    }
+}
+
+fn refusal(name: &BackendName, why: &str) -> Error {
+    Error::new(ErrorKind::Denied, Operation::Open, &Arc::new(name.clone())).with_source(why.to_owned())
+}
+
+pub(crate) async fn open_backend(
+    name: &BackendName,
+    settings: &ClusterSettings,
+    secrets: &BackendSecrets,
+    meter: Option<Arc<dyn Meter>>,
+) -> node_backend::Result<Arc<dyn PlainStore>> {
+    let backend = settings.backends.iter().find(|backend| backend.name == *name);
+    match (backend.map(|backend| backend.kind.clone()), secrets.source(name)) {
+        (Some(BackendKind::Fs { path, .. }), _) => Ok(Arc::new(Directory::new(name.clone(), path))),
+        (Some(BackendKind::Node { .. }), _) => Err(refusal(
+            name,
+            "a backend of type node cannot be imported from; migrate from a remote instead",
+        )),
+        (Some(BackendKind::S3(options)), Some(keys)) => {
+            let bucket = S3Backend::open(name.clone(), *options, keys, settings.backend_timeout).await?;
+            Ok(Arc::new(bucket.with_meter(meter)))
+        }
+        _ => Err(refusal(
+            name,
+            "this node's configuration has no directory or bucket of that name under `backends`",
+        )),
+    }
+}
+
+pub(crate) async fn open_remote(
+    name: &BackendName,
+    remote: Option<Remote>,
+    settings: &ClusterSettings,
+) -> node_backend::Result<Arc<dyn PlainStore>> {
+    match remote {
+        None => Err(refusal(
+            name,
+            "add it to `remotes` in every node's configuration, and reload",
+        )),
+        Some(Remote::Directory(path)) => Ok(Arc::new(Directory::new(name.clone(), path))),
+        Some(Remote::S3(options, key)) => {
+            let keys = KeySource::new(move || key.clone());
+            Ok(Arc::new(
+                S3Backend::open(name.clone(), *options, keys, settings.backend_timeout).await?,
+            ))
+        }
     }
 }
 

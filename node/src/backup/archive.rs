@@ -11,11 +11,16 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use node_backend::{Backend, BackendKey, KeyPrefix, ListRequest, Listing, Target};
+use bytes::Bytes;
+use node_backend::{Backend, BackendKey, ByteRange, GetOptions, KeyPrefix, ListRequest, Listing, Target};
 
 use crate::lifecycle::AssembleError as Error;
 
 const FOLDER: &str = "backups";
+/// About the largest file. One is in memory at a time.
+pub(super) const FILE_BYTES: usize = 16 << 20;
+/// No file is larger, so a forged size cannot exhaust the memory.
+const LARGEST_FILE: u64 = 256 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name {
@@ -78,12 +83,15 @@ impl Name {
 
     /// Whether a restore from the snapshot `oldest` or a later one can need this file.
     pub(super) fn is_needed_from(&self, oldest: &Self) -> bool {
-        let reach = if self.kind == Kind::Log {
+        (self.incarnation, self.last_index()) >= (oldest.incarnation, oldest.index)
+    }
+
+    pub(super) fn last_index(&self) -> u64 {
+        if self.kind == Kind::Log {
             self.end
         } else {
             self.index
-        };
-        (self.incarnation, reach) >= (oldest.incarnation, oldest.index)
+        }
     }
 }
 
@@ -120,4 +128,66 @@ pub(super) fn snapshots<V>(files: &BTreeMap<Name, V>) -> impl DoubleEndedIterato
         .keys()
         .copied()
         .filter(|name| name.kind == Kind::Last && name.pieces().all(|piece| files.contains_key(&piece)))
+}
+
+/// The time of the oldest snapshot from which the log leads, without a gap, to the entry before `next`.
+pub(super) fn complete_since<V>(files: &BTreeMap<Name, V>, incarnation: u32, next: u64) -> Option<u64> {
+    let mut first = next;
+    for log in files
+        .keys()
+        .rev()
+        .filter(|name| name.kind == Kind::Log && name.incarnation == incarnation)
+    {
+        if log.end.saturating_add(1) >= first {
+            first = first.min(log.index);
+        }
+    }
+    let oldest = snapshots(files)
+        .find(|name| name.incarnation == incarnation && name.index.saturating_add(1) >= first);
+    oldest.map(|snapshot| snapshot.end)
+}
+
+pub(super) async fn read(
+    backend: &dyn Backend,
+    folder: &KeyPrefix,
+    name: &Name,
+    size: u64,
+) -> Result<Bytes, Error> {
+    let options = GetOptions {
+        range: ByteRange::new(0, size.clamp(1, LARGEST_FILE)),
+    };
+    Ok(backend
+        .get(&name.key(folder)?, options)
+        .await?
+        .body
+        .collect()
+        .await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_span_ends_at_a_gap_in_the_log() {
+        let since = |names: &str| {
+            let files = names
+                .split(' ')
+                .map(|name| (Name::parse(name).unwrap(), ()))
+                .collect();
+            complete_since(&files, 2, 31)
+        };
+        let snapshots = "1-15-50.0.last 2-10-100.0.last 2-20-200.0.last";
+        assert_eq!(
+            since(&format!("{snapshots} 2-11-22.0.log 2-12-13.0.log 2-21-30.0.log")),
+            Some(100)
+        );
+        assert_eq!(
+            since(&format!("{snapshots} 2-11-19.0.log 2-21-30.0.log")),
+            Some(200)
+        );
+        assert_eq!(since(&format!("{snapshots} 2-11-29.0.log")), None);
+        assert_eq!(since("2-30-300.0.last"), Some(300));
+        assert_eq!(since("2-30-300.1.last"), None);
+    }
 }

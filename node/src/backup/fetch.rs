@@ -1,40 +1,89 @@
-//! Builds a backup file from the automatic backups on the backends, on a stopped node.
+//! Reads a state from the automatic backups on the backends, without a running node.
 
 use std::collections::BTreeMap;
-use std::fs::File;
+
 use std::io::{BufReader, Read, Seek, Write};
-use std::path::PathBuf;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use node_backend::identity::{Found, read_identity};
-use node_backend::{Backend, BodyMemory, ByteRange, GetOptions, KeyPrefix, Listing};
+use node_backend::{Backend, BodyMemory, KeyPrefix, Listing};
 use node_crypto::ClusterSecret;
 use prost::Message;
-use raft::{LogSegment, RollForward};
-use raft_types::MillisUtc;
-use tempfile::TempDir;
+use raft::{LogSegment, RollForward, Store};
+use raft_machine::queries;
+use raft_types::records::BackendState;
+use raft_types::{BackendName, IncarnationCounter, MillisUtc};
+use tempfile::{NamedTempFile, TempDir};
 
 use super::SealedReader;
 use super::archive::{self, Kind, Name};
 use super::seal::SealedPieces;
 use crate::attachment::access::BackendAccess;
 use crate::attachment::open::open;
-use crate::config::Config;
+use crate::config::{Config, NodeConfig};
 use crate::lifecycle::{AssembleError as Error, chain};
 use crate::secret;
 
-/// No file is larger, so a forged size cannot exhaust the memory.
-const LARGEST_FILE: u64 = 256 << 20;
-
-/// A backup file, which is deleted when this is dropped.
+/// A state in a temporary folder.
 pub(crate) struct Fetched {
-    _folder: TempDir,
-    pub(crate) file: PathBuf,
-    /// The cluster time of its last entry.
-    pub(crate) time: MillisUtc,
+    pub(crate) state: RollForward,
+    folder: TempDir,
     /// Whether a newer state may exist that could not be read.
     pub(crate) may_be_stale: bool,
+}
+
+impl Fetched {
+    pub(crate) fn from_store(store: &Store) -> Result<Self, Error> {
+        let folder = temporary_folder()?;
+        Ok(Self {
+            state: store.export(folder.path())?,
+            folder,
+            may_be_stale: false,
+        })
+    }
+
+    /// Its incarnation and last log index.
+    pub(crate) fn position(&self) -> (IncarnationCounter, u64) {
+        (self.state.identity().1.counter, self.state.next() - 1)
+    }
+
+    /// Turns the state into a temporary backup file.
+    pub(crate) fn into_file(self, local: &NodeConfig) -> Result<NamedTempFile, Error> {
+        let mut id = [0; 16];
+        getrandom::fill(&mut id).map_err(|error| error.to_string())?;
+        let mut file = NamedTempFile::with_prefix("holdfast-backup")?;
+        for piece in SealedPieces::new(self.state.finish()?, Arc::new(cluster_secret(local)?), id) {
+            file.write_all(&piece?)?;
+        }
+        self.folder.close()?;
+        Ok(file)
+    }
+}
+
+pub(crate) fn temporary_folder() -> Result<TempDir, Error> {
+    let folder = tempfile::Builder::new().prefix("holdfast-backup").tempdir();
+    Ok(folder.map_err(|error| {
+        format!("cannot create a temporary folder; set TMPDIR to a writable directory: {error}")
+    })?)
+}
+
+fn cluster_secret(local: &NodeConfig) -> Result<ClusterSecret, String> {
+    secret::of_earlier_incarnation(local).map_err(|error| {
+        format!(
+            "the backups need the cluster secret at {}: {error}",
+            secret::place(local).display()
+        )
+    })
+}
+
+/// Where a replay has stopped.
+#[derive(PartialEq, Eq)]
+enum Reached {
+    Time,
+    End,
+    Gap,
 }
 
 /// Each file with its copies.
@@ -48,7 +97,7 @@ pub(crate) async fn fetch(
     warn: &dyn Fn(String),
 ) -> Result<Option<Fetched>, Error> {
     let (access, mut files) = (BackendAccess::new(config)?, Files::new());
-    let mut may_be_stale = false;
+    let mut unread = Vec::new();
     for settings in &config.cluster.backends {
         let listed = async {
             let backend = open(
@@ -72,28 +121,29 @@ pub(crate) async fn fetch(
             Ok::<_, Error>(())
         };
         if let Err(error) = listed.await {
-            may_be_stale = true;
-            warn(format!(
-                "backend {} may hold a newer backup, but cannot be read: {}",
-                settings.name,
-                chain(&*error)
-            ));
+            unread.push((&settings.name, chain(&*error)));
         }
     }
+    let report = |unread: &[(&BackendName, String)]| {
+        for (name, why) in unread {
+            warn(format!(
+                "backend {name} may hold a newer backup, but cannot be read: {why}"
+            ));
+        }
+    };
     if files.is_empty() {
+        report(&unread);
         return Ok(None);
     }
-    let path = secret::place(&config.node);
-    let secret = secret::of_earlier_incarnation(&config.node).map_err(|error| {
-        format!(
-            "the backups need the cluster secret at {}: {error}",
-            path.display()
-        )
-    })?;
-    let (secret, mut failure) = (
-        Arc::new(secret),
-        Error::from("no complete snapshot is that old; choose a later time"),
-    );
+    let secret = cluster_secret(&config.node)?;
+    let oldest = archive::snapshots(&files).map(|snapshot| snapshot.end).min();
+    let mut failure = match oldest {
+        Some(time) => format!(
+            "no complete snapshot is that old; choose a time after {}",
+            crate::human::moment(time + 999)
+        ),
+        None => "the backends hold no complete snapshot".to_owned(),
+    };
     for snapshot in archive::snapshots(&files)
         .rev()
         .filter(|snapshot| snapshot.end <= until.0)
@@ -105,11 +155,38 @@ pub(crate) async fn fetch(
             .max()
             .unwrap_or(0)
         {
-            let folder = tempfile::Builder::new().prefix("holdfast-backup").tempdir()?;
+            let folder = temporary_folder()?;
             match load(&files, snapshot, copy, &secret, &folder).await {
                 Ok(state) => {
-                    let is_whole = replay(&files, snapshot, &state, until, &secret, warn).await;
-                    return write(state, secret, folder, may_be_stale || !is_whole).map(Some);
+                    let reached = replay(&files, snapshot, &state, until, &secret, warn).await;
+                    let rows = queries::backends(&state.view())?;
+                    unread.retain(|(name, _)| {
+                        rows.iter()
+                            .rfind(|(_, row)| row.name == **name)
+                            .is_none_or(|(_, row)| row.state != BackendState::Removed)
+                    });
+                    for (_, row) in rows.iter().filter(|(_, row)| row.state == BackendState::Active) {
+                        if config
+                            .cluster
+                            .backends
+                            .iter()
+                            .all(|settings| settings.name != row.name)
+                        {
+                            unread.push((&row.name, "it is not in this configuration".to_owned()));
+                        }
+                    }
+                    if reached == Reached::Time {
+                        unread.clear();
+                    }
+                    report(&unread);
+                    let has_later_incarnation = archive::snapshots(&files)
+                        .any(|other| other.incarnation > snapshot.incarnation && other.end <= until.0);
+                    let may_be_stale = reached == Reached::Gap || has_later_incarnation || !unread.is_empty();
+                    return Ok(Some(Fetched {
+                        state,
+                        folder,
+                        may_be_stale,
+                    }));
                 }
                 Err(error) => {
                     warn(format!("cannot use snapshot {snapshot}: {}", chain(&*error)));
@@ -117,22 +194,14 @@ pub(crate) async fn fetch(
                 }
             }
         }
-        may_be_stale = true;
     }
-    Err(failure)
+    report(&unread);
+    Err(failure.into())
 }
 
 async fn read(files: &Files, name: &Name, copy: usize) -> Result<Bytes, Error> {
     let (backend, prefix, size) = &files[name][copy % files[name].len()];
-    let options = GetOptions {
-        range: ByteRange::new(0, LARGEST_FILE.min(*size).max(1)),
-    };
-    Ok(backend
-        .get(&name.key(prefix)?, options)
-        .await?
-        .body
-        .collect()
-        .await?)
+    archive::read(&**backend, prefix, name, *size).await
 }
 
 async fn load(
@@ -153,7 +222,7 @@ async fn load(
     )?)
 }
 
-/// Returns whether it has reached `until` or the end of the log. Segments can overlap after a change of leader.
+///  Segments can overlap after a change of leader.
 async fn replay(
     files: &Files,
     snapshot: Name,
@@ -161,20 +230,18 @@ async fn replay(
     until: MillisUtc,
     secret: &ClusterSecret,
     warn: &dyn Fn(String),
-) -> bool {
-    let mut end = 0;
+) -> Reached {
     for (name, copies) in files
         .iter()
         .filter(|(name, _)| name.kind == Kind::Log && name.incarnation == snapshot.incarnation)
     {
-        end = name.end.max(end);
         if name.index > state.next() {
             warn(format!(
                 "log entries {} to {} are missing, so the later ones cannot be used",
                 state.next(),
                 name.index - 1
             ));
-            break;
+            return Reached::Gap;
         }
         for copy in (0..copies.len()).take_while(|_| name.end >= state.next()) {
             let applied = async {
@@ -184,30 +251,17 @@ async fn replay(
             };
             match applied.await {
                 Ok(true) => {}
-                Ok(false) => return true,
+                Ok(false) => return Reached::Time,
                 Err(error) => warn(format!("cannot use a copy of {name}: {}", chain(&*error))),
             }
         }
     }
-    state.next() > end
-}
-
-fn write(
-    state: RollForward,
-    secret: Arc<ClusterSecret>,
-    folder: TempDir,
-    may_be_stale: bool,
-) -> Result<Fetched, Error> {
-    let (time, path, mut id) = (state.time()?, folder.path().join("backup"), [0; 16]);
-    getrandom::fill(&mut id).map_err(|error| error.to_string())?;
-    let mut file = File::create(&path)?;
-    for piece in SealedPieces::new(state.finish()?, secret, id) {
-        file.write_all(&piece?)?;
+    let later = files
+        .keys()
+        .filter(|name| name.incarnation == snapshot.incarnation && name.kind != Kind::Part);
+    if later.map(Name::last_index).any(|index| index >= state.next()) {
+        warn(format!("the log cannot be read from entry {} on", state.next()));
+        return Reached::Gap;
     }
-    Ok(Fetched {
-        _folder: folder,
-        file: path,
-        time,
-        may_be_stale,
-    })
+    Reached::End
 }

@@ -12,12 +12,17 @@
 //! and `fetch` turns those into one backup file again.
 
 pub(crate) mod archive;
+mod budget;
 pub(crate) mod fetch;
 mod open;
+pub(crate) mod position;
 mod prologue;
 mod seal;
 pub(crate) mod shipper;
 mod stream;
+mod survey;
+mod tail;
+mod targets;
 
 #[cfg(test)]
 mod tests;

@@ -1,230 +1,208 @@
 //! The leader's task that keeps automatic backups on the backends.
 //!
 //! It follows the log in memory, and writes it once it holds a change that is worth a request. Its own bookkeeping, and
-//! the usage that its requests cause, are no such changes, so an idle cluster sends nothing.
+//! the usage that its requests cause, are no such changes, so an idle cluster sends nothing. The log is written whole,
+//! whether or not a snapshot covers it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
-use futures_util::StreamExt;
-use node_backend::listing::MAX_DELETE_BATCH;
-use node_backend::meter::cost;
-use node_backend::{Body, Listing, Operation, PutMode, PutOptions};
+use bytes::BytesMut;
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt};
 use node_common::names;
 use prost::Message;
-use raft::LogSegment;
-use raft_machine::{Fault, ReadTables, queries};
-use raft_types::commands::{ControlJob, JobChange, MoveCursor};
-use raft_types::records::{BackendState, Identity};
-use raft_types::{Command, Feature, Proposal};
-use tokio::task::{JoinSet, spawn_blocking};
+use raft::{Clock, LogSegment, SystemClock, View};
+use raft_machine::{Fault, queries};
+use raft_types::records::Identity;
+use raft_types::{BackendId, Feature};
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
 
 use super::Backup;
-use super::archive::{self, Kind, Name};
+use super::archive::{FILE_BYTES, Kind, Name};
+use super::position::Position;
 use super::seal::SealedPieces;
-use crate::config::BackupConfig;
-use crate::jobs::LocalNodeStatus;
+use super::tail::Tail;
+use super::targets::NO_TARGET;
+use crate::config::{BackupConfig, MetadataConfig};
+use crate::jobs::{Backups, LocalNodeStatus, next_tick};
 use crate::lifecycle::{AssembleError as Error, chain};
-use crate::replicas::{AttachedBackend, Backends};
+use crate::replicas::Backends;
 
-/// The row in `jobs` that holds the [`Position`].
-const JOB: &str = "backup";
 const TICK: Duration = Duration::from_millis(250);
 const LONGEST_DELAY: Duration = Duration::from_secs(60);
-/// Shorter than the time for which a full disk keeps deleted data, whatever `backup.log_interval` is.
-const INTERVAL_UNDER_PRESSURE: Duration = Duration::from_secs(25);
-/// About the largest file. One is in memory at a time.
-const FILE_BYTES: usize = 16 << 20;
 /// A log that is longer than this and than its snapshot is not worth replaying.
 const LONG_LOG: u64 = 64 << 20;
 
-/// What is on the backends.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct Position {
-    #[prost(uint32, tag = "1")]
-    incarnation: u32,
-    /// The index after the last entry that is backed up; 0 before the first snapshot.
-    #[prost(uint64, tag = "2")]
-    next: u64,
-    /// When the last file was written, in milliseconds since 1970.
-    #[prost(uint64, tag = "3")]
-    pub(crate) written_ms: u64,
-    #[prost(uint64, tag = "4")]
-    snapshot_ms: u64,
-    #[prost(uint64, tag = "5")]
-    snapshot_bytes: u64,
-    /// Of the log since the snapshot.
-    #[prost(uint64, tag = "6")]
-    log_bytes: u64,
-    /// The backends that hold the snapshot or that log.
-    #[prost(uint32, repeated, tag = "7")]
-    holders: Vec<u32>,
-    /// Whether one of those files has fewer copies than it should.
-    #[prost(bool, tag = "8")]
-    is_short: bool,
-    /// Snapshots in a row that were taken to get more copies.
-    #[prost(uint32, tag = "9")]
-    retries: u32,
-}
-
-impl Position {
-    pub(crate) fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
-        Ok(Self::decode(queries::job(tables, JOB)?.cursor).unwrap_or_default())
-    }
-}
-
+#[derive(Debug)]
 pub(crate) struct Shipper {
     pub(crate) backup: Backup,
     pub(crate) backends: Arc<Backends>,
     pub(crate) identity: Identity,
     pub(crate) status: Arc<LocalNodeStatus>,
     pub(crate) config: BackupConfig,
+    pub(crate) log: MetadataConfig,
+    pub(crate) progress: Mutex<Progress>,
 }
 
-/// The entries that are not written yet.
-struct Tail {
-    segment: LogSegment,
-    /// When the first of them that is worth a request was seen.
-    changed: Option<Instant>,
-    has_gap: bool,
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    tail: Option<Tail>,
+    /// When a failed survey is repeated.
+    survey_after: Option<Instant>,
 }
 
 impl Shipper {
-    /// Runs until the set is dropped.
-    pub(crate) fn start(self) -> JoinSet<()> {
-        let mut task = JoinSet::new();
-        if self.config.enabled {
-            task.spawn(self.run());
-        }
-        task
-    }
-
-    async fn run(self) {
-        let (mut tail, mut delay) = (None, TICK);
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut delay = TICK;
         loop {
             tokio::time::sleep(delay - TICK).await;
-            crate::jobs::next_tick(TICK).await;
-            let failure = Box::pin(self.step(&mut tail))
-                .await
-                .err()
-                .map(|error| chain(&*error));
+            next_tick(TICK).await;
+            let failure = Box::pin(self.step()).await.err().map(|error| chain(&*error));
             delay = if failure.is_some() {
                 (2 * delay).min(LONGEST_DELAY)
             } else {
                 TICK
             };
-            let lag = tail
-                .as_ref()
-                .and_then(|tail| tail.changed)
-                .map_or(Duration::ZERO, |changed| changed.elapsed());
-            metrics::gauge!(names::BACKUP_LAG).set(lag);
-            if let Ok(position) = Position::read(&self.backup.metadata.local()) {
-                metrics::gauge!(names::BACKUP_WRITTEN).set(Duration::from_millis(position.written_ms));
-                let is_short = position.is_short && position.retries > 1 && self.backup.metadata.leads();
-                let problem = "the metadata backup has fewer than backup.copies; a backend is down, full or over budget";
-                self.status
-                    .set_lasting_problem("backup copies", is_short.then(|| problem.to_owned()));
-            }
             if let Some(error) = &failure {
                 tracing::warn!(error, "cannot back up the metadata; will retry");
             }
-            let is_late = delay == LONGEST_DELAY || lag > 2 * self.config.log_interval.max(LONGEST_DELAY / 2);
-            self.status.set_problem(
-                "metadata backup",
-                failure
-                    .filter(|_| is_late)
-                    .map(|why| format!("metadata backups are failing: {why}")),
-            );
+            let problem = failure.filter(|_| delay >= LONGEST_DELAY / 8).map(|why| {
+                format!("metadata backups are failing, and deleted data is kept until they succeed: {why}")
+            });
+            self.status.set_problem("metadata backup", problem);
+            let changed = self
+                .progress
+                .lock()
+                .await
+                .tail
+                .as_ref()
+                .and_then(|tail| tail.changed);
+            metrics::gauge!(names::BACKUP_LAG)
+                .set(changed.map_or(Duration::ZERO, |changed| changed.elapsed()));
+            // The step has reported a state that cannot be read.
+            let _ = self.report(changed);
         }
     }
 
-    async fn step(&self, tail: &mut Option<Tail>) -> Result<(), Error> {
-        let (metadata, incarnation) = (&self.backup.metadata, self.identity.incarnation);
+    fn report(&self, changed: Option<Instant>) -> Result<(), Fault> {
+        let position = Position::read(&self.backup.metadata.local())?;
+        metrics::gauge!(names::BACKUP_WRITTEN).set(Duration::from_millis(position.written_ms));
+        let is_far_behind =
+            changed.is_some_and(|changed| changed.elapsed() > self.config.log_interval + 15 * LONGEST_DELAY);
+        let problem = if !self.backup.metadata.leads() {
+            None
+        } else if self.config.backends.is_some() && self.named()?.is_empty() {
+            Some(
+                "none of backup.backends is active, so the metadata backups go to other backends; update that list",
+            )
+        } else if position.is_short && position.retries > 1 {
+            Some("the metadata backup has fewer than backup.copies; a backend is down, full or over budget")
+        } else if is_far_behind && position.affordable_ms > now_ms() {
+            Some(
+                "a request budget delays the metadata backup by over 15 minutes; raise housekeeping.share, or set backup.backends",
+            )
+        } else {
+            None
+        };
+        self.status
+            .set_lasting_problem("backup copies", problem.map(str::to_owned));
+        Ok(())
+    }
+
+    /// Does what is due: the log first, so that a slow or failing snapshot does not hold it up.
+    pub(crate) async fn step(&self) -> Result<(), Error> {
+        let metadata = &self.backup.metadata;
+        let mut progress = self.progress.lock().await;
         if !metadata.leads() || queries::rebuild_pending(&metadata.local())? {
-            *tail = None;
+            *progress = Progress::default();
+            self.status.set_problem("backup files", None);
             return Ok(());
         }
         let mut position = Position::read(&metadata.local())?;
-        let has_snapshot = position.next > 0 && position.incarnation == incarnation.counter.0;
-        let new = |first| Tail {
-            segment: LogSegment::new(self.identity.cluster, incarnation, first),
-            changed: None,
-            has_gap: false,
-        };
-        let followed = tail
-            .take()
-            .filter(|tail| tail.segment.first == position.next || !has_snapshot)
-            .unwrap_or_else(|| new(position.next));
-        let tail = tail.insert(if has_snapshot {
-            self.follow(followed).await?
-        } else {
-            followed
-        });
+        let tail = self.follow(&mut progress, &position).await?;
+        let is_continuous = position.next > 0 && !tail.has_gap;
+        let has_waited = tail
+            .changed
+            .is_some_and(|changed| changed.elapsed() >= self.config.log_interval);
+        let is_due =
+            (has_waited && position.is_affordable(now_ms())) || tail.is_full() || tail.is_long(&self.log);
+        if !is_continuous {
+            tail.changed.get_or_insert_with(Instant::now);
+        } else if is_due {
+            self.write_log(&mut progress, &mut position).await?;
+            position.save(metadata).await?;
+        }
 
-        let active: Vec<_> = queries::backends(&metadata.local())?
-            .into_iter()
-            .filter(|(_, row)| row.state == BackendState::Active)
-            .map(|(id, _)| id.0)
-            .collect();
-        let mut interval = self.config.log_interval;
-        if self.backends.has_space_pressure() {
-            interval = interval.min(INTERVAL_UNDER_PRESSURE);
-        }
-        let is_due = tail.changed.is_some_and(|changed| changed.elapsed() >= interval)
-            || tail.segment.encoded_len() >= FILE_BYTES;
-        // The log goes first, so that a snapshot that is slow or fails does not hold it up.
-        let ships = has_snapshot && is_due && !tail.has_gap;
-        if ships {
-            self.ship(&tail.segment, &mut position).await?;
-            *tail = new(position.next);
-        }
         let age = Duration::from_millis(now_ms().saturating_sub(position.snapshot_ms));
         let is_outgrown =
             age >= self.config.interval || position.log_bytes > position.snapshot_bytes.max(LONG_LOG);
-        let usable = position
-            .holders
-            .iter()
-            .filter(|holder| self.backends.is_usable(raft_types::BackendId(**holder)))
-            .count();
-        // A backend can look usable and still refuse writes, hence the backoff.
-        let can_improve = (position.is_short || usable < position.holders.len().max(self.wanted()?))
-            && age >= (self.config.log_interval * (1 << position.retries.min(20))).min(self.config.interval)
-            && self.targets(0)?.len() >= self.wanted()?;
-        if !has_snapshot
-            || tail.has_gap
-            || can_improve
-            || (ships && is_outgrown)
-            || position.holders.iter().any(|holder| !active.contains(holder))
-        {
-            if !has_snapshot || tail.has_gap {
-                tail.changed.get_or_insert_with(Instant::now);
-            }
-            if !queries::has_feature(&metadata.local(), Feature::JobControl)? {
-                return Err(format!(
-                    "they need feature level {}; see `holdfast admin upgrade`",
-                    Feature::JobControl.since()
+        let can_improve = self.can_add_copies(&position, age)?;
+        if !is_continuous || can_improve || (is_due && is_outgrown) || self.has_lost_files(&position)? {
+            position.retries = if can_improve { position.retries + 1 } else { 0 };
+            self.renew(&mut progress, &mut position).await?;
+        }
+
+        if progress.survey_after.is_none_or(|time| time <= Instant::now()) {
+            let failure = self.survey_if_due(position).await.err();
+            progress.survey_after = failure.as_ref().map(|_| Instant::now() + 5 * LONGEST_DELAY);
+            let problem = failure.map(|error| {
+                format!(
+                    "cannot move the metadata backups off a draining backend: {}",
+                    chain(&*error)
                 )
-                .into());
-            }
-            position = Position {
-                retries: if can_improve { position.retries + 1 } else { 0 },
-                ..self.snapshot().await?
-            };
-            self.save(&position).await?;
-            *tail = new(position.next);
-            tracing::info!(
-                index = position.next - 1,
-                bytes = position.snapshot_bytes,
-                "wrote a metadata snapshot to the backends"
-            );
-            self.prune().await;
+            });
+            self.status.set_problem("backup files", problem);
         }
         Ok(())
     }
 
-    async fn ship(&self, segment: &LogSegment, position: &mut Position) -> Result<(), Error> {
+    /// Writes the last changes. A follower does so too, because all nodes may be stopping, and needs no quorum for it.
+    pub(crate) async fn finish(&self) -> Result<(), Error> {
+        let mut position = Position::read(&self.backup.metadata.local())?;
+        let mut progress = self.progress.lock().await;
+        let tail = self.follow(&mut progress, &position).await?;
+        if position.next == 0 || tail.has_gap {
+            drop(progress);
+            self.step().await?;
+        } else if tail.changed.is_some() || tail.is_full() {
+            self.write_log(&mut progress, &mut position).await?;
+        }
+        Ok(())
+    }
+
+    async fn follow<'a>(
+        &self,
+        progress: &'a mut Progress,
+        position: &Position,
+    ) -> Result<&'a mut Tail, Error> {
+        let known = progress
+            .tail
+            .take()
+            .filter(|tail| tail.segment.first == position.next);
+        let mut tail = known.unwrap_or_else(|| Tail::new(&self.identity, position.next));
+        if position.next > 0 {
+            tail = tail.follow(&self.backup.metadata).await?;
+        }
+        Ok(progress.tail.insert(tail))
+    }
+
+    /// Writes the entries that are applied now, as far as the log still has them.
+    async fn write_log(&self, progress: &mut Progress, position: &mut Position) -> Result<(), Error> {
+        let applied = self.backup.metadata.applied_index();
+        while position.next <= applied {
+            let Tail { segment, .. } = self.follow(progress, position).await?;
+            if segment.end() == segment.first {
+                break;
+            }
+            self.write_segment(segment, position).await?;
+            progress.tail = None;
+        }
+        Ok(())
+    }
+
+    async fn write_segment(&self, segment: &LogSegment, position: &mut Position) -> Result<(), Error> {
         let name = Name {
             incarnation: position.incarnation,
             index: segment.first,
@@ -232,35 +210,54 @@ impl Shipper {
             number: 0,
             kind: Kind::Log,
         };
-        let (plain, secret, mut id) = (segment.encode_to_vec(), Arc::clone(&self.backup.secret), [0; 16]);
+        let plain = segment.encode_to_vec();
+        let secret = Arc::clone(&self.backup.secret);
+        let mut id = [0; 16];
         getrandom::fill(&mut id).map_err(|error| error.to_string())?;
-        let sealed =
-            spawn_blocking(move || SealedPieces::new(&plain[..], secret, id).collect::<Result<Vec<_>, _>>())
-                .await??
-                .concat();
-        (position.next, position.log_bytes) = (segment.end(), position.log_bytes + sealed.len() as u64);
+        let seal = move || SealedPieces::new(&plain[..], secret, id).collect::<Result<Vec<_>, _>>();
+        let sealed = spawn_blocking(seal).await??.concat();
+        position.log_bytes += sealed.len() as u64;
         self.put(name, sealed.into(), position).await?;
-        self.save(position).await
+        position.next = segment.end();
+        position.charge(self.spacing()?, now_ms());
+        Ok(())
     }
 
-    async fn follow(&self, mut tail: Tail) -> Result<Tail, Error> {
-        let metadata = self.backup.metadata.clone();
-        spawn_blocking(move || {
-            let applied = metadata.applied_index();
-            while !tail.has_gap && tail.segment.end() <= applied && tail.segment.encoded_len() < FILE_BYTES {
-                tail.has_gap = !metadata.handle().extend_segment(&mut tail.segment, |proposal| {
-                    if is_change(proposal) {
-                        tail.changed.get_or_insert_with(Instant::now);
-                    }
-                })?;
-            }
-            Ok(tail)
-        })
-        .await?
+    /// Writes a snapshot, and the log up to it.
+    async fn renew(&self, progress: &mut Progress, position: &mut Position) -> Result<(), Error> {
+        if !queries::has_feature(&self.backup.metadata.local(), Feature::JobControl)? {
+            return Err(format!(
+                "they need feature level {}; see `holdfast admin upgrade`",
+                Feature::JobControl.since()
+            )
+            .into());
+        }
+        let snapshot = self.write_snapshot().await?;
+        let after_snapshot = snapshot.next;
+        *position = Position {
+            next: position.next,
+            retries: position.retries,
+            affordable_ms: position.affordable_ms,
+            since_ms: position.since_ms,
+            ..snapshot
+        };
+        self.write_log(progress, position).await?;
+        if position.next < after_snapshot {
+            position.next = after_snapshot;
+            position.since_ms = 0;
+            progress.tail = None;
+        }
+        position.save(&self.backup.metadata).await?;
+        tracing::info!(
+            index = after_snapshot - 1,
+            bytes = position.snapshot_bytes,
+            "wrote a metadata snapshot to the backends"
+        );
+        Ok(())
     }
 
-    async fn snapshot(&self) -> Result<Position, Error> {
-        if self.targets(0)?.is_empty() {
+    async fn write_snapshot(&self) -> Result<Position, Error> {
+        if self.targets()?.is_empty() {
             return Err(NO_TARGET.into());
         }
         let mut stream = self.backup.unregistered().await?;
@@ -302,190 +299,40 @@ impl Shipper {
         .await?;
         Ok(position)
     }
+}
 
-    /// The active backends that are meant for backups, in order of preference.
-    fn candidates(&self) -> Result<Vec<raft_types::BackendId>, Fault> {
-        let rows = queries::backends(&self.backup.metadata.local())?;
-        let listed = || {
-            let mut listed = self.backends.policy().backends.clone();
-            // One copy goes to a provider, where it outlives the machines.
-            if rows.iter().any(|(_, row)| row.kind == "node")
-                && let Some(provider) = listed.iter().position(|listed| listed.is_provider)
-            {
-                listed[..=provider].rotate_right(1);
-            }
-            listed.iter().map(|listed| listed.name.to_string()).collect()
-        };
-        let active = |name: &String| {
-            rows.iter()
-                .find(|(_, row)| row.name.as_str() == name && row.state == BackendState::Active)
-                .map(|(id, _)| *id)
-        };
-        Ok(self
-            .config
-            .backends
-            .clone()
-            .unwrap_or_else(listed)
-            .iter()
-            .filter_map(active)
-            .collect())
-    }
-
-    fn wanted(&self) -> Result<usize, Fault> {
-        Ok(self.config.copies.min(self.candidates()?.len()))
-    }
-
-    /// Those of the candidates that can take a file now.
-    fn targets(&self, bytes: usize) -> Result<Vec<Arc<AttachedBackend>>, Fault> {
-        let can_take = |id: &_| {
-            self.backends.is_usable(*id)
-                && self
-                    .backends
-                    .affords_housekeeping(*id, cost(Operation::Put, bytes as u64))
-        };
-        Ok(self
-            .candidates()?
-            .into_iter()
-            .filter(can_take)
-            .filter_map(|id| self.backends.get(id))
-            .collect())
-    }
-
-    /// Fails only if no backend takes the file.
-    async fn put(&self, name: Name, bytes: Bytes, position: &mut Position) -> Result<(), Error> {
-        let (mut copies, mut failure, options) = (
-            0,
-            Error::from(NO_TARGET),
-            PutOptions {
-                mode: PutMode::Replace,
-                checksum: None,
-            },
-        );
-        for target in self.targets(bytes.len())? {
-            if copies == self.config.copies {
-                break;
-            }
-            match target
-                .backend
-                .put(
-                    &name.key(&archive::folder(&target.prefix, self.identity.cluster)?)?,
-                    Body::from_bytes(bytes.clone()),
-                    options,
-                )
-                .await
-            {
-                Ok(_) if position.holders.contains(&target.id.0) => copies += 1,
-                Ok(_) => {
-                    // The log is of no use there without its snapshot.
-                    position.is_short |= name.kind == Kind::Log;
-                    position.holders.push(target.id.0);
-                    copies += 1;
-                }
-                Err(error) => failure = error.into(),
-            }
+impl Backups for Shipper {
+    fn next_index(&self, view: &View) -> Result<u64, Fault> {
+        if !queries::has_feature(view, Feature::JobControl)? {
+            // There can be no backup to keep data for.
+            return Ok(u64::MAX);
         }
-        position.is_short |= copies < self.wanted()?;
-        position.written_ms = now_ms();
-        if copies == 0 { Err(failure) } else { Ok(()) }
+        Ok(Position::read(view)?.next)
     }
 
-    /// If another leader has saved its position meanwhile, the next step goes on from that.
-    async fn save(&self, position: &Position) -> Result<(), Error> {
-        let metadata = &self.backup.metadata;
-        let moved = MoveCursor {
-            from: queries::job(&metadata.local(), JOB)?.cursor,
-            to: position.encode_to_vec().into(),
-        };
-        metadata
-            .execute(Command::ControlJob(ControlJob {
-                job: JOB.to_owned(),
-                change: JobChange::MoveCursor(moved),
-            }))
-            .await?;
-        Ok(())
+    fn restore_window(&self) -> Duration {
+        self.config.restore_window
     }
 
-    /// Deletes what no restore within the retention needs. What fails is left for the next snapshot.
-    async fn prune(&self) {
-        let (mut files, mut listed) = (BTreeMap::new(), Vec::new());
-        for attached in self
-            .backends
-            .all()
-            .into_iter()
-            .filter(|attached| self.backends.is_usable(attached.id))
-        {
-            let Ok(folder) = archive::folder(&attached.prefix, self.identity.cluster) else {
-                continue;
-            };
-            for listing in [Listing::Versions, Listing::Incomplete] {
-                let found = archive::list(&*attached.backend, &folder, listing)
-                    .await
-                    .unwrap_or_default();
-                files.extend(
-                    found
-                        .iter()
-                        .filter(|_| listing == Listing::Versions)
-                        .map(|(name, ..)| (*name, ())),
-                );
-                listed.push((Arc::clone(&attached), found));
+    fn needs(&self, view: &View, backend: BackendId) -> Result<bool, Fault> {
+        Ok(Position::read(view)?.needs(backend))
+    }
+
+    fn flush(&self) -> BoxFuture<'_, ()> {
+        let flush = async {
+            let mut progress = self.progress.lock().await;
+            let mut position = Position::read(&self.backup.metadata.local())?;
+            if position.next > 0 {
+                self.write_log(&mut progress, &mut position).await?;
+                position.save(&self.backup.metadata).await?;
             }
-        }
-        let limit = now_ms().saturating_sub(self.config.retention.as_millis() as u64);
-        let Some(oldest) = archive::snapshots(&files).rfind(|snapshot| {
-            snapshot.end <= limit && snapshot.incarnation <= self.identity.incarnation.counter.0
-        }) else {
-            return;
+            Ok::<_, Error>(())
         };
-        for (attached, found) in listed {
-            let expired: Vec<_> = found
-                .into_iter()
-                .filter(|(name, ..)| !name.is_needed_from(&oldest))
-                .map(|(.., target)| target)
-                .collect();
-            for batch in expired.chunks(MAX_DELETE_BATCH) {
-                if let Err(error) = attached.backend.delete(batch).await {
-                    tracing::warn!(error = chain(&error), "cannot delete expired backups");
-                }
-            }
-        }
+        // The next step meets the same failure, and reports it.
+        flush.map(drop).boxed()
     }
 }
 
-const NO_TARGET: &str = "no backend is active, reachable and within its housekeeping.share";
-
-fn now_ms() -> u64 {
-    jiff::Timestamp::now().as_millisecond().unsigned_abs()
-}
-
-/// Whether a restore would miss it. A new incarnation fences all sessions and epochs anyway.
-fn is_change(proposal: &Proposal) -> bool {
-    use Command::{
-        AddUsage, CloseEpoch, CloseSession, ExpireCompletions, OpenEpoch, ProveKey, RecordSweep, ReportUsage,
-        Reserve, SealEpoch, SealSession, Settle, TrimReservation,
-    };
-    let Proposal::Numbered(numbered) = proposal else {
-        return false;
-    };
-    !matches!(
-        &numbered.command,
-        AddUsage(_)
-            | ReportUsage(_)
-            | Settle(_)
-            | CloseSession(_)
-            | SealSession(_)
-            | OpenEpoch(_)
-            | CloseEpoch(_)
-            | SealEpoch(_)
-            | RecordSweep(_)
-            | Reserve(_)
-            | TrimReservation(_)
-            | ExpireCompletions(_)
-            | ProveKey(_)
-            | Command::AdvanceEvents(_)
-            | Command::AdvanceLockClock(_)
-            | Command::ControlJob(ControlJob {
-                change: JobChange::MoveCursor(_),
-                ..
-            })
-    )
+pub(super) fn now_ms() -> u64 {
+    SystemClock.now().0
 }

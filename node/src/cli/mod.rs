@@ -12,11 +12,14 @@
 //! | 5 | fatal error that needs an operator and that a restart cannot fix: node removed, refused, … |
 
 mod admin;
+#[cfg(test)]
+pub(crate) mod captured;
 mod demo;
 mod ownership;
 mod pki;
 mod rebuild;
 mod recover;
+mod restore;
 mod s3proxy;
 mod serve;
 mod setup;
@@ -39,7 +42,8 @@ use demo::nodes::{self, NodesError};
 use demo::{Demo, DemoArgs, DemoError, DemoNodeArgs};
 use pki::PkiCommand;
 use rebuild::RebuildArgs;
-use recover::{IncarnationError, RecoverArgs, RestoreArgs};
+use recover::{IncarnationError, RecoverArgs};
+use restore::RestoreArgs;
 use s3proxy::S3ProxyArgs;
 use serve::StartError;
 
@@ -95,12 +99,12 @@ enum Command {
     Recover(RecoverArgs),
     /// Restore a cluster from a metadata backup, starting a new incarnation.
     ///
-    /// Requires an empty data directory and the cluster secret. The whole backup is verified before anything is
-    /// changed. Object data on the backends is not moved.
+    /// Requires the cluster secret. Lists the backends, and reports every version that cannot be returned before
+    /// anything is changed. Metadata in the data directory is moved aside.
     Restore(RestoreArgs),
     /// Rebuild the metadata from the backends and an optional backup, starting a new incarnation.
     ///
-    /// Requires an empty data directory and the master key. Downloads every replica that is not in the backup and never
+    /// Requires the master key. Downloads every replica that is not in the backup and never
     /// modifies a backend. An interrupted rebuild resumes when run again. The cluster is read-only until
     /// `holdfast admin rebuild accept`.
     Rebuild(RebuildArgs),
@@ -245,7 +249,7 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
         Command::Man { dir } => tools::man(&dir)?,
         Command::Pki(command) => pki::pki(command)?,
         Command::Recover(arguments) => recover::recover(&arguments)?,
-        Command::Restore(arguments) => recover::restore(&arguments)?,
+        Command::Restore(arguments) => restore::restore(&arguments)?,
         Command::Rebuild(arguments) => rebuild::rebuild(arguments)?,
         Command::Version => print_line(&format!("holdfast {}", env!("CARGO_PKG_VERSION")))?,
     }
@@ -320,6 +324,10 @@ fn print_line(text: &str) -> Result<(), CommandError> {
 
 /// Writes a line to standard output.
 fn write_line(text: &str) -> io::Result<()> {
+    #[cfg(test)]
+    if captured::push(text) {
+        return Ok(());
+    }
     let mut out = io::stdout().lock();
     match writeln!(out, "{text}").and_then(|()| out.flush()) {
         // A broken pipe only means that the reader has stopped reading.

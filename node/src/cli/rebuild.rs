@@ -1,27 +1,33 @@
 //! `holdfast rebuild`: starts a new cluster incarnation when only the backends and the master key are left.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use indicatif::{HumanBytes, ProgressBar};
+use raft_machine::queries;
 use raft_types::records::FindingKind;
 use raft_types::{BackendName, BlobId, BucketName, InvalidName, NodeName, PrincipalName};
 
-use super::recover::{IncarnationError, load, report, runtime};
+use super::recover::{IncarnationError, automatic_backup, finish, load, print_time, runtime, warn};
 use super::{CommandError, print_line};
-use crate::rebuild::{Choices, Progress, Summary, Unencrypted};
+use crate::assembly::Restore;
+use crate::backup::fetch::Fetched;
+use crate::config::Config;
+use crate::rebuild::{Choices, Progress, RebuildError, Rebuilt, Summary, Unencrypted, offline};
+use crate::recovery::destination::Destination;
 
 #[derive(Args)]
 pub(super) struct RebuildArgs {
-    /// Configuration file of the node, listing all backends. Its data directory must be empty.
+    /// Configuration file of the node, listing all backends. Its data directory must hold no sound metadata,
+    /// except with --until or of a rebuild that is not accepted. That is moved aside.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
     /// Newest backup written by `holdfast admin backup`. Only replicas that are not in it are read. With
     /// `backup.enabled`, defaults to the automatic backups on the backends.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
-    /// Start from the automatic backups as of this time, such as 2027-01-31T14:00:00Z. That undoes later deletions;
-    /// later writes are still adopted from the backends.
+    /// Undo the deletions of objects and buckets after this time, such as 2027-01-31T14:00:00Z, from the automatic
+    /// backups. All other later changes are kept.
     #[arg(long, value_name = "TIME", conflicts_with = "backup")]
     until: Option<jiff::Timestamp>,
     /// Do not use the automatic backups, for example because the cluster secret is lost.
@@ -75,48 +81,72 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         unencrypted: arguments.unencrypted,
         drop_surplus: arguments.drop_surplus,
     };
-    let is_automatic = arguments.backup.is_none()
-        && !arguments.no_backup
-        && (config.node.backup.enabled || arguments.until.is_some());
-    let fetched = if is_automatic {
-        super::recover::automatic_backup(&config, arguments.until)?
+    let local = &config.node;
+    let runtime = runtime()?;
+    let check = |file: &Path| Restore::check(local, file).map_err(IncarnationError::from);
+    let named = arguments.backup.as_deref().map(check).transpose()?;
+    let (mut destination, store) = runtime.block_on(Destination::open(local, &warn))?;
+    if let Some(begun) = store.completed_life().map_err(RebuildError::from)? {
+        return finish(destination, local, &begun).map(|()| print_next_step());
+    }
+    let earlier = arguments.until.map(|time| state_at(&config, time)).transpose()?;
+    if let Some(earlier) = &earlier {
+        destination.check_cluster(earlier.state.identity().0)?;
+    }
+    // A rebuild that is not accepted may be repeated with other options.
+    let own = destination
+        .old
+        .take()
+        .filter(|old| !matches!(queries::rebuild_pending(&old.state.view()), Ok(true)));
+    if own.is_some() && earlier.is_none() {
+        return Err(RebuildError::from(raft::Error::NotEmpty {
+            path: local.data_dir.clone(),
+        })
+        .into());
+    }
+    let is_automatic = named.is_none() && !arguments.no_backup && (local.backup.enabled || earlier.is_some());
+    let automatic = if is_automatic {
+        automatic_backup(&config, None)?
     } else {
         None
     };
-    if arguments.until.is_some() && fetched.is_none() {
-        return Err(CommandError::Other(
-            "--until needs automatic backups, and the backends hold none".into(),
-        ));
+    let newest = automatic.into_iter().chain(own).max_by_key(Fetched::position);
+    if let Some(newest) = &newest {
+        print_time("backup of", newest)?;
     }
+    let file = newest.map(|newest| newest.into_file(local)).transpose()?;
+    let backup = named.or(file.as_ref().map(|file| check(file.path())).transpose()?);
+
     let spinner = ProgressBar::new_spinner();
     let show =
         |done: Progress| spinner.set_message(format!("{} replicas, {}", done.copies, HumanBytes(done.bytes)));
-    let backup = arguments
-        .backup
-        .as_deref()
-        .or(fetched.as_ref().map(|fetched| &*fetched.file));
-    let rebuilt = runtime()?.block_on(crate::rebuild::offline::rebuild(
-        &config,
-        backup,
-        &arguments.dead,
-        &choices,
-        &show,
+    let view = earlier.as_ref().map(|earlier| earlier.state.view());
+    let members = destination.members(&arguments.dead);
+    let rebuilt = runtime.block_on(offline::rebuild(
+        &config, store, backup, view, members, &choices, &show,
     ));
     spinner.finish_and_clear();
-    let rebuilt = rebuilt.map_err(|error| IncarnationError::Rebuild(Box::new(error)))?;
-    if let Some(summary) = &rebuilt.summary {
-        print_line(&format!(
-            "cluster       {}\n{}",
-            rebuilt.incarnation.cluster,
-            found(summary)
-        ))?;
-    }
-    report(&config.node, &rebuilt.incarnation);
+    let Rebuilt { incarnation, summary } = rebuilt?;
+    print_line(&format!(
+        "cluster       {}\n{}",
+        incarnation.cluster,
+        found(&summary)
+    ))?;
+    finish(destination, local, &incarnation).map(|()| print_next_step())
+}
+
+fn state_at(config: &Config, time: jiff::Timestamp) -> Result<Fetched, CommandError> {
+    let none = || CommandError::Other("--until needs automatic backups, and the backends hold none".into());
+    let state = automatic_backup(config, Some(time))?.ok_or_else(none)?;
+    print_time("undelete from", &state)?;
+    Ok(state)
+}
+
+fn print_next_step() {
     eprintln!(
         "holdfast: the cluster is read-only and deletes nothing until `holdfast admin rebuild accept`; review the \
          report with `holdfast admin rebuild` first"
     );
-    Ok(())
 }
 
 fn found(summary: &Summary) -> String {
@@ -128,6 +158,7 @@ fn found(summary: &Summary) -> String {
     let mut lines = vec![format!("settings      {settings}")];
     let count = |kind: &FindingKind| format!("{:<13} {}", kind.name(), summary.record.count(*kind));
     lines.extend(FindingKind::ALL.iter().map(count));
+    lines.extend(summary.undeleted.map(|count| format!("undeleted     {count}")));
     if summary.surplus > 0 {
         lines.push(format!(
             "warning: {} blobs have more replicas than replication.factor {} {settings}; raise it with `holdfast \

@@ -1,17 +1,18 @@
-//! `holdfast recover` and `holdfast restore`: start a new cluster incarnation from one stopped node.
+//! `holdfast recover`, and what it shares with `restore` and `rebuild`.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use raft::{CopyAbout, NewLife, Survey};
+use raft::{NewLife, Survey};
 use raft_types::{MillisUtc, NodeName};
 
 use super::{CommandError, print_line};
-use crate::assembly::{LifeSign, Others, Recovery, Restore};
+use crate::assembly::{LifeSign, Others, Recovery};
 use crate::backup::fetch::{Fetched, fetch};
 use crate::config::{Config, Loader, NodeConfig, PeerConfig, Problems};
 use crate::rebuild::RebuildError;
+use crate::recovery::destination::Destination;
 use crate::recovery::incarnation::NewLifeError;
 
 /// Failure to start a new incarnation.
@@ -35,26 +36,6 @@ pub(super) struct RecoverArgs {
     /// Start the new incarnation. Without this flag the command only shows the node's state.
     #[arg(long)]
     yes: bool,
-    /// Declare a node permanently lost even though its state cannot be checked. Can be repeated.
-    #[arg(long, value_name = "NAME")]
-    dead: Vec<NodeName>,
-}
-
-#[derive(Args)]
-pub(super) struct RestoreArgs {
-    /// Configuration file of the node. Its data directory must be empty.
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
-    /// Backup file written by `holdfast admin backup`. Without it, the automatic backups on the backends are used; they
-    /// are unpacked in $TMPDIR, which needs three times the size of the metadata.
-    #[arg(value_name = "BACKUP")]
-    backup: Option<PathBuf>,
-    /// Leave out the changes after this time, such as 2027-01-31T14:00:00Z.
-    #[arg(long, value_name = "TIME", conflicts_with = "backup")]
-    until: Option<jiff::Timestamp>,
-    /// Restore although a backend or a file of the automatic backups cannot be read, and may hold later changes.
-    #[arg(long, conflicts_with = "backup")]
-    accept_stale: bool,
     /// Declare a node permanently lost even though its state cannot be checked. Can be repeated.
     #[arg(long, value_name = "NAME")]
     dead: Vec<NodeName>,
@@ -107,53 +88,47 @@ pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Starts a new incarnation from a backup.
-pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
-    let config = load(&arguments.config)?;
-    let fetched = if arguments.backup.is_none() {
-        automatic_backup(&config, arguments.until)?
-    } else {
-        None
-    };
-    if fetched.as_ref().is_some_and(|fetched| fetched.may_be_stale) && !arguments.accept_stale {
-        let why = "this may not be the newest state, so nothing was changed; make all backends reachable (a node serves its disks while `holdfast serve` runs), or pass --accept-stale";
-        return Err(CommandError::Other(why.into()));
-    }
-    let none = || {
-        CommandError::Other(
-            "the backends hold no automatic backup; name a backup file, or run `holdfast rebuild`".into(),
-        )
-    };
-    let file = arguments
-        .backup
-        .as_ref()
-        .or(fetched.as_ref().map(|fetched| &fetched.file))
-        .ok_or_else(none)?;
-    let backup = Restore::check(&config.node, file).map_err(IncarnationError::from)?;
-    print_line(&held(&backup.about))?;
-    let begun = runtime()?
-        .block_on(backup.begin(&config, &arguments.dead))
-        .map_err(IncarnationError::from)?;
-    report(&config.node, &begun);
-    Ok(())
-}
-
-/// Turns the automatic backups on the backends into one file, if there are any.
+/// Reads the automatic backups on the backends, if there are any.
 pub(super) fn automatic_backup(
     config: &Config,
     until: Option<jiff::Timestamp>,
 ) -> Result<Option<Fetched>, CommandError> {
     let until = MillisUtc(until.map_or(u64::MAX, |until| until.as_millisecond().max(0).unsigned_abs()));
-    let fetched = runtime()?.block_on(fetch(config, until, &|warning| {
-        eprintln!("holdfast: warning: {}", super::printable(&warning));
-    }))?;
-    if let Some(Ok(time)) = fetched
-        .as_ref()
-        .map(|fetched| jiff::Timestamp::from_millisecond(fetched.time.0.cast_signed()))
-    {
-        print_line(&format!("backup of     {time}"))?;
+    Ok(runtime()?.block_on(fetch(config, until, &warn))?)
+}
+
+pub(super) fn warn(warning: String) {
+    eprintln!("holdfast: warning: {}", super::printable(&warning));
+}
+
+pub(super) fn print_time(label: &str, fetched: &Fetched) -> Result<(), CommandError> {
+    let time = fetched.state.time().map_err(RebuildError::from)?;
+    print_line(&format!(
+        "{label:<13} {}",
+        jiff::Timestamp::from_millisecond(time.0.cast_signed()).unwrap_or_default()
+    ))
+}
+
+/// Puts a new incarnation in place, and prints what to do next.
+pub(super) fn finish(
+    destination: Destination,
+    local: &NodeConfig,
+    begun: &NewLife,
+) -> Result<(), CommandError> {
+    if let Some(folder) = destination.finish()? {
+        print_line(&format!("old metadata  {}", folder.display()))?;
+        eprintln!(
+            "holdfast: to undo this, pass the old metadata's folder to `holdfast restore`; otherwise delete it later"
+        );
     }
-    Ok(fetched)
+    report(local, begun);
+    Ok(())
+}
+
+impl From<RebuildError> for CommandError {
+    fn from(error: RebuildError) -> Self {
+        IncarnationError::Rebuild(Box::new(error)).into()
+    }
 }
 
 pub(super) fn report(local: &NodeConfig, begun: &NewLife) {
@@ -163,13 +138,6 @@ pub(super) fn report(local: &NodeConfig, begun: &NewLife) {
          with empty data directories, using `cluster.discovery`, or `cluster.join` and a new token",
         begun.incarnation.counter, local.name
     );
-}
-
-fn held(about: &CopyAbout) -> String {
-    format!(
-        "cluster       {}\nincarnation   {}\nlast entry    {} in term {}\nsize          {} bytes",
-        about.cluster, about.incarnation.counter, about.index, about.term, about.bytes
-    )
 }
 
 fn known(local: &NodeConfig, survey: &Survey, others: &Others) -> String {

@@ -3,28 +3,29 @@
 use node_crypto::footer::Order;
 use node_crypto::keys::KeyringContents;
 use raft::View;
+use raft_machine::apply::RecoveryStep;
 use raft_machine::queries::{self, EpochState, Lookup};
 use raft_machine::{Fault, ReadTables};
-use raft_types::commands::{AddReplica, Adopt, MarkSuspect};
+use raft_types::commands::{AddReplica, Adopt, MarkSuspect, NewBlob, NewReplica};
 use raft_types::keys::Table;
 use raft_types::records::{BlobRecord, Content, Frame, ObjectRecord, ReplicaState, Suite};
-use raft_types::{BackendId, BlobId, BucketId, IncarnationCounter, Rejection};
+use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, IncarnationCounter, Rejection};
 
 use super::catalog::{Catalog, Listed};
-use super::draft::{Draft, PAGE};
+use super::draft::Draft;
 use super::write::Slot;
-use super::{RebuildError, Remains};
+use super::{RebuildError, Remains, rows};
 
 /// The state that a rebuild starts from. Empty if there is no backup.
-pub(super) struct Backup {
-    view: View,
+pub(crate) struct Backup {
+    pub(crate) view: View,
     /// Incarnation of the backup; 0 without a backup.
-    pub(super) incarnation: IncarnationCounter,
+    pub(crate) incarnation: IncarnationCounter,
 }
 
 /// What the backup says of an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum AttemptInBackup {
+pub(crate) enum AttemptInBackup {
     /// A replica of one of its blobs.
     Replica,
     /// Queued for deletion.
@@ -43,7 +44,7 @@ pub(super) struct Rival {
 }
 
 impl Backup {
-    pub(super) fn new(view: View) -> Result<Self, Fault> {
+    pub(crate) fn new(view: View) -> Result<Self, Fault> {
         let incarnation = queries::identity(&view)?.map(|identity| identity.incarnation.counter);
         Ok(Self {
             view,
@@ -51,7 +52,7 @@ impl Backup {
         })
     }
 
-    pub(super) fn is_older_than(&self, keyring: &KeyringContents) -> Result<bool, Fault> {
+    pub(crate) fn is_older_than(&self, keyring: &KeyringContents) -> Result<bool, Fault> {
         let known = (
             u64::from(self.incarnation.0),
             queries::revision(&self.view, Table::Keys)?,
@@ -60,19 +61,19 @@ impl Backup {
     }
 
     /// The incarnation and log index at which the backup was taken.
-    pub(super) fn position(&self) -> (u64, u64) {
+    pub(crate) fn position(&self) -> (u64, u64) {
         (u64::from(self.incarnation.0), self.view.applied_index())
     }
 
-    pub(super) fn has_bucket(&self, bucket: BucketId) -> Result<bool, Fault> {
+    pub(crate) fn has_bucket(&self, bucket: BucketId) -> Result<bool, Fault> {
         Ok(queries::bucket(&self.view, bucket)?.is_some())
     }
 
-    pub(super) fn has_blob(&self, blob: BlobId) -> Result<bool, Fault> {
+    pub(crate) fn has_blob(&self, blob: BlobId) -> Result<bool, Fault> {
         Ok(queries::blob(&self.view, blob)?.is_some_and(|record| record.is_live()))
     }
 
-    pub(super) fn standing(&self, listed: &Listed) -> Result<AttemptInBackup, Fault> {
+    pub(crate) fn standing(&self, listed: &Listed) -> Result<AttemptInBackup, Fault> {
         let address = listed.address();
         if let Some(record) = queries::blob(&self.view, listed.key.blob)? {
             match record.replica(&address).map(|replica| replica.state) {
@@ -127,29 +128,55 @@ impl Backup {
         let wins = began < (u64::from(version.incarnation.0), version.index);
         Ok(wins.then_some(Rival { write }))
     }
+}
 
-    /// Follows what repair and drain have done to its blobs since.
-    pub(super) fn update_replicas(
-        &self,
-        draft: &mut Draft,
-        catalog: &Catalog,
-        remains: &Remains,
-    ) -> Result<(), RebuildError> {
-        let mut after = None;
-        loop {
-            let page = queries::blobs_after(&self.view, after, PAGE)?;
-            let Some((last, _)) = page.last() else {
-                return Ok(());
-            };
-            after = Some(*last);
-            for (blob, record) in page.iter().filter(|(_, record)| record.is_live()) {
-                update_blob(draft, catalog, remains, *blob, record)?;
-            }
-        }
+/// Follows what repair and drain have done to the backup's blobs since.
+pub(super) fn update_replicas(
+    draft: &mut Draft,
+    catalog: &Catalog,
+    remains: &Remains,
+) -> Result<(), RebuildError> {
+    for row in rows::live_blobs(&draft.view()) {
+        let (blob, record) = row?;
+        update_blob(draft, catalog, remains, blob, &record)?;
+    }
+    Ok(())
+}
+
+/// The verified replicas of a blob that its record does not know.
+pub(super) fn later_replicas(
+    catalog: &Catalog,
+    blob: BlobId,
+    record: &BlobRecord,
+) -> Result<Option<NewBlob>, RebuildError> {
+    let known = record
+        .content
+        .as_ref()
+        .map(|content| (content.stored, content.crc, without_wrapping(&content.frame)));
+    catalog.blob(blob, |copy| {
+        known == Some((copy.stored, copy.crc, without_wrapping(&copy.frame)))
+    })
+}
+
+/// A replica that is known from a listing, which does not show the provider's version id.
+pub(crate) fn listed_replica(
+    AttemptAddress {
+        backend,
+        incarnation,
+        epoch,
+        attempt,
+    }: AttemptAddress,
+) -> NewReplica {
+    NewReplica {
+        backend,
+        incarnation,
+        epoch,
+        attempt,
+        provider_version: None,
     }
 }
 
-/// A replica missing from the listing is only marked suspect: a listing never deletes metadata.
+/// A replica missing from the listing is only marked suspect, unless a later one shows that it was moved.
 fn update_blob(
     draft: &mut Draft,
     catalog: &Catalog,
@@ -157,6 +184,7 @@ fn update_blob(
     blob: BlobId,
     record: &BlobRecord,
 ) -> Result<(), RebuildError> {
+    let found = later_replicas(catalog, blob, record)?;
     for replica in record
         .replicas
         .iter()
@@ -164,22 +192,14 @@ fn update_blob(
     {
         let address = replica.address();
         if remains.reads(address.backend) && !catalog.is_listed(blob, &address)? {
-            draft.adopt(
-                Adopt::Suspect(MarkSuspect { blob, address }),
-                format_args!("blob {blob}"),
-            )?;
+            let step = match found {
+                Some(_) => RecoveryStep::ForgetReplica(blob, address),
+                None => RecoveryStep::Adopt(Adopt::Suspect(MarkSuspect { blob, address })),
+            };
+            draft.apply(step, format_args!("blob {blob}"))?;
         }
     }
-    let known = record
-        .content
-        .as_ref()
-        .map(|content| (content.stored, content.crc, without_wrapping(&content.frame)));
-    let Some(found) = catalog.blob(blob, |copy| {
-        known == Some((copy.stored, copy.crc, without_wrapping(&copy.frame)))
-    })?
-    else {
-        return Ok(());
-    };
+    let Some(found) = found else { return Ok(()) };
     let stored = found.stored;
     for replica in found.replicas {
         match draft.offer(Adopt::Replica(AddReplica {
@@ -199,7 +219,7 @@ fn update_blob(
 }
 
 /// Whether each blob of an object has a copy on a backend that `counts`.
-pub(super) fn is_readable(
+pub(crate) fn is_readable(
     tables: &impl ReadTables,
     object: &ObjectRecord,
     counts: impl Fn(BackendId) -> bool,
@@ -207,17 +227,20 @@ pub(super) fn is_readable(
     have_replicas(tables, blobs_of(tables, object)?, counts)
 }
 
-fn blobs_of(tables: &impl ReadTables, object: &ObjectRecord) -> Result<Vec<BlobId>, Fault> {
+pub(crate) fn blobs_of(tables: &impl ReadTables, object: &ObjectRecord) -> Result<Vec<BlobId>, Fault> {
     if let Content::Blob(blob) = object.content {
         // Also that of an empty object, which no range leads to.
         return Ok(vec![blob]);
+    }
+    if matches!(object.content, Content::External(_)) {
+        return Ok(Vec::new());
     }
     let spans = queries::resolve(tables, &object.content, object.size, 0..object.size, usize::MAX)?;
     Ok(spans.iter().map(|span| span.blob).collect())
 }
 
 /// Whether each of `blobs` has a copy on a backend that `counts`.
-pub(super) fn have_replicas(
+pub(crate) fn have_replicas(
     tables: &impl ReadTables,
     blobs: impl IntoIterator<Item = BlobId>,
     counts: impl Fn(BackendId) -> bool,

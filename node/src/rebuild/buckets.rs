@@ -61,7 +61,7 @@ pub(super) fn named(
     Ok(bucket)
 }
 
-fn keys_of(tables: &impl ReadTables) -> Result<KeyringContents, RebuildError> {
+pub(crate) fn keys_of(tables: &impl ReadTables) -> Result<KeyringContents, RebuildError> {
     let identity = queries::identity(tables)?.ok_or(RebuildError::Lost("the identity"))?;
     read_contents(tables, &identity).map_err(|error| RebuildError::Keys(chain(&error)))
 }
@@ -134,7 +134,7 @@ fn set_aside(draft: &mut Draft, name: &BucketName) -> Result<(), RebuildError> {
     )
 }
 
-fn name_aside(bucket: BucketId) -> Result<BucketName, RebuildError> {
+pub(super) fn name_aside(bucket: BucketId) -> Result<BucketName, RebuildError> {
     Ok(BucketName::new(format!("holdfast-replaced-{}", bucket.0))?)
 }
 

@@ -4,6 +4,8 @@
 //! |---|---|---|---|
 //! | verified | backend, size, physical key | [`Inspected`] | yes: the bytes under a key never change |
 //! | listed | blob, address | nothing | no |
+//! | garbage | blob, address | the key of its garbage row | no |
+//! | originals | bucket, transfer, key | the tag at the store | no |
 //! | copies | blob, address | [`NewBlob`] with that one replica | no |
 //! | footers | bucket, key, upload, part, order, first blob, index | the stored footer | no |
 
@@ -12,6 +14,7 @@ use node_crypto::footer::FooterFacts;
 use prost::Message;
 use raft::Scratch;
 use raft_types::commands::NewBlob;
+use raft_types::keys::{GarbageKey, TableKey, TransferKey};
 use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, PhysicalKey, Record, limits};
 
 use super::RebuildError;
@@ -21,17 +24,19 @@ const VERIFIED: u8 = 1;
 const LISTED: u8 = 2;
 const COPIES: u8 = 3;
 const FOOTERS: u8 = 4;
+const GARBAGE: u8 = 5;
+const ORIGINALS: u8 = 6;
 
 /// An attempt as a backend lists it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Listed {
-    pub(super) backend: BackendId,
-    pub(super) key: PhysicalKey,
-    pub(super) size: u64,
+pub(crate) struct Listed {
+    pub(crate) backend: BackendId,
+    pub(crate) key: PhysicalKey,
+    pub(crate) size: u64,
 }
 
 impl Listed {
-    pub(super) fn address(&self) -> AttemptAddress {
+    pub(crate) fn address(&self) -> AttemptAddress {
         AttemptAddress {
             backend: self.backend,
             incarnation: self.key.incarnation.counter,
@@ -47,12 +52,12 @@ impl Listed {
 
 /// See the module.
 #[derive(Debug)]
-pub(super) struct Catalog(Scratch);
+pub(crate) struct Catalog(Scratch);
 
 impl Catalog {
     /// Keeps from an earlier run only the results that do not depend on its backup or options.
-    pub(super) fn open(scratch: Scratch) -> Result<Self, RebuildError> {
-        for table in [LISTED, COPIES, FOOTERS] {
+    pub(crate) fn open(scratch: Scratch) -> Result<Self, RebuildError> {
+        for table in [LISTED, COPIES, FOOTERS, GARBAGE, ORIGINALS] {
             scratch.clear(table)?;
         }
         Ok(Self(scratch))
@@ -67,17 +72,67 @@ impl Catalog {
         Ok(self.0.put(VERIFIED, &listed.name(), &inspected.encode_to_vec())?)
     }
 
-    pub(super) fn is_listed(&self, blob: BlobId, address: &AttemptAddress) -> Result<bool, RebuildError> {
+    pub(crate) fn is_listed(&self, blob: BlobId, address: &AttemptAddress) -> Result<bool, RebuildError> {
         Ok(self.0.get(LISTED, &replica_key(blob, address))?.is_some())
     }
 
-    pub(super) fn add_listed(&self, listed: &Listed) -> Result<(), RebuildError> {
+    pub(crate) fn listed(&self, blob: BlobId) -> Result<Vec<AttemptAddress>, RebuildError> {
+        let mut addresses = Vec::new();
+        for row in self.0.rows(LISTED, &blob.0) {
+            let address = <AttemptAddress as Record>::decode(Bytes::from(row?.0).slice(blob.0.len()..));
+            addresses.push(address.map_err(|_| RebuildError::Lost("a listing"))?);
+        }
+        Ok(addresses)
+    }
+
+    pub(super) fn add_garbage(&self, key: &GarbageKey, address: &AttemptAddress) -> Result<(), RebuildError> {
+        Ok(self
+            .0
+            .put(GARBAGE, &replica_key(key.blob, address), &key.to_bytes())?)
+    }
+
+    pub(super) fn garbage(
+        &self,
+        blob: BlobId,
+        address: &AttemptAddress,
+    ) -> Result<Option<GarbageKey>, RebuildError> {
+        Ok(self
+            .0
+            .get(GARBAGE, &replica_key(blob, address))?
+            .and_then(|key| GarbageKey::parse(&key).ok()))
+    }
+
+    pub(crate) fn add_original(
+        &self,
+        transfer: &TransferKey,
+        key: &str,
+        tag: &str,
+    ) -> Result<(), RebuildError> {
+        Ok(self.0.put(
+            ORIGINALS,
+            &[&transfer.to_bytes(), key.as_bytes()].concat(),
+            tag.as_bytes(),
+        )?)
+    }
+
+    /// The tag under which an original was listed; empty if its store lists none.
+    pub(crate) fn original(
+        &self,
+        transfer: &TransferKey,
+        key: &str,
+    ) -> Result<Option<Vec<u8>>, RebuildError> {
+        Ok(self
+            .0
+            .get(ORIGINALS, &[&transfer.to_bytes(), key.as_bytes()].concat())?)
+    }
+
+    pub(crate) fn add_listed(&self, listed: &Listed) -> Result<(), RebuildError> {
         Ok(self
             .0
             .put(LISTED, &replica_key(listed.key.blob, &listed.address()), &[])?)
     }
 
-    pub(super) fn add_replica(&self, listed: &Listed, copy: &NewBlob) -> Result<(), RebuildError> {
+    pub(crate) fn add_replica(&self, listed: &Listed, copy: &NewBlob) -> Result<(), RebuildError> {
         Ok(self.0.put(
             COPIES,
             &replica_key(copy.blob, &listed.address()),
@@ -86,7 +141,7 @@ impl Catalog {
     }
 
     /// A blob with its intact copies that `fits` admits and that are alike, one for each backend.
-    pub(super) fn blob(
+    pub(crate) fn blob(
         &self,
         blob: BlobId,
         fits: impl Fn(&NewBlob) -> bool,
@@ -110,7 +165,7 @@ impl Catalog {
         Ok(found)
     }
 
-    pub(super) fn add_footer(
+    pub(crate) fn add_footer(
         &self,
         bucket: BucketId,
         facts: &FooterFacts,
@@ -120,7 +175,7 @@ impl Catalog {
     }
 
     /// All footers, each once: those of one key or part together, the oldest write first, its blobs in their order.
-    pub(super) fn footers(&self) -> impl Iterator<Item = Result<(BucketId, Box<[u8]>), RebuildError>> {
+    pub(crate) fn footers(&self) -> impl Iterator<Item = Result<(BucketId, Box<[u8]>), RebuildError>> {
         self.0.rows(FOOTERS, &[]).map(|row| {
             let (key, stored) = row?;
             let bucket = key.first_chunk().ok_or(RebuildError::Lost("a footer"))?;
@@ -133,7 +188,7 @@ fn replica_key(blob: BlobId, address: &AttemptAddress) -> Vec<u8> {
     [&blob.0[..], &Record::encode(address)[..]].concat()
 }
 
-pub(super) fn footer_key(bucket: BucketId, facts: &FooterFacts) -> Vec<u8> {
+pub(crate) fn footer_key(bucket: BucketId, facts: &FooterFacts) -> Vec<u8> {
     let (upload, part) = match &facts.upload {
         Some(part) => (part.upload_id.as_slice(), part.part_number),
         None => (&[][..], 0),

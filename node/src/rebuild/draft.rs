@@ -1,72 +1,98 @@
-//! The replicated state under construction during a rebuild.
+//! The replicated state under construction during a rebuild or a restore.
 
 use std::fmt::Display;
 
 use raft::{NewLife, Rebuilding, View};
+use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
 use raft_types::commands::{Adopt, NewFinding};
 use raft_types::records::{FindingKind, FindingRecord, Replica, ReplicaState};
-use raft_types::{Outcome, Rejection};
+use raft_types::{BackendId, Incarnation, Outcome, Rejection};
 
-use super::{RebuildError, Remains};
-
-/// Rows that are read at a time.
-pub(super) const PAGE: usize = 1_000;
+use super::{RebuildError, Remains, rows};
 
 /// Applies rebuild steps and surfaces every rejection.
 #[derive(Debug)]
-pub(super) struct Draft(Rebuilding);
+pub(crate) struct Draft(Rebuilding);
 
 impl Draft {
-    pub(super) fn new(rebuilding: Rebuilding) -> Self {
+    pub(crate) fn new(rebuilding: Rebuilding) -> Self {
         Self(rebuilding)
     }
 
-    pub(super) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> View {
         self.0.view()
     }
 
     /// Applies a step that the state may have a reason against.
-    pub(super) fn offer(&mut self, step: Adopt) -> Result<Result<(), Rejection>, RebuildError> {
-        Ok(match self.0.adopt(step)? {
+    pub(crate) fn offer(&mut self, step: Adopt) -> Result<Result<(), Rejection>, RebuildError> {
+        self.try_step(RecoveryStep::Adopt(step))
+    }
+
+    fn try_step(&mut self, step: RecoveryStep) -> Result<Result<(), Rejection>, RebuildError> {
+        Ok(match self.0.recover(step)? {
             Outcome::Rejected(rejection) => Err(rejection),
             _ => Ok(()),
         })
     }
 
     /// Applies a step without which the rebuild cannot go on. `what` names its subject.
-    pub(super) fn adopt(&mut self, step: Adopt, what: impl Display) -> Result<(), RebuildError> {
-        self.offer(step)?.map_err(|rejection| RebuildError::Rejected {
+    pub(crate) fn adopt(&mut self, step: Adopt, what: impl Display) -> Result<(), RebuildError> {
+        self.apply(RecoveryStep::Adopt(step), what)
+    }
+
+    pub(crate) fn apply(&mut self, step: RecoveryStep, what: impl Display) -> Result<(), RebuildError> {
+        self.try_step(step)?.map_err(|rejection| RebuildError::Rejected {
             what: what.to_string(),
             rejection,
         })
     }
 
     /// Lists something for the operator.
-    pub(super) fn note(&mut self, kind: FindingKind, record: FindingRecord) -> Result<(), RebuildError> {
+    pub(crate) fn note(&mut self, kind: FindingKind, record: FindingRecord) -> Result<(), RebuildError> {
         self.adopt(Adopt::Finding(NewFinding { kind, record }), "a finding")
     }
 
     /// Copies that only the backup knows of, on a backend that is left out, do not count.
-    pub(super) fn blobs_with_more_replicas(&self, than: u32, remains: &Remains) -> Result<u64, RebuildError> {
+    pub(crate) fn blobs_with_more_replicas(&self, than: u32, remains: &Remains) -> Result<u64, RebuildError> {
         let is_found =
             |replica: &&Replica| replica.state == ReplicaState::Present && remains.reads(replica.backend);
-        let view = self.view();
-        let (mut count, mut after) = (0, None);
-        loop {
-            let page = queries::blobs_after(&view, after, PAGE)?;
-            let Some((last, _)) = page.last() else {
-                return Ok(count);
-            };
-            after = Some(*last);
-            count += page
-                .iter()
-                .filter(|(_, blob)| blob.replicas.iter().filter(is_found).count() > than as usize)
-                .count() as u64;
+        let mut count = 0;
+        for row in rows::live_blobs(&self.view()) {
+            count += u64::from(row?.1.replicas.iter().filter(is_found).count() > than as usize);
+        }
+        Ok(count)
+    }
+
+    /// Whether replicas can refer to this incarnation. They refer to it by number, so of two incarnations with the same
+    /// number only one is accepted.
+    pub(crate) fn adopt_incarnation(&mut self, incarnation: Incarnation) -> Result<bool, RebuildError> {
+        match queries::incarnation(&self.view(), incarnation.counter)? {
+            Some(known) => Ok(known.tag == incarnation.tag),
+            None => Ok(self.offer(Adopt::Life(incarnation))?.is_ok()),
         }
     }
 
-    pub(super) fn commit(self) -> Result<NewLife, RebuildError> {
+    /// Forgets a backend that is gone, with all that was stored there.
+    pub(crate) fn remove_backend(&mut self, backend: BackendId) -> Result<(), RebuildError> {
+        let view = self.view();
+        for row in rows::live_blobs(&view) {
+            let (blob, record) = row?;
+            for replica in record
+                .replicas
+                .iter()
+                .filter(|replica| replica.backend == backend)
+            {
+                self.apply(RecoveryStep::ForgetReplica(blob, replica.address()), blob)?;
+            }
+        }
+        for row in rows::garbage(&view, backend) {
+            self.apply(RecoveryStep::ForgetGarbage(row?.0), "garbage")?;
+        }
+        self.apply(RecoveryStep::RemoveBackend(backend), "a removed backend")
+    }
+
+    pub(crate) fn commit(self) -> Result<NewLife, RebuildError> {
         Ok(self.0.commit()?)
     }
 }

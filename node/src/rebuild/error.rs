@@ -30,7 +30,7 @@ pub(crate) enum RebuildError {
     #[error("--without {0}: no such backend in the configuration")]
     UnknownBackend(BackendName),
     #[error(
-        "backend {0} is in the backup but not in the configuration: add it under its original name, and pass \
+        "backend {0} is in the backup but not in the configuration: add it under its original name, or pass \
          `--without {0}` if it is gone"
     )]
     UnnamedBackend(BackendName),
@@ -66,6 +66,14 @@ pub(crate) enum RebuildError {
          decrypts; use an earlier backup, or none"
     )]
     BackupAfterKeyring(u32),
+    #[error(
+        "bucket {0} belongs to a history that a later restore has left; use a later time, or `holdfast restore --until`"
+    )]
+    LeftHistory(String),
+    #[error(
+        "backend {0} is in the backup and reachable, but not in the configuration: add it under that name"
+    )]
+    Unconfigured(BackendName),
     #[error("the master key cannot be loaded: {0}")]
     Master(#[from] ProviderError),
     #[error("the configured master key cannot unwrap bucket key {0}")]

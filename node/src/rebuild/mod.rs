@@ -9,19 +9,22 @@
 //! This module decides what to read and how writes are ordered. It must not modify a backend or keep per-object state
 //! in memory. It runs as a single task on a stopped node, so it may block on the disk.
 
-mod backup;
+pub(crate) mod backup;
 mod buckets;
-mod catalog;
-mod draft;
+pub(crate) mod catalog;
+pub(crate) mod draft;
 mod error;
 mod inspect;
 pub(crate) mod offline;
 mod remains;
+mod rewrites;
+pub(crate) mod rows;
 mod scan;
-mod source;
+pub(crate) mod source;
 mod survivors;
 #[cfg(test)]
 mod tests;
+mod undelete;
 mod write;
 mod writes;
 
@@ -29,13 +32,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 
 use node_crypto::keys::{KeyringContents, MasterKey, ProviderError};
-use raft::{Beginning, CopyAbout, NewLife, Store};
+use raft::{Beginning, CopyAbout, NewLife, Store, View};
 use raft_machine::queries;
 use raft_types::records::{RebuildRecord, SettingsRecord};
 use raft_types::{BackendName, BlobId, BucketName, PrincipalName};
 
 use crate::config::EncryptionMode;
 use backup::Backup;
+pub(crate) use buckets::keys_of;
 use catalog::Catalog;
 use draft::Draft;
 pub(crate) use error::RebuildError;
@@ -85,14 +89,15 @@ pub(crate) struct Progress {
 #[derive(Debug)]
 pub(crate) struct Rebuilt {
     pub(crate) incarnation: NewLife,
-    /// `None` where only the end of an earlier run was left to do.
-    pub(crate) summary: Option<Summary>,
+    pub(crate) summary: Summary,
 }
 
 /// What a rebuild has come to.
 #[derive(Debug)]
 pub(crate) struct Summary {
     pub(crate) record: RebuildRecord,
+    /// Versions that were brought back and delete markers that were removed, given an earlier state.
+    pub(crate) undeleted: Option<u64>,
     /// Whether the settings are those of the backup. Otherwise the node's file gives them.
     pub(crate) keeps_settings: bool,
     /// The factor of those settings.
@@ -113,6 +118,8 @@ pub(crate) struct Rebuild<'a> {
     /// The backends that the file names, read or not.
     pub(crate) configured: BTreeSet<BackendName>,
     pub(crate) choices: &'a Choices,
+    /// An earlier state, whose objects are brought back if they were deleted since.
+    pub(crate) earlier: Option<View>,
     /// Where peers reach this node.
     pub(crate) address: String,
     pub(crate) progress: &'a dyn Fn(Progress),
@@ -142,7 +149,7 @@ impl Rebuild<'_> {
         raft::failpoint::reach(&["rebuild_filled"]).await;
         Ok(Rebuilt {
             incarnation: draft.commit()?,
-            summary: Some(summary),
+            summary,
         })
     }
 
@@ -161,12 +168,14 @@ impl Rebuild<'_> {
         self.remains.adopt_backends(draft, &self.choices.without)?;
         let settings = queries::settings(&draft.view())?;
         let keeps_settings = settings.is_some();
-        if !keeps_settings {
-            self.check_configured(draft)?;
-        }
+        self.remove_unconfigured(draft)?;
         let factor = settings.as_ref().map_or(Ok(self.factor), self.factor_of)?;
         if let Some(keyring) = &self.remains.keyring {
             buckets::adopt_keyring(draft, keyring, &backup, self.choices)?;
+        }
+        let earlier = self.earlier.clone().map(Backup::new).transpose()?;
+        if let Some(earlier) = &earlier {
+            undelete::prepare(draft, &catalog, &earlier.view)?;
         }
         let keyring = buckets::unlock(draft, self.master)?;
         let scan = Scan {
@@ -174,9 +183,14 @@ impl Rebuild<'_> {
             keyring: &keyring,
             catalog: &catalog,
             backup: &backup,
+            earlier: earlier.as_ref(),
         };
         scan.read_backends(draft).await?;
-        backup.update_replicas(draft, &catalog, self.remains)?;
+        backup::update_replicas(draft, &catalog, self.remains)?;
+        let undeleted = earlier
+            .as_ref()
+            .map(|earlier| undelete::run(&scan, draft, earlier))
+            .transpose()?;
         writes::adopt_all(&scan, draft)?;
         survivors::note_all(&backup, draft, self.remains)?;
         let surplus = draft.blobs_with_more_replicas(factor, self.remains)?;
@@ -188,6 +202,7 @@ impl Rebuild<'_> {
             });
         }
         Ok(Summary {
+            undeleted,
             record: queries::rebuild(&draft.view())?.ok_or(RebuildError::Lost("its own record"))?,
             keeps_settings,
             factor,
@@ -195,12 +210,13 @@ impl Rebuild<'_> {
         })
     }
 
-    /// A node refuses to start if its settings omit a backend in use, and only a running node can abandon a backend.
-    fn check_configured(&self, draft: &Draft) -> Result<(), RebuildError> {
-        let mut rows = queries::backends(&draft.view())?.into_iter().map(|(_, row)| row);
-        match rows.find(|row| row.state.takes_replicas() && !self.configured.contains(&row.name)) {
-            Some(row) => Err(RebuildError::UnnamedBackend(row.name)),
-            None => Ok(()),
+    /// Removes the backends that are left out and not configured. A node does not start if its file omits one in use.
+    fn remove_unconfigured(&self, draft: &mut Draft) -> Result<(), RebuildError> {
+        for (id, row) in queries::backends(&draft.view())? {
+            if row.state.takes_replicas() && !self.configured.contains(&row.name) {
+                draft.remove_backend(id)?;
+            }
         }
+        Ok(())
     }
 }

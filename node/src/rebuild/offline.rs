@@ -1,42 +1,34 @@
 //! Sets up a rebuild from the configuration of a stopped node.
 
 use std::io::Read;
-use std::path::Path;
 
-use node_backend::BodyMemory;
 use node_crypto::keys::KeyringContents;
+use raft::{Store, View};
+use raft_types::BackendName;
 use raft_types::records::SettingsRecord;
-use raft_types::{BackendName, NodeName};
 
-use crate::attachment::open as backends;
 use crate::config::Config;
 use crate::lifecycle::chain;
 use crate::rebuild::{Choices, Progress, Rebuild, RebuildError, Rebuilt, Remains, Source};
+use crate::recovery::destination::Members;
 use crate::recovery::incarnation::{self, Restore};
-use crate::recovery::other_members::Others;
 use crate::settings::agreement as settings;
 
 /// Begins a new life of the cluster that the configured backends belong to, in the empty data directory of this
-/// node. Of `dead` an operator says that they are lost. Blocks on the disk.
+/// node.  Blocks on the disk.
 ///
 /// # Errors
 /// A member of that cluster lives or may, or see [`Rebuild::run`].
 pub(crate) async fn rebuild(
     config: &Config,
-    backup: Option<&Path>,
-    dead: &[NodeName],
+    store: Store,
+    backup: Option<Restore>,
+    earlier: Option<View>,
+    members: Members<'_>,
     choices: &Choices,
     progress: &dyn Fn(Progress),
 ) -> Result<Rebuilt, RebuildError> {
     let Config { node: local, cluster } = config;
-    let backup = backup.map(|file| Restore::check(local, file)).transpose()?;
-    let store = incarnation::open(local).await?;
-    if let Some(incarnation) = store.completed_life()? {
-        return Ok(Rebuilt {
-            incarnation,
-            summary: None,
-        });
-    }
     let master = |keyring: &KeyringContents| crate::master_keys::for_keyring(local, keyring);
     // A backup may know backends that the file has dropped since, and demands a word about each.
     let is_unknown = |name: &&BackendName| cluster.backends.iter().all(|settings| settings.name != **name);
@@ -45,10 +37,7 @@ pub(crate) async fn rebuild(
     }
     let remains = Remains::read(sources(config, choices).await?, choices.keyring_of, &master).await?;
     let about = backup.as_ref().map(|backup| &backup.about);
-    let members = about.map(|about| about.members.clone()).unwrap_or_default();
-    Others::find(&store, local, members, dead)
-        .await?
-        .are_gone(remains.cluster)?;
+    members.check_gone(&store, local, about, remains.cluster).await?;
     let factor_of = |row: &SettingsRecord| {
         let secret = &backup.as_ref().ok_or(RebuildError::Lost("its settings"))?.secret;
         let settings = settings::open(row, secret).map_err(|error| RebuildError::Settings(chain(&error)))?;
@@ -65,6 +54,7 @@ pub(crate) async fn rebuild(
             .iter()
             .map(|settings| settings.name.clone())
             .collect(),
+        earlier,
         choices,
         address: incarnation::beginning(local, None).address,
         progress,
@@ -75,8 +65,7 @@ pub(crate) async fn rebuild(
 }
 
 async fn sources(config: &Config, choices: &Choices) -> Result<Vec<Source>, RebuildError> {
-    let Config { node: local, cluster } = config;
-    let memory = BodyMemory::new(local.server.body_memory);
+    let cluster = &config.cluster;
     let access = crate::attachment::access::BackendAccess::new(config)
         .map_err(|error| incarnation::NewLifeError::Peers(error.into()))?;
     let mut sources = Vec::new();
@@ -85,12 +74,7 @@ async fn sources(config: &Config, choices: &Choices) -> Result<Vec<Source>, Rebu
         .iter()
         .filter(|settings| !choices.without.contains(&settings.name))
     {
-        let opened = backends::open(settings, cluster.backend_timeout, &memory, &access, None).await;
-        let backend = opened.map_err(|error| RebuildError::Backend {
-            backend: settings.name.clone(),
-            why: chain(&error),
-        })?;
-        sources.push(Source::identify(backend, backends::kind(&settings.kind), settings.prefix()).await?);
+        sources.push(Source::open(config, settings, &access).await?);
     }
     Ok(sources)
 }

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use node_backend::{BackendKey, Entry};
 use node_crypto::DomainId;
 use node_crypto::keys::{KeyringContents, KeyringError, MAX_KEYRING_LEN, StoredKeyring};
 use raft::CopyAbout;
 use raft_machine::queries;
-use raft_types::commands::{Adopt, AdoptBackend, AttachBackend, BeginRebuild};
+use raft_types::commands::{Adopt, BeginRebuild};
 use raft_types::{BackendId, BackendName, ClusterId, EncryptionDomain, Feature, FeatureLevel, Incarnation};
 
 use super::draft::Draft;
@@ -95,18 +94,8 @@ impl Remains {
         without: &BTreeSet<BackendName>,
     ) -> Result<(), RebuildError> {
         for source in &self.sources {
-            let step = Adopt::Backend(AdoptBackend {
-                backend: source.identity.backend,
-                attach: AttachBackend {
-                    name: source.name().clone(),
-                    kind: source.kind.to_owned(),
-                    spec: Bytes::new(),
-                    prefix: source.prefix.folder_path().to_owned(),
-                    nonce: source.identity.nonce,
-                },
-            });
             draft
-                .offer(step)?
+                .offer(source.adoption())?
                 .map_err(|_| RebuildError::OtherBackend(source.name().clone()))?;
         }
         for (id, row) in queries::backends(&draft.view())? {

@@ -1,15 +1,15 @@
 //! Lists every backend, reads the replicas that are not in the backup, and adds them to the catalog.
 
 use futures_util::{StreamExt, stream};
-use node_backend::{BackendKey, Entry};
+use node_backend::BackendKey;
 use node_crypto::footer::Footer;
 use node_crypto::frame::Protection;
 use node_crypto::keys::Keyring;
 use raft_machine::queries;
 use raft_types::checksum::Crc64;
-use raft_types::commands::{Adopt, NewBlob, NewReplica};
+use raft_types::commands::{NewBlob, NewReplica};
 use raft_types::records::{FindingKind, FindingRecord};
-use raft_types::{BucketId, BucketName, Incarnation, PhysicalKey};
+use raft_types::{BucketId, BucketName};
 
 use super::backup::{AttemptInBackup, Backup};
 use super::catalog::{Catalog, Listed};
@@ -29,6 +29,8 @@ pub(super) struct Scan<'a> {
     pub(super) keyring: &'a Keyring,
     pub(super) catalog: &'a Catalog,
     pub(super) backup: &'a Backup,
+    /// The state whose deleted objects are brought back.
+    pub(super) earlier: Option<&'a Backup>,
 }
 
 /// A copy that is looked at.
@@ -62,7 +64,11 @@ impl Scan<'_> {
             let mut pages = source.list(source.prefix.home());
             while let Some(page) = pages.next().await? {
                 let mut unknown = Vec::new();
-                for seen in page.iter().filter_map(|entry| ours(source, entry)) {
+                for seen in page
+                    .iter()
+                    .filter_map(|entry| source.attempt(entry))
+                    .map(|listed| Sighting { source, listed })
+                {
                     if self.is_to_be_read(draft, &seen)? {
                         unknown.push(seen);
                     } else {
@@ -85,14 +91,14 @@ impl Scan<'_> {
 
     /// Settles what the key of a copy and the backup tell alone.
     fn is_to_be_read(&self, draft: &mut Draft, seen: &Sighting<'_>) -> Result<bool, RebuildError> {
-        if !adopt_incarnation(draft, seen.listed.key.incarnation)? {
+        if !draft.adopt_incarnation(seen.listed.key.incarnation)? {
             draft.note(
                 FindingKind::Skipped,
                 seen.finding(None, "it is of a rival life of the cluster"),
             )?;
             return Ok(false);
         }
-        match self.backup.standing(&seen.listed)? {
+        match self.standing(&seen.listed)? {
             AttemptInBackup::Unknown => return Ok(true),
             AttemptInBackup::Replica => self.catalog.add_listed(&seen.listed)?,
             AttemptInBackup::Garbage => {}
@@ -102,6 +108,20 @@ impl Scan<'_> {
             }
         }
         Ok(false)
+    }
+
+    fn standing(&self, listed: &Listed) -> Result<AttemptInBackup, RebuildError> {
+        let standing = self.backup.standing(listed)?;
+        let Some(earlier) = self.earlier else {
+            return Ok(standing);
+        };
+        if self.backup.has_blob(listed.key.blob)? {
+            return Ok(standing);
+        }
+        Ok(match earlier.standing(listed)? {
+            AttemptInBackup::Garbage | AttemptInBackup::Orphan => standing,
+            wanted => wanted,
+        })
     }
 
     async fn read(&self, seen: &Sighting<'_>) -> Result<(Inspected, Option<Flaw>), RebuildError> {
@@ -150,7 +170,7 @@ impl Scan<'_> {
                 seen.finding(None, "it holds another blob"),
             );
         }
-        if !self.backup.has_blob(key.blob)? {
+        if !self.backup.has_blob(key.blob)? && !self.earlier.unwrap_or(self.backup).has_blob(key.blob)? {
             let Some(bucket) = self.bucket_of(draft, seen, &footer)? else {
                 let why = "no key vouches for it";
                 return draft.note(FindingKind::Skipped, seen.finding(Some(&footer), why));
@@ -203,25 +223,5 @@ impl Scan<'_> {
             }
         }
         buckets::named(draft, &name, self.rebuild.choices).map(Some)
-    }
-}
-
-/// The attempt under a key that is strictly one of this cluster.
-fn ours<'a>(source: &'a Source, entry: &Entry) -> Option<Sighting<'a>> {
-    let key: PhysicalKey = entry.key.strip_prefix(source.prefix.as_str())?.parse().ok()?;
-    let listed = Listed {
-        backend: source.identity.backend,
-        key,
-        size: entry.size,
-    };
-    (key.cluster == source.identity.cluster).then_some(Sighting { source, listed })
-}
-
-/// Whether replicas can refer to this incarnation. They refer to it by number, so of two incarnations with the same
-/// number only one is accepted.
-fn adopt_incarnation(draft: &mut Draft, incarnation: Incarnation) -> Result<bool, RebuildError> {
-    match queries::incarnation(&draft.view(), incarnation.counter)? {
-        Some(known) => Ok(known.tag == incarnation.tag),
-        None => Ok(draft.offer(Adopt::Life(incarnation))?.is_ok()),
     }
 }

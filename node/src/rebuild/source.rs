@@ -6,11 +6,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use node_backend::identity::{Found, read_identity};
 use node_backend::{
-    Backend, BackendKey, Class, Entry, GetOptions, Identity, KeyPrefix, ListRequest, Listing,
+    Backend, BackendKey, BodyMemory, Class, Entry, GetOptions, Identity, KeyPrefix, ListRequest, Listing,
 };
-use raft_types::BackendName;
+use raft_types::commands::{Adopt, AdoptBackend, AttachBackend};
+use raft_types::{BackendName, PhysicalKey};
 
 use super::RebuildError;
+use super::catalog::Listed;
+use crate::attachment::access::BackendAccess;
+use crate::attachment::open;
+use crate::config::{BackendSettings, Config};
 use crate::lifecycle::chain;
 
 /// Tries per request. A rebuild sends millions of requests, so it must ride out brief provider errors. A longer outage
@@ -24,19 +29,33 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// A backend whose identity has been read.
 #[derive(Debug)]
 pub(crate) struct Source {
-    pub(super) backend: Arc<dyn Backend>,
-    pub(super) kind: &'static str,
-    pub(super) prefix: KeyPrefix,
-    pub(super) identity: Identity,
+    pub(crate) backend: Arc<dyn Backend>,
+    pub(crate) kind: &'static str,
+    pub(crate) prefix: KeyPrefix,
+    pub(crate) identity: Identity,
 }
 
 /// The objects under a prefix, page by page.
-pub(super) struct Pages<'a> {
+pub(crate) struct Pages<'a> {
     source: &'a Source,
     next: Option<ListRequest>,
 }
 
 impl Source {
+    pub(crate) async fn open(
+        config: &Config,
+        settings: &BackendSettings,
+        access: &BackendAccess,
+    ) -> Result<Self, RebuildError> {
+        let memory = BodyMemory::new(config.node.server.body_memory);
+        let opened = open::open(settings, config.cluster.backend_timeout, &memory, access, None).await;
+        let backend = opened.map_err(|error| RebuildError::Backend {
+            backend: settings.name.clone(),
+            why: chain(&error),
+        })?;
+        Self::identify(backend, open::kind(&settings.kind), settings.prefix()).await
+    }
+
     /// Reads the identity of a backend.
     ///
     /// # Errors
@@ -65,11 +84,36 @@ impl Source {
         })
     }
 
-    pub(super) fn name(&self) -> &BackendName {
+    /// The attempt under a key that is strictly one of this cluster.
+    pub(crate) fn attempt(&self, entry: &Entry) -> Option<Listed> {
+        let key: PhysicalKey = entry.key.strip_prefix(self.prefix.as_str())?.parse().ok()?;
+        let listed = Listed {
+            backend: self.identity.backend,
+            key,
+            size: entry.size,
+        };
+        (key.cluster == self.identity.cluster).then_some(listed)
+    }
+
+    /// The step that enters the backend into a state.
+    pub(crate) fn adoption(&self) -> Adopt {
+        Adopt::Backend(AdoptBackend {
+            backend: self.identity.backend,
+            attach: AttachBackend {
+                name: self.name().clone(),
+                kind: self.kind.to_owned(),
+                spec: Bytes::new(),
+                prefix: self.prefix.folder_path().to_owned(),
+                nonce: self.identity.nonce,
+            },
+        })
+    }
+
+    pub(crate) fn name(&self) -> &BackendName {
         self.backend.name()
     }
 
-    pub(super) fn list(&self, prefix: KeyPrefix) -> Pages<'_> {
+    pub(crate) fn list(&self, prefix: KeyPrefix) -> Pages<'_> {
         Pages {
             source: self,
             next: Some(ListRequest::first(Listing::Objects, prefix)),
@@ -77,7 +121,7 @@ impl Source {
     }
 
     /// A small object, whole.
-    pub(super) async fn read(&self, key: &BackendKey) -> Result<Bytes, RebuildError> {
+    pub(crate) async fn read(&self, key: &BackendKey) -> Result<Bytes, RebuildError> {
         retried(|| async {
             self.backend
                 .get(key, GetOptions::default())
@@ -91,7 +135,7 @@ impl Source {
 }
 
 impl Pages<'_> {
-    pub(super) async fn next(&mut self) -> Result<Option<Vec<Entry>>, RebuildError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<Entry>>, RebuildError> {
         let Some(request) = self.next.take() else {
             return Ok(None);
         };
@@ -102,7 +146,7 @@ impl Pages<'_> {
 }
 
 /// Sends a request, retrying transient failures with exponential backoff.
-pub(super) async fn retried<T, F>(request: impl Fn() -> F) -> Result<T, RebuildError>
+pub(crate) async fn retried<T, F>(request: impl Fn() -> F) -> Result<T, RebuildError>
 where
     F: Future<Output = node_backend::Result<T>>,
 {

@@ -1,17 +1,15 @@
 //! Reports objects and parts known only from the backup, readable or not. Any of these objects may have been deleted
 //! since, and any upload completed or aborted.
 
-use bytes::Bytes;
 use raft::View;
-use raft_machine::queries::{
-    self, UploadEntry, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
-};
-use raft_types::records::{FindingKind, FindingRecord, VersionEntry, VersionName};
+use raft_machine::Fault;
+use raft_machine::queries::{self, VersionStart};
+use raft_types::records::{Content, FindingKind, FindingRecord, ObjectRecord, VersionEntry, VersionName};
 use raft_types::{BucketId, BucketName, ObjectKey, UploadId};
 
 use super::backup::{Backup, have_replicas, is_readable};
-use super::draft::{Draft, PAGE};
-use super::{RebuildError, Remains};
+use super::draft::Draft;
+use super::{RebuildError, Remains, rows};
 
 /// Those of one bucket.
 struct Survivors<'a> {
@@ -45,66 +43,52 @@ pub(super) fn note_all(backup: &Backup, draft: &mut Draft, remains: &Remains) ->
 
 impl Survivors<'_> {
     fn note_objects(&self, draft: &mut Draft) -> Result<(), RebuildError> {
-        let mut start = Some(VersionStart::Beginning);
-        while let Some(from) = start {
-            let query = VersionsQuery {
-                bucket: self.bucket,
-                prefix: Bytes::new(),
-                delimiter: Bytes::new(),
-                start: from,
-                limit: PAGE,
-            };
-            let page = queries::list_versions(self.view, &query)?;
-            start = page.next;
-            for entry in page.entries {
-                // An adopted write has a version of the new incarnation, and is reported already.
-                if let VersionListEntry::Version {
-                    key,
-                    entry: VersionEntry::Object(object),
-                    is_latest,
-                } = entry
-                    && object.version.incarnation <= self.backup.incarnation
-                {
-                    let kind = if is_readable(self.view, &object, |backend| self.remains.reads(backend))? {
-                        FindingKind::Restored
+        let mut previous = None;
+        for row in rows::versions(self.view, self.bucket, VersionStart::Beginning) {
+            let (key, entry) = row?;
+            let is_latest = previous
+                .replace(key.clone())
+                .is_none_or(|previous| previous != key);
+            // An adopted write has a version of the new incarnation, and is reported already.
+            if let VersionEntry::Object(object) = entry
+                && object.version.incarnation <= self.backup.incarnation
+            {
+                let kind = if self.has_data(&object)? {
+                    FindingKind::Restored
+                } else {
+                    FindingKind::Missing
+                };
+                let version = VersionName::of(object.version, object.is_null);
+                let finding = FindingRecord {
+                    size: Some(object.size),
+                    written: Some(object.modified),
+                    detail: if is_latest {
+                        String::new()
                     } else {
-                        FindingKind::Missing
-                    };
-                    let version = VersionName::of(object.version, object.is_null);
-                    let finding = FindingRecord {
-                        size: Some(object.size),
-                        written: Some(object.modified),
-                        detail: if is_latest {
-                            String::new()
-                        } else {
-                            format!("noncurrent version {version}")
-                        },
-                        ..self.finding(&key)
-                    };
-                    draft.note(kind, finding)?;
-                }
+                        format!("noncurrent version {version}")
+                    },
+                    ..self.finding(&key)
+                };
+                draft.note(kind, finding)?;
             }
         }
         Ok(())
     }
 
+    fn has_data(&self, object: &ObjectRecord) -> Result<bool, Fault> {
+        let is_read = |backend| self.remains.reads(backend);
+        match object.content {
+            Content::External(transfer) => Ok(queries::transfer(self.view, self.bucket, transfer)?
+                .and_then(|row| row.spec.backend)
+                .is_none_or(is_read)),
+            _ => is_readable(self.view, object, is_read),
+        }
+    }
+
     fn note_uploads(&self, draft: &mut Draft) -> Result<(), RebuildError> {
-        let mut start = Some(UploadStart::Beginning);
-        while let Some(from) = start {
-            let query = UploadsQuery {
-                bucket: self.bucket,
-                prefix: Bytes::new(),
-                delimiter: Bytes::new(),
-                start: from,
-                limit: PAGE,
-            };
-            let page = queries::list_uploads(self.view, &query)?;
-            start = page.next;
-            for entry in page.entries {
-                if let UploadEntry::Upload(key, upload, _) = entry {
-                    self.note_parts(draft, &key, upload)?;
-                }
-            }
+        for row in rows::uploads(self.view, self.bucket) {
+            let (key, upload) = row?;
+            self.note_parts(draft, &key, upload)?;
         }
         Ok(())
     }

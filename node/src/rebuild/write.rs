@@ -2,14 +2,18 @@
 
 use bytes::Bytes;
 use node_crypto::footer::{ChecksumAlgorithm as FooterAlgorithm, Footer, FooterFacts};
+use raft_machine::queries;
 use raft_types::checksum::{Checksum, ChecksumAlgorithm, ChecksumScope};
 use raft_types::commands::{
     Adopt, CommitObject, CommitPart, NewBlob, NewObject, OrderStamp, UploadTarget, Written,
 };
-use raft_types::records::{FindingRecord, Frame, MetadataPair, SystemHeaders, Versioning};
+use raft_types::records::{BucketLock, FindingRecord, Frame, MetadataPair, ObjectAttributes, Versioning};
 use raft_types::{BlobId, BucketId, IncarnationCounter, MillisUtc, ObjectKey, PartNumber, UploadId};
 
-use crate::objects::{headers_of_footer, versioning_of_footer};
+use super::draft::Draft;
+use super::scan::Scan;
+use super::{RebuildError, undelete};
+use crate::objects::{Rewrite, WriteFacts};
 use crate::replicas::frame;
 
 /// What writes compete for: a key, or one part of an upload.
@@ -27,8 +31,12 @@ pub(super) struct Write {
     pub(super) last: Footer,
     /// Those of its blobs that have an intact copy, in their order.
     blobs: Vec<NewBlob>,
-    object: NewObject,
-    order: OrderStamp,
+    pub(super) object: NewObject,
+    pub(super) order: OrderStamp,
+    /// The bucket's versioning state when the write began.
+    pub(super) versioning: Versioning,
+    pub(super) lock: Option<BucketLock>,
+    pub(super) rewrite: Option<Rewrite>,
 }
 
 impl Write {
@@ -44,17 +52,32 @@ impl Write {
             },
         };
         let metadata = facts.user_metadata.iter().cloned();
-        let object = NewObject {
+        let WriteFacts {
+            headers,
+            storage_class,
+            owner,
+            versioning,
+            lock,
+            rewrite,
+        } = WriteFacts::parse(&facts.system_metadata);
+        let mut object = NewObject {
             size: body.len,
             etag: body.etag.parse().ok()?,
-            headers: Some(headers_of_footer(&facts.system_metadata)),
+            headers: Some(headers),
             metadata: metadata
                 .map(|(name, value)| MetadataPair { name, value })
                 .collect(),
             checksums: body.checksums.iter().map(checksum).collect(),
-            storage_class: None,
-            owner: None,
+            storage_class,
+            owner,
         };
+        if let Some(rewrite) = &rewrite {
+            object.etag = rewrite.etag.unwrap_or(object.etag);
+            object.checksums = rewrite
+                .checksum
+                .clone()
+                .map_or(object.checksums, |checksum| vec![checksum]);
+        }
         let order = OrderStamp {
             incarnation: IncarnationCounter(facts.order.incarnation.try_into().ok()?),
             read_index: facts.order.read_index,
@@ -66,6 +89,9 @@ impl Write {
             blobs,
             object,
             order,
+            versioning,
+            lock,
+            rewrite,
         })
     }
 
@@ -74,18 +100,64 @@ impl Write {
         BlobId(self.last.facts().place.body.0)
     }
 
-    pub(super) fn headers(&self) -> Option<SystemHeaders> {
-        self.object.headers.clone()
+    /// The incarnation and log index at which it began.
+    pub(super) fn position(&self) -> (u64, u64) {
+        (self.order.incarnation.0.into(), self.order.read_index)
     }
 
-    /// The bucket's versioning state when the write began.
-    pub(super) fn versioning(&self) -> Versioning {
-        versioning_of_footer(&self.last.facts().system_metadata)
+    pub(super) fn change_attributes(&mut self, change: impl FnOnce(&mut ObjectAttributes)) {
+        let headers = self.object.headers.get_or_insert_default();
+        let mut attributes = headers.attributes.take().unwrap_or_default();
+        change(&mut attributes);
+        headers.attributes = attributes.stored();
+    }
+
+    /// Whether this belongs before a write of the same key that the catalog has sorted first.
+    pub(super) fn precedes(&self, other: &Self) -> bool {
+        match (&self.rewrite, &other.rewrite) {
+            (None, _) => false,
+            (Some(own), Some(others)) if self.order == other.order => own.index < others.index,
+            // An earlier rebuild may have given the rewritten version a new id, but has kept its time.
+            _ => self.order.incarnation > other.order.incarnation && self.order.time < other.order.time,
+        }
+    }
+
+    /// Whether this stores the same version as the write before it.
+    pub(super) fn repeats(&self, earlier: &Self) -> bool {
+        let is_twin = self.order.time == earlier.order.time && self.object.etag == earlier.object.etag;
+        self.rewrite
+            .as_ref()
+            .is_some_and(|rewrite| is_twin || rewrite.replaces == Some(earlier.id()))
+    }
+
+    /// Takes its blobs out of the garbage, if it was deleted after the time of `--until`.
+    pub(super) fn rescue_blobs(&self, scan: &Scan<'_>, draft: &mut Draft) -> Result<(), RebuildError> {
+        for &NewBlob { blob, .. } in self.blobs.iter().filter(|_| scan.earlier.is_some()) {
+            let replicas = queries::blob(&draft.view(), blob)?
+                .into_iter()
+                .flat_map(|row| row.replicas);
+            undelete::rescue(
+                draft,
+                scan.catalog,
+                blob,
+                replicas.map(|replica| replica.address()),
+            )?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn written(&self, wanted: u32) -> Written {
+        Written {
+            blobs: self.blobs.clone(),
+            given_up: Vec::new(),
+            running: Vec::new(),
+            wanted,
+        }
     }
 
     /// Whether it is a part or the version `null`, which the next such write replaces.
     pub(super) fn is_null(&self) -> bool {
-        self.versioning() != Versioning::Enabled
+        self.versioning != Versioning::Enabled
     }
 
     pub(super) fn has_all_blobs(&self) -> bool {
@@ -101,19 +173,14 @@ impl Write {
 
     /// The step that enters it. Where a blob has fewer copies than are `wanted`, repair makes the rest.
     pub(super) fn into_step(self, wanted: u32) -> Adopt {
+        let written = self.written(wanted);
         let Self {
             slot: Slot { bucket, key, part },
-            blobs,
             object,
             order,
             ..
         } = self;
-        let written = Written {
-            blobs,
-            given_up: Vec::new(),
-            running: Vec::new(),
-            wanted,
-        };
+
         match part {
             None => Adopt::Object(Box::new(CommitObject {
                 bucket,

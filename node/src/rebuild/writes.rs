@@ -9,17 +9,18 @@
 use std::collections::BTreeMap;
 
 use node_crypto::footer::Footer;
+use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
 use raft_types::checksum::ChecksumScope;
-use raft_types::commands::{Adopt, AdoptBucket, CreateUpload, NewBlob, UploadTarget};
-use raft_types::records::{FindingKind, Versioning};
+use raft_types::commands::{Adopt, AdoptBucket, CreateUpload, NewBlob, NewObject, UploadTarget};
+use raft_types::records::{BucketLock, FindingKind, Versioning};
 use raft_types::{BlobId, BucketId, Rejection, limits};
 
-use super::RebuildError;
 use super::draft::Draft;
 use super::inspect::open_footer;
 use super::scan::Scan;
 use super::write::{Slot, Write, describe, frame_of};
+use super::{RebuildError, rewrites};
 
 /// The blobs of one body that were met so far.
 struct Body {
@@ -31,11 +32,16 @@ struct Body {
 struct Walk<'a> {
     scan: &'a Scan<'a>,
     draft: &'a mut Draft,
-    /// The newest write so far of the slot that is being passed.
-    leading: Option<Write>,
+    /// The writes of the slot that is being passed, oldest first.
+    pending: Vec<Write>,
+    /// The newest Object Lock configuration in the footers of each bucket.
+    locks: BTreeMap<BucketId, (Position, BucketLock)>,
     /// The versioning state to leave each bucket in, and the position in history that it dates from.
     versioning: BTreeMap<BucketId, (Position, Versioning)>,
 }
+
+/// Writes of one key that are put in order together.
+const PENDING_WRITES: usize = 1_000;
 
 /// An incarnation and a log index.
 type Position = (u64, u64);
@@ -45,7 +51,8 @@ pub(super) fn adopt_all(scan: &Scan<'_>, draft: &mut Draft) -> Result<(), Rebuil
     let mut walk = Walk {
         scan,
         draft,
-        leading: None,
+        pending: Vec::new(),
+        locks: BTreeMap::new(),
         versioning: BTreeMap::new(),
     };
     let mut body: Option<Body> = None;
@@ -69,11 +76,18 @@ pub(super) fn adopt_all(scan: &Scan<'_>, draft: &mut Draft) -> Result<(), Rebuil
     if let Some(ended) = body {
         walk.meet(ended)?;
     }
-    if let Some(write) = walk.leading.take() {
-        walk.adopt(write)?;
-    }
+    walk.adopt_pending()?;
     for (bucket, (_, versioning)) in std::mem::take(&mut walk.versioning) {
         walk.set_versioning(bucket, versioning)?;
+    }
+    for (bucket, (position, lock)) in walk.locks {
+        let has_lock = queries::bucket(&draft.view(), bucket)?.is_some_and(|record| record.lock.is_some());
+        if !has_lock || position >= scan.backup.position() {
+            draft.apply(
+                RecoveryStep::SetLock(bucket, lock),
+                "an Object Lock configuration",
+            )?;
+        }
     }
     Ok(())
 }
@@ -89,6 +103,15 @@ impl Walk<'_> {
         if skip.contains(&write.id()) {
             return self.draft.note(FindingKind::Skipped, write.finding("by --skip"));
         }
+        if let Some(lock) = write.lock {
+            let newest = self.locks.entry(write.slot.bucket).or_default();
+            if write.position() >= newest.0 {
+                *newest = (write.position(), lock);
+            }
+        }
+        if rewrites::merge(self.scan, self.draft, &write)? {
+            return Ok(());
+        }
         let order = &write.last.facts().order;
         if let Some(rival) = self.scan.backup.rival(&write.slot, order, &self.draft.view())?
             && !rival.write.is_some_and(|rival| skip.contains(&rival))
@@ -99,31 +122,79 @@ impl Walk<'_> {
             let detail = format!("by {rival} of the backup, which was committed after this began");
             return self.draft.note(FindingKind::Superseded, write.finding(detail));
         }
-        match self.leading.take() {
-            Some(earlier) if earlier.slot == write.slot && earlier.is_null() && write.is_null() => {
-                let detail = format!("by {}", write.id());
-                self.draft
-                    .note(FindingKind::Superseded, earlier.finding(detail))?;
-            }
-            Some(earlier) => self.adopt(earlier)?,
-            None => {}
+        if self.pending.last().is_some_and(|last| last.slot != write.slot)
+            || self.pending.len() == PENDING_WRITES
+        {
+            self.adopt_pending()?;
         }
-        self.leading = Some(write);
+        let later = self
+            .pending
+            .iter()
+            .rev()
+            .take_while(|other| write.precedes(other))
+            .count();
+        self.pending.insert(self.pending.len() - later, write);
         Ok(())
+    }
+
+    fn adopt_pending(&mut self) -> Result<(), RebuildError> {
+        let mut writes = std::mem::take(&mut self.pending).into_iter();
+        let Some(mut earlier) = writes.next() else {
+            return Ok(());
+        };
+        for mut write in writes {
+            let repeats = write.repeats(&earlier);
+            if repeats && !write.has_all_blobs() {
+                std::mem::swap(&mut earlier, &mut write);
+            }
+            if repeats || (earlier.is_null() && write.is_null()) {
+                self.draft.note(
+                    FindingKind::Superseded,
+                    earlier.finding(format!("by {}", write.id())),
+                )?;
+            } else {
+                self.adopt(earlier)?;
+            }
+            earlier = write;
+        }
+        self.adopt(earlier)
+    }
+
+    /// Adds the default retention of the write's time. Returns whether it had to drop an ACL.
+    fn complete_attributes(&self, write: &mut Write) -> Result<bool, RebuildError> {
+        let known = queries::bucket(&self.scan.backup.view, write.slot.bucket)?;
+        // Footers of release 0.2.0 have no Object Lock configuration.
+        let lock = write.lock.or(known.as_ref().and_then(|bucket| bucket.lock));
+        let default = lock
+            .and_then(|lock| lock.default)
+            .filter(|_| write.rewrite.is_none() && write.slot.part.is_none());
+        let retention = default.map(|default| default.from(write.order.time));
+        let mut has_dropped = false;
+        write.change_attributes(|attributes| {
+            attributes.retention = attributes.retention.or(retention);
+            // Without the bucket's policy and public access block, an ACL could grant more than it did.
+            has_dropped = known.is_none() && !std::mem::take(&mut attributes.grants).is_empty();
+        });
+        Ok(has_dropped)
     }
 
     /// Puts the bucket in the versioning state that a write saw, so that replaying it keeps or replaces earlier versions
     /// as the original did.
     fn replay_versioning(&mut self, write: &Write) -> Result<(), RebuildError> {
-        let (bucket, seen, order) = (write.slot.bucket, write.versioning(), &write.last.facts().order);
+        let bucket = write.slot.bucket;
+        let seen = write.versioning;
         let before = self.set_versioning(bucket, seen)?;
         let newest = self
             .versioning
             .entry(bucket)
             .or_insert((self.scan.backup.position(), before));
-        let position = (order.incarnation, order.read_index);
-        if seen != Versioning::Off && (position >= newest.0 || newest.1 == Versioning::Off) {
-            *newest = (position, seen);
+        let is_first = newest.1 == Versioning::Off;
+        match write.rewrite {
+            _ if seen == Versioning::Off => {}
+            None if is_first || write.position() >= newest.0 => *newest = (write.position(), seen),
+            // A rewrite tells only that the bucket keeps versions.
+            Some(_) if is_first => newest.1 = Versioning::Enabled,
+            _ => {}
         }
         Ok(())
     }
@@ -152,7 +223,7 @@ impl Walk<'_> {
         Ok(record.versioning)
     }
 
-    fn adopt(&mut self, write: Write) -> Result<(), RebuildError> {
+    fn adopt(&mut self, mut write: Write) -> Result<(), RebuildError> {
         if !write.has_all_blobs() {
             return self.draft.note(
                 FindingKind::Incomplete,
@@ -160,6 +231,7 @@ impl Walk<'_> {
             );
         }
         let mut finding = write.finding("");
+        let has_lost_acl = self.complete_attributes(&mut write)?;
         let Slot { bucket, key, part } = write.slot.clone();
         let (kind, mut verdict) = match part {
             Some((upload, _)) => (
@@ -174,7 +246,11 @@ impl Walk<'_> {
                 (FindingKind::Object, Ok(()))
             }
         };
+        if has_lost_acl {
+            finding.detail = format!("made private {}", finding.detail).trim_end().to_owned();
+        }
         if verdict.is_ok() {
+            write.rescue_blobs(self.scan, self.draft)?;
             verdict = self.draft.offer(write.into_step(self.scan.rebuild.factor))?;
         }
         finding.detail = match verdict {
@@ -187,8 +263,7 @@ impl Walk<'_> {
         self.draft.note(FindingKind::Skipped, finding)
     }
 
-    /// No footer tells whether an upload was completed, with which parts, or with which headers other
-    /// than its SSE-C key check.
+    /// No footer tells whether an upload was completed, or with which parts.
     fn open_upload(
         &mut self,
         target: UploadTarget,
@@ -197,12 +272,21 @@ impl Walk<'_> {
         if queries::upload(&self.draft.view(), &target)?.is_some() {
             return Ok(Ok(()));
         }
+        let NewObject {
+            headers,
+            metadata,
+            storage_class,
+            owner,
+            size: _,
+            etag: _,
+            checksums: _,
+        } = part.object.clone();
         self.draft.offer(Adopt::Upload(Box::new(CreateUpload {
             target,
-            owner: None,
-            headers: part.headers().filter(|headers| headers.attributes.is_some()),
-            metadata: Vec::new(),
-            storage_class: None,
+            owner,
+            headers: headers.filter(|headers| !headers.is_empty()),
+            metadata,
+            storage_class,
             algorithm: None,
             scope: ChecksumScope::Full,
             backends: Vec::new(),

@@ -255,8 +255,12 @@ pub(crate) async fn open(local: &NodeConfig) -> Result<Store, NewLifeError> {
         require_roots_own(&local.data_dir)?;
     }
     crate::assembly::ballast::release_if_needed(&local.data_dir);
+    open_folder(local, &local.data_dir).await
+}
+
+pub(crate) async fn open_folder(local: &NodeConfig, path: &Path) -> Result<Store, NewLifeError> {
     let options = OpenOptions {
-        path: local.data_dir.clone(),
+        path: path.to_owned(),
         node_name: local.name.clone(),
         fatal: Fatal::abort(),
     };
@@ -280,7 +284,7 @@ fn require_roots_own(data_dir: &Path) -> Result<(), NewLifeError> {
 }
 
 /// The newest incarnation in any backend's identity, and that backend's name.
-async fn newest_incarnation(
+pub(crate) async fn newest_incarnation(
     config: &Config,
     cluster: ClusterId,
 ) -> Result<Option<(BackendName, Incarnation)>, NewLifeError> {

@@ -1,4 +1,5 @@
 //! Offline disaster recovery: restore from a backup, and recovery from quorum loss.
 
+pub(crate) mod destination;
 pub(crate) mod incarnation;
 pub(crate) mod other_members;

@@ -1,12 +1,18 @@
 //! A controllable clock for the tests of this crate and its users.
 
+use std::cell::RefCell;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft_types::MillisUtc;
 
-use super::{Clock, SystemClock};
+use super::{Clock, system_time};
+
+thread_local! {
+    static INSTALLED: RefCell<Option<Arc<FakeClock>>> = const { RefCell::new(None) };
+}
 
 /// A clock for tests: the system time, or a fixed time, plus an offset.
 #[derive(Debug, Default)]
@@ -16,6 +22,19 @@ pub struct FakeClock {
 }
 
 impl FakeClock {
+    /// Makes [`SystemClock`](super::SystemClock) show this clock on the calling thread. Debug builds only.
+    #[doc(hidden)]
+    pub fn install(self: &Arc<Self>) {
+        INSTALLED.set(Some(Arc::clone(self)));
+    }
+
+    pub(super) fn installed() -> Option<Arc<Self>> {
+        if !cfg!(debug_assertions) {
+            return None;
+        }
+        INSTALLED.try_with(|clock| clock.borrow().clone()).ok()?
+    }
+
     /// Stops the clock at `time`.
     pub fn set(&self, time: MillisUtc) {
         *self.fixed.lock() = Some(time);
@@ -39,7 +58,7 @@ impl FakeClock {
 
 impl Clock for FakeClock {
     fn now(&self) -> MillisUtc {
-        let base = self.fixed.lock().unwrap_or_else(|| SystemClock.now());
+        let base = self.fixed.lock().unwrap_or_else(system_time);
         MillisUtc(base.0.saturating_add_signed(self.offset.load(Ordering::SeqCst)))
     }
 }

@@ -9,7 +9,7 @@ use openraft::EntryPayload;
 use prost::Message;
 use raft_types::{ClusterId, Envelope, Incarnation, MillisUtc, Proposal, Record};
 
-use super::{CopyAbout, CopyError, StateCopy};
+use super::{CopyError, StateCopy};
 use crate::consensus::Entry;
 use crate::directory::DirectoryLock;
 use crate::error::Error;
@@ -100,7 +100,8 @@ impl MetadataHandle {
 pub struct RollForward {
     state: StateStore,
     folder: PathBuf,
-    about: CopyAbout,
+    cluster: ClusterId,
+    incarnation: Incarnation,
 }
 
 impl RollForward {
@@ -112,11 +113,30 @@ impl RollForward {
         let stage = Stage::begin(folder, &Arc::new(DirectoryLock::take(folder)?))?;
         let (known, state) = (super::receive(copy, &stage.state_folder())?, stage.open_state()?);
         known.compare(&state.generation())?;
+        Self::of(state, folder)
+    }
+
+    pub(crate) fn of(state: StateStore, folder: &Path) -> Result<Self, Error> {
+        let identity = raft_machine::queries::identity(&state.view())
+            .map_err(|fault| Error::NewLife(fault.to_string()))?;
+        let identity =
+            identity.ok_or_else(|| Error::NewLife("the state does not belong to a cluster".into()))?;
         Ok(Self {
             state,
             folder: folder.to_owned(),
-            about: known.about,
+            cluster: identity.cluster,
+            incarnation: identity.incarnation,
         })
+    }
+
+    /// The state as it is now.
+    pub fn view(&self) -> crate::View {
+        self.state.view()
+    }
+
+    /// Its cluster and incarnation.
+    pub fn identity(&self) -> (ClusterId, Incarnation) {
+        (self.cluster, self.incarnation)
     }
 
     /// The index of the next entry that it needs.
@@ -139,8 +159,7 @@ impl RollForward {
     /// The segment is damaged, of another incarnation, or begins after a gap.
     pub fn apply(&self, segment: &LogSegment, until: MillisUtc) -> Result<bool, Error> {
         let wrong = |why: String| Error::from(CopyError::Header(why));
-        if (&segment.cluster[..], segment.incarnation_tag)
-            != (&self.about.cluster.0[..], self.about.incarnation.tag)
+        if (&segment.cluster[..], segment.incarnation_tag) != (&self.cluster.0[..], self.incarnation.tag)
             || segment.first > self.next()
         {
             return Err(wrong("the log segment does not follow this state".to_owned()));
@@ -176,7 +195,7 @@ impl RollForward {
 impl std::fmt::Debug for RollForward {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RollForward")
-            .field("about", &self.about)
+            .field("incarnation", &self.incarnation)
             .finish_non_exhaustive()
     }
 }

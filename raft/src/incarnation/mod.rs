@@ -20,6 +20,7 @@
 //! [`BeginLife`]: raft_types::commands::BeginLife
 
 mod rebuild;
+mod replace;
 mod scratch;
 mod stage;
 mod survey;
@@ -33,6 +34,7 @@ use raft_machine::queries;
 use raft_types::{ClusterId, Incarnation, IncarnationCounter, NodeId};
 
 pub use rebuild::Rebuilding;
+pub use replace::Replacement;
 pub use scratch::{Scratch, ScratchRow};
 pub use survey::{OtherNode, Survey, Whereabouts};
 

@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use openraft::EntryPayload;
+use raft_machine::apply::RecoveryStep;
 use raft_types::commands::{Adopt, BeginRebuild};
 use raft_types::{Envelope, MillisUtc, Outcome, Proposal as Command, Record, Released};
 
@@ -37,19 +38,11 @@ impl Store {
         self.renewed.then(|| self.present_life()).transpose()
     }
 
-    /// Begins to rebuild a cluster in this empty directory, on the state of a backup or on none. Returns the state of
-    /// that backup, too, before anything was done to it; that view is to be dropped before the commit.
-    ///
-    /// # Errors
-    /// As [`Store::restore`].
-    pub fn rebuild(
-        self,
-        backup: Option<&mut dyn Read>,
-        begin: BeginRebuild,
-        beginning: &Beginning,
-    ) -> Result<(Rebuilding, View), Error> {
+    fn stage(&self, backup: Option<&mut dyn Read>) -> Result<(Stage, StateStore), Error> {
         if self.condition() != Condition::Pristine {
-            return Err(Error::NotEmpty { path: self.path });
+            return Err(Error::NotEmpty {
+                path: self.path.clone(),
+            });
         }
         let stage = Stage::begin(&self.path, &self.lock)?;
         let state = match backup {
@@ -61,6 +54,47 @@ impl Store {
             }
             None => stage.create_state()?,
         };
+        Ok((stage, state))
+    }
+
+    /// Like [`Store::restore`], but stops before the commit. Also returns the state of the backup.
+    ///
+    /// # Errors
+    /// As [`Store::restore`].
+    pub fn stage_restore(
+        self,
+        backup: &mut dyn Read,
+        beginning: &Beginning,
+    ) -> Result<(Rebuilding, View), Error> {
+        let (stage, state) = self.stage(Some(backup))?;
+        let before = state.view();
+        let begun = stage.begin_life(&state, &self.name, self.disk_id(), beginning)?;
+        // Cluster time stands still until the node runs.
+        let now = MillisUtc(0);
+        Ok((
+            Rebuilding {
+                state,
+                stage,
+                begun,
+                now,
+                store: self,
+            },
+            before,
+        ))
+    }
+
+    /// Begins to rebuild a cluster in this empty directory, on the state of a backup or on none. Returns the state of
+    /// that backup, too, before anything was done to it; that view is to be dropped before the commit.
+    ///
+    /// # Errors
+    /// As [`Store::restore`].
+    pub fn rebuild(
+        self,
+        backup: Option<&mut dyn Read>,
+        begin: BeginRebuild,
+        beginning: &Beginning,
+    ) -> Result<(Rebuilding, View), Error> {
+        let (stage, state) = self.stage(backup)?;
         let before = state.view();
         let last = state.generation().last_applied();
         let last = last.map_err(|damage| Error::damaged(&self.path, damage))?;
@@ -114,6 +148,13 @@ impl Rebuilding {
     /// The disk fails or is full.
     pub fn adopt(&mut self, step: Adopt) -> Result<Outcome, Error> {
         apply(&self.state, &mut self.begun.last, self.now, step)
+    }
+
+    #[doc(hidden)]
+    pub fn recover(&mut self, step: RecoveryStep) -> Result<Outcome, Error> {
+        let last = &mut self.begun.last;
+        *last = log_id(term_of(last), last.index() + 1);
+        self.state.recover(*last, self.now, step)
     }
 
     /// Puts the new incarnation in place.

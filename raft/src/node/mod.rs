@@ -19,7 +19,7 @@ use raft_types::{ClusterId, DiskId, NodeId, NodeName};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::clock::{Clock, ComparedClock, PeerClocks, Stamper, SystemClock};
+use crate::clock::{Clock, ComparedClock, PeerClocks, Stamper};
 use crate::compaction::CompactionLimits;
 use crate::directory::{Identity, Phase, Store};
 use crate::error::Error;
@@ -62,7 +62,7 @@ pub struct NodeOptions {
 impl Default for NodeOptions {
     fn default() -> Self {
         Self {
-            clock: Arc::new(SystemClock),
+            clock: crate::clock::inherited(),
             worker_threads: WORKER_THREADS,
             leader_wait: LEADER_WAIT,
             compaction: CompactionLimits::default(),

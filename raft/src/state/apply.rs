@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use openraft::EntryPayload;
 use openraft::storage::ApplyResponder;
+use raft_machine::apply::{RecoveryStep, recover};
 use raft_machine::{Effect, EntryContext, Halt, Transaction};
 use raft_types::{MillisUtc, Outcome};
 use rocksdb::WriteBatch;
@@ -132,6 +133,27 @@ impl StateStore {
     pub(crate) fn apply_offline(&self, entries: Vec<Entry>) -> Result<(), Error> {
         let entries = entries.into_iter().map(|entry| (entry, None)).collect();
         apply_entries(self, entries).map_err(|error| Error::NewLife(error.to_string()))
+    }
+
+    /// Applies a recovery step as the entry `id`.
+    pub(crate) fn recover(&self, id: LogId, now: MillisUtc, step: RecoveryStep) -> Result<Outcome, Error> {
+        let generation = self.generation();
+        let tables = Tables::live(&generation.db);
+        let mut transaction = Transaction::new(&tables);
+        let at = EntryContext {
+            term: term_of(&id),
+            index: id.index(),
+            position: 0,
+            now,
+        };
+        let outcome = recover(&mut transaction, &at, step).map_err(|fault| Error::NewLife(chain(&fault)))?;
+        let pending = Pending {
+            applied: Some(id),
+            ..Pending::default()
+        };
+        perform(self, &generation, transaction, pending)
+            .map_err(|error| Error::NewLife(error.to_string()))?;
+        Ok(outcome)
     }
 
     /// Applies the next entry of a node that is not running, and says what became of its commands.

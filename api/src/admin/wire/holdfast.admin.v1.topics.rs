@@ -491,6 +491,27 @@ pub struct Health {
     pub recovery_kit: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "7")]
     pub disks: ::prost::alloc::vec::Vec<DiskUsage>,
+    /// Unset while there is no automatic backup.
+    #[prost(message, optional, tag = "8")]
+    pub restorable: ::core::option::Option<RestorableSpan>,
+}
+/// The times, in milliseconds since 1970, to which the automatic backups can restore every object.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestorableSpan {
+    #[prost(uint64, tag = "1")]
+    pub since_ms: u64,
+    /// When the backup was last written. It is not written while nothing changes.
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
+    /// Why the span is shorter than `backup.restore_window`.
+    #[prost(string, optional, tag = "3")]
+    pub shortened_because: ::core::option::Option<::prost::alloc::string::String>,
+    /// When the next change can be backed up, if a request budget delays that.
+    #[prost(uint64, optional, tag = "4")]
+    pub delayed_until_ms: ::core::option::Option<u64>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -596,6 +617,29 @@ pub struct AdminCertificate {
     /// At most 16 KiB.
     #[prost(string, tag = "1")]
     pub pem: ::prost::alloc::string::String,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VersionLocks {
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<VersionLock>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VersionLock {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub version: ::prost::alloc::string::String,
+    /// The retention or legal hold in words. Ignored in a request.
+    #[prost(string, tag = "4")]
+    pub lock: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod cluster_client {
@@ -819,6 +863,28 @@ pub mod cluster_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Those of up to 1,000 versions that Object Lock protects.
+        pub async fn find_locks(
+            &mut self,
+            request: impl tonic::IntoRequest<super::VersionLocks>,
+        ) -> std::result::Result<tonic::Response<super::VersionLocks>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Cluster/FindLocks",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Cluster", "FindLocks"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -870,6 +936,11 @@ pub mod cluster_server {
             tonic::Response<super::AdminCertificate>,
             tonic::Status,
         >;
+        /// Those of up to 1,000 versions that Object Lock protects.
+        async fn find_locks(
+            &self,
+            request: tonic::Request<super::VersionLocks>,
+        ) -> std::result::Result<tonic::Response<super::VersionLocks>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct ClusterServer<T> {
@@ -1199,6 +1270,49 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RenewAdminCertificateSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Cluster/FindLocks" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindLocksSvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::VersionLocks>
+                    for FindLocksSvc<T> {
+                        type Response = super::VersionLocks;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VersionLocks>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::find_locks(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindLocksSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

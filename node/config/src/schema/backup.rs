@@ -11,9 +11,13 @@ section! {
         pub enabled: bool = key(Form::Flag).default("false").local();
         /// The least time between snapshots, unless the log outgrows the last one.
         pub interval: Duration = key(Form::Time(millis(1000), hours(24 * 366))).default("24h").local();
-        /// How long a change may wait to be written. Each write is one request per copy.
+        /// How long a change may wait to be written. Each write is one request per copy, so a request budget
+        /// can lengthen this.
         pub log_interval: Duration = key(Form::Time(millis(1000), hours(24))).default("30s").local();
-        /// How far back a restore can go. Objects that were deleted more than `garbage.min_age` ago are gone anyway.
+        /// How far back a restore returns everything. Deleted and overwritten objects, and the backups, are kept this
+        /// long unless space runs short. With less than `garbage.min_age`, that applies to the objects.
+        pub restore_window: Duration = key(Form::Time(millis(0), hours(24 * 3660))).default("0s").local();
+        /// Keep the backups this long if `restore_window` is shorter. Older ones lack the objects deleted since.
         pub retention: Duration = key(Form::Time(millis(0), hours(24 * 3660))).default("72h").local();
         /// How many backends get each file.
         pub copies: usize = key(Form::Count(1, 16)).default("2").local();

@@ -8,7 +8,7 @@ use api::admin::authenticated_admin;
 use api::admin::proto::cluster_server::Cluster;
 use api::admin::proto::{
     AdminCertificate, GetHealthRequest, GetRecoveryKitRequest, Health, Invitation, InviteMachineRequest,
-    RecoveryKit, RecoveryKitReceipt, RetireMachineRequest, Retirement,
+    RecoveryKit, RecoveryKitReceipt, RetireMachineRequest, Retirement, VersionLocks,
 };
 use api::port::admin::{Admin, Error};
 use node_common::audit;
@@ -31,6 +31,15 @@ impl Cluster for Administrator {
     async fn get_health(&self, _: Request<GetHealthRequest>) -> Result<Response<Health>, Status> {
         let (_, health) = self.service()?.assess().await?;
         Ok(Response::new(health))
+    }
+
+    async fn find_locks(&self, request: Request<VersionLocks>) -> Result<Response<VersionLocks>, Status> {
+        let service = self.service()?;
+        Ok(Response::new(
+            service
+                .query(|tables| super::losses::locks(tables, request.into_inner()))
+                .await?,
+        ))
     }
 
     async fn invite_machine(

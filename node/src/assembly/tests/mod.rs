@@ -2,6 +2,8 @@
 
 mod adopting;
 mod attaching;
+#[cfg(debug_assertions)]
+mod combined;
 mod credentials;
 mod settings;
 mod starting;

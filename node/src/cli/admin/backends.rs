@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use api::admin::proto::cluster_client::ClusterClient;
+use api::admin::proto::{VersionLock, VersionLocks};
 use api::admin::{AdminClient, CallError};
 use api::port::admin::{BackendAction, ChangeBackend, Drain, Error, ListLosses, Loss};
 use clap::{Args, Subcommand};
+use tonic::Code;
 
 use super::show::{self, UNKNOWN};
 use super::table::{bytes, span, table, text};
@@ -124,7 +127,9 @@ impl BackendsCommand {
                 return Ok(backend.begin(node, BackendAction::Abandon).await?);
             }
             Self::Lost { without } => {
-                return form.write(&all_losses(node, without).await?, |losses| show_losses(losses));
+                let losses = all_losses(node, without).await?;
+                form.write(&losses, |losses| show_losses(losses))?;
+                return point_out_locks(node, &losses).await;
             }
         }
         form.write(&node.backends().await?, |backends| show::backends(backends))
@@ -144,6 +149,7 @@ impl Leaving {
             self.name,
             losses.len()
         );
+        point_out_locks(node, &losses).await?;
         Ok(losses)
     }
 
@@ -200,6 +206,35 @@ async fn all_losses(node: &mut AdminClient, without: Option<String>) -> Result<V
         next = page.next;
     }
     Ok(losses)
+}
+
+async fn point_out_locks(node: &AdminClient, losses: &[Loss]) -> Result<(), AdminError> {
+    for batch in losses.chunks(500) {
+        let mut request = VersionLocks::default();
+        request.versions.extend(batch.iter().cloned().filter_map(|loss| {
+            let mut named = VersionLock::default();
+            named.bucket = loss.bucket;
+            named.key = loss.key;
+            named.version = loss.version?;
+            Some(named)
+        }));
+        let locked = match ClusterClient::new(node.channel()).find_locks(request).await {
+            // A node of release 0.2.0 does not know the call, and refuses unknown calls of operators.
+            Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => break,
+            response => response?.into_inner(),
+        };
+        for VersionLock {
+            bucket,
+            key,
+            version,
+            lock,
+            ..
+        } in locked.versions
+        {
+            eprintln!("holdfast: warning: Object Lock: version {version} of {key:?} in {bucket} is {lock}");
+        }
+    }
+    Ok(())
 }
 
 fn show_losses(losses: &[Loss]) -> String {

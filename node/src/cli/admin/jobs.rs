@@ -1,5 +1,7 @@
 //! `holdfast admin jobs` and `holdfast admin garbage`.
 
+use std::io::IsTerminal;
+
 use api::admin::AdminClient;
 use api::port::admin::{ControlJob, Garbage, Hold, Job, JobAction};
 use clap::{Args, Subcommand};
@@ -39,6 +41,10 @@ impl JobsArgs {
                 JobsCommand::Resume(named) => (JobAction::Resume, named),
                 JobsCommand::Run(named) => (JobAction::Run, named),
             };
+            // Scripts have used this command without a confirmation.
+            if action == JobAction::Run && job == "decrypt-existing" && std::io::stdin().is_terminal() {
+                super::consent::obtain("store every object unencrypted on the backends").await?;
+            }
             node.control_job(ControlJob { job, action }).await?;
         }
         form.write(&node.jobs().await?, |jobs| show_jobs(jobs))

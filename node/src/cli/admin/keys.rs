@@ -151,7 +151,8 @@ async fn convert(
         }
         Conversion { objects: 0, .. } => line(end),
         _ => format!(
-            "{}\ntake a metadata backup now: earlier backups refer to the replaced blobs",
+            "{}\ntake a metadata backup now: earlier backups refer to the replaced blobs, which stay for \
+             garbage.min_age or backup.restore_window",
             line(end)
         ),
     })?;
@@ -235,6 +236,9 @@ fn show(keys: &KeyList) -> String {
 
 fn verdict(key: &MasterKey) -> String {
     match key.replaced_ms {
+        _ if !key.safe_to_drop && key.state == "retired" && key.needed_by_last_backup => {
+            "not before the next automatic backup".to_owned()
+        }
         _ if !key.safe_to_drop => "no".to_owned(),
         _ if key.needed_by_last_backup => "yes, but the last backup may need it".to_owned(),
         Some(replaced) => format!("yes; backups before {} need it", moment(replaced)),

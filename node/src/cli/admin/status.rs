@@ -84,6 +84,23 @@ fn details(health: &Health) -> String {
         }
         out = format!("\n{}\n", text(&disks));
     }
+    if let Some(span) = &health.restorable {
+        // Rounded up, so that `--until` with the time as printed is inside the span.
+        let time = |millis: u64| {
+            jiff::Timestamp::from_second(millis.div_ceil(1000).cast_signed()).unwrap_or_default()
+        };
+        out += &format!(
+            "\nrestorable from {} to {}\n",
+            time(span.since_ms),
+            time(span.until_ms)
+        );
+        if let Some(reason) = &span.shortened_because {
+            out += &format!("that is less than backup.restore_window, because {reason}\n");
+        }
+        if let Some(next) = span.delayed_until_ms {
+            out += &format!("a request budget delays the next backup until {}\n", time(next));
+        }
+    }
     if health.recovery_kit == "missing" {
         out.push_str("\nno recovery kit yet; write one with `holdfast admin recovery-kit FILE`\n");
     }

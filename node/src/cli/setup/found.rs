@@ -99,7 +99,7 @@ pub(super) fn found(arguments: &InitArgs) -> Result<(), Error> {
 
 fn new_bundle(arguments: &InitArgs) -> Result<Bundle, Error> {
     let mut bundle = Bundle {
-        node_keys: json!({"backup": {"enabled": true, "copies": 3}}),
+        node_keys: json!({"backup": {"enabled": true, "copies": 3, "restore_window": "24h"}}),
         files: Default::default(),
         cluster: SavedCluster::default(),
     };
@@ -125,7 +125,7 @@ fn new_cluster(members: &[&Member], access_key: &str, secret_key: &str) -> Saved
         "replication": {"factor": members.len().min(2)},
         "encryption": {"enabled": true},
         "integrity": {"enabled": true, "scrubber_period": "720h"},
-        // How far `holdfast restore --until` can go back without missing deleted objects.
+        // What is left of the restore window when a disk is removed.
         "garbage": {"min_age": "1h"},
         "users": [{"access_key_id": access_key, "secret_access_key": secret_key, "allowed_buckets": ["*"]}],
     });

@@ -115,6 +115,7 @@ impl Site {
             factor_of: &|_| panic!("a world has no settings"),
             configured: self.configured.clone(),
             choices: &self.choices,
+            earlier: None,
             address: String::new(),
             progress: &|_| {},
         };

@@ -225,7 +225,7 @@ async fn copies_on_a_backend_that_is_left_out_are_no_surplus() {
     assert!(matches!(site.run().await, Err(RebuildError::Surplus { .. })));
     site.old.backends.pop();
     site.choices.without.insert("memory-2".parse().unwrap());
-    assert_eq!(site.run().await.unwrap().summary.unwrap().surplus, 0);
+    assert_eq!(site.run().await.unwrap().summary.surplus, 0);
     site.old.shutdown().await;
 }
 

@@ -202,6 +202,6 @@ async fn copies_that_the_factor_of_the_file_would_delete_need_the_word_of_the_op
         "{refused:?}"
     );
     site.choices.drop_surplus = true;
-    assert_eq!(site.run().await.unwrap().summary.unwrap().surplus, 1);
+    assert_eq!(site.run().await.unwrap().summary.surplus, 1);
     site.old.shutdown().await;
 }

@@ -6,7 +6,7 @@ use raft_types::limits::{ABANDONED_BLOBS, CONFIRM_ROWS};
 use raft_types::{BackendId, BlobId, Command};
 use tokio::sync::watch;
 
-use super::{JobError, JobId, Pass, Shared, collect};
+use super::{JobError, JobId, Pass, RestoreFloor, Shared, collect};
 
 impl Shared {
     /// Forgets copies and garbage in batches; ends early when the job is to stop. The walk keeps no cursor: what an
@@ -61,6 +61,7 @@ impl Shared {
         if page.is_empty() {
             return Ok(false);
         }
+        self.raise_floor_for(&page, RestoreFloor::REMOVAL).await?;
         let rows = page.iter().map(|(key, _)| collect::row(key)).collect();
         self.compare_and_set(Command::ConfirmDeleted(ConfirmDeleted { backend, rows }))
             .await?;

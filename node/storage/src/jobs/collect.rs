@@ -20,8 +20,7 @@ use crate::replicas::AttachedBackend;
 
 /// Results of completed uploads that are forgotten in one step.
 const EXPIRE_STEP: u32 = 100;
-/// The most that `garbage.min_age` counts for on a disk that is short of space. The automatic backup is written
-/// more often than this meanwhile, so it has recorded a delete before the bytes go.
+/// The most that `garbage.min_age` counts for on a disk that is short of space.
 const AGE_UNDER_PRESSURE: Duration = Duration::from_secs(35);
 
 /// Whether a step had something to do.
@@ -220,6 +219,11 @@ impl Shared {
         pass.set_remaining(waiting);
         if batch.is_empty() {
             return Ok(next);
+        }
+        self.spare_for_backups(attached.id, &mut batch, pass).await?;
+        if batch.is_empty() {
+            // Later rows are younger.
+            return Ok(None);
         }
         let mut targets = Vec::with_capacity(batch.len());
         for (key, record) in &batch {

@@ -85,6 +85,16 @@ impl Shared {
             }
             return Ok(());
         }
+        if let Some(backups) = &self.backups
+            && !row.is_abandoned()
+            && backups.needs(&self.metadata.local(), backend)?
+        {
+            pass.hold(
+                "the metadata backups have not been moved to other backends yet",
+                0,
+            );
+            return Ok(());
+        }
         if row.is_abandoned() || self.is_vacated(backend, &row).await? {
             return self.set_removed(backend, &row).await;
         }

@@ -11,6 +11,7 @@ mod abandon;
 mod abort_stale_uploads;
 mod activate;
 mod ages;
+mod backup_hold;
 mod collect;
 mod control;
 mod convert;
@@ -34,6 +35,7 @@ mod report_usage;
 mod rewrap;
 mod rotate_masters;
 mod runner;
+mod schedule;
 mod scrub;
 mod skip_unreachable;
 mod status_registry;
@@ -50,19 +52,22 @@ mod transfer;
 mod watch_backends;
 mod watch_load;
 
+pub use backup_hold::{Backups, RestoreFloor};
 pub use control::JobId;
 pub use lifecycle::{Expired, ExpiredItem, ExpiryScan};
 pub use local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
 pub use progress::Progress;
 pub use repair::RebalancePlan;
+pub use schedule::{Schedule, SteppedJob};
 pub(crate) use status_registry::JobStatusRegistry;
 #[cfg(any(test, feature = "testing"))]
 pub use steps::Steps;
 pub use tick::next_tick;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
+use raft::{Clock, SystemClock};
 use raft_types::{ClusterId, Incarnation, MillisUtc};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -149,6 +154,7 @@ pub struct JobParts {
 #[derive(Debug)]
 pub struct Jobs {
     tasks: JoinSet<()>,
+    stepped: Vec<SteppedJob>,
     stop: watch::Sender<bool>,
     session_lost: watch::Receiver<Option<Failure>>,
 }
@@ -228,6 +234,8 @@ struct Shared {
     times: JobTimes,
     ages: Arc<EntryAges>,
     stuck: Arc<Stuck>,
+    backups: Option<Arc<dyn Backups>>,
+    imports: Arc<backup_hold::ImportHistory>,
 }
 
 impl Shared {
@@ -246,6 +254,8 @@ impl Shared {
             times: parts.times,
             ages: Arc::default(),
             stuck: Arc::default(),
+            backups: None,
+            imports: Arc::default(),
         };
         (shared, parts.discards, parts.suspicions)
     }
@@ -253,51 +263,71 @@ impl Shared {
 
 impl Jobs {
     pub fn start(parts: JobParts) -> Self {
-        let (shared, discards, suspicions) = Shared::new(parts);
+        Self::start_with(parts, None, Schedule::Timed)
+    }
+
+    pub fn start_with(parts: JobParts, backups: Option<Arc<dyn Backups>>, schedule: Schedule) -> Self {
+        let (mut shared, discards, suspicions) = Shared::new(parts);
+        shared.backups = backups;
         let (lost, session_lost) = watch::channel(None);
         let (stop, stopped) = watch::channel(false);
-        let (mut tasks, claims) = (JoinSet::new(), repair::Claims::default());
-        macro_rules! register {
-            ($($job:expr,)+) => { $(tasks.spawn(runner::run($job, shared.clone(), stopped.clone()));)+ };
-        }
-        register! {
-            abort_stale_uploads::AbortStaleUploads::default(),
-            activate::ActivateBackends,
-            collect::Collect,
-            collect::Reclaim,
-            convert::Convert::<true>::default(),
-            convert::Convert::<false>::default(),
-            discard::Discard { queue: discards, batch: Vec::new() },
-            drain::Drain,
-            fence_silent::FenceSilent::default(),
-            keep_epochs::KeepEpochs,
-            keep_keyring::KeepKeyring,
-            keep_lock_clock::KeepLockClock,
-            keep_session::KeepSession(lost),
-            lifecycle::Lifecycle::default(),
-            notify::Notify::default(),
-            prove_keys::ProveKeys::default(),
-            repair::Rebalance::new(&shared, &claims, &stopped),
-            repair::Repair::new(&shared, &claims, &stopped),
-            repair::Walk::new(&shared, &claims, &stopped),
-            report::SendReports::default(),
-            report_usage::ReportUsage { clients_flushed: Instant::now(), reached: Default::default() },
-            rewrap::Rewrap { checked: Instant::now() },
-            rotate_masters::FollowMasters::default(),
-            rotate_masters::RotateMasters::default(),
-            scrub::Scrub,
-            skip_unreachable::SkipUnreachable::default(),
-            suspect::MarkSuspects { queue: suspicions, next: None },
-            sweep::Sweep::new(&shared),
-            transfer::Transfers::default(),
-            watch_backends::FollowHints::default(),
-            watch_backends::ProbeBackends::default(),
-        }
+        let mut jobs = schedule::Registry::new(shared, stopped, schedule);
+
+        // Requests depend on these, so they run under every schedule.
+        jobs.spawn(activate::ActivateBackends);
+        jobs.spawn(discard::Discard {
+            queue: discards,
+            batch: Vec::new(),
+        });
+        jobs.spawn(fence_silent::FenceSilent::default());
+        jobs.spawn(keep_lock_clock::KeepLockClock);
+        jobs.spawn(keep_session::KeepSession(lost));
+        jobs.spawn(notify::Notify::default());
+        jobs.spawn(prove_keys::ProveKeys::default());
+        jobs.spawn(skip_unreachable::SkipUnreachable::default());
+        jobs.spawn(suspect::MarkSuspects {
+            queue: suspicions,
+            next: None,
+        });
+        jobs.spawn(watch_backends::FollowHints::default());
+        jobs.spawn(watch_backends::ProbeBackends::default());
+
+        jobs.add(|_| rotate_masters::FollowMasters::default());
+        jobs.add(|_| report::SendReports::default());
+        jobs.add(|_| rotate_masters::RotateMasters::default());
+        jobs.add(|_| abort_stale_uploads::AbortStaleUploads::default());
+        jobs.add(|_| collect::Reclaim);
+        jobs.add(|_| collect::Collect);
+        jobs.add(|_| convert::Convert::<true>::default());
+        jobs.add(|_| convert::Convert::<false>::default());
+        jobs.add(|_| drain::Drain);
+        jobs.add(|_| keep_epochs::KeepEpochs);
+        jobs.add(|_| keep_keyring::KeepKeyring);
+        jobs.add(|_| lifecycle::Lifecycle::default());
+        jobs.add(|with| repair::Rebalance::new(&with.shared, &with.claims, &with.stopped));
+        jobs.add(|with| repair::Repair::new(&with.shared, &with.claims, &with.stopped));
+        jobs.add(|with| repair::Walk::new(&with.shared, &with.claims, &with.stopped));
+        jobs.add(|_| report_usage::ReportUsage {
+            clients_flushed: Instant::now(),
+            reached: Default::default(),
+        });
+        jobs.add(|_| rewrap::Rewrap {
+            checked: Instant::now(),
+        });
+        jobs.add(|_| scrub::Scrub);
+        jobs.add(|with| sweep::Sweep::new(&with.shared));
+        jobs.add(|_| transfer::Transfers::default());
         Self {
-            tasks,
+            tasks: jobs.tasks,
+            stepped: jobs.stepped,
             stop,
             session_lost,
         }
+    }
+
+    /// The jobs that wait for the caller under [`Schedule::Stepped`].
+    pub fn stepped(&self) -> &[SteppedJob] {
+        &self.stepped
     }
 
     /// Says why, once this node's session was sealed and it cannot go on with another.
@@ -324,11 +354,7 @@ impl Jobs {
 
 /// Wall clock of this node.
 fn now() -> MillisUtc {
-    MillisUtc(
-        SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .map_or(0, |since| since.as_millis() as u64),
-    )
+    SystemClock.now()
 }
 
 fn millis(duration: Duration) -> u64 {

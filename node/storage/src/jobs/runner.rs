@@ -27,6 +27,15 @@ pub(super) enum Scope {
     Controlled(JobId),
 }
 
+impl Scope {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::EveryNode(name) | Self::Leader(name) => name,
+            Self::Controlled(id) => id.name(),
+        }
+    }
+}
+
 /// A background task that does bounded work in repeated steps. A failed step is logged and counted, and the next step
 /// is the retry.
 pub(super) trait Job: Send + Sized + 'static {
@@ -47,6 +56,11 @@ pub(super) trait Job: Send + Sized + 'static {
         async { Ok(()) }
     }
 
+    /// Waits for those of the job's tasks that a shutdown cancels instead.
+    fn settle(&mut self, _shared: &Shared) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
     /// Waits for the job's own tasks at shutdown.
     fn finish(self) -> impl Future<Output = ()> + Send {
         async {}
@@ -65,6 +79,15 @@ pub(super) struct Turn {
 }
 
 impl Turn {
+    fn new(shared: Shared, stopped: watch::Receiver<bool>) -> Self {
+        Self {
+            shared,
+            stopped,
+            requested: false,
+            backends: PerBackend::default(),
+        }
+    }
+
     /// Starts `work` in a task of its own, unless the job is backing off on this backend or still busy there.
     pub(super) fn on_backend<F>(
         &mut self,
@@ -84,12 +107,7 @@ impl Turn {
 
 /// Runs a job until the node stops.
 pub(super) async fn run<J: Job>(mut job: J, shared: Shared, stopped: watch::Receiver<bool>) {
-    let mut turn = Turn {
-        shared,
-        stopped,
-        requested: false,
-        backends: PerBackend::default(),
-    };
+    let mut turn = Turn::new(shared, stopped);
     let mut has_failed = false;
     loop {
         tokio::select! {
@@ -99,28 +117,8 @@ pub(super) async fn run<J: Job>(mut job: J, shared: Shared, stopped: watch::Rece
             () = job.wait(&turn.shared) => {}
             () = run_request(J::SCOPE, &turn.shared) => turn.requested = true,
         }
-        let (name, may_run) = match J::SCOPE {
-            Scope::EveryNode(name) => (name, true),
-            Scope::Leader(name) => (name, turn.shared.metadata.leads()),
-            Scope::Controlled(id) => {
-                turn.requested |= turn.shared.take_run_request(id);
-                (id.name(), turn.shared.may_run(id))
-            }
-        };
-        let outcome = if may_run {
-            // The per-node jobs only poll and report. The exporter discards steps that had nothing to do.
-            let span = match J::SCOPE {
-                Scope::EveryNode(_) => Span::none(),
-                _ if !J::TRACES_STEPS => Span::none(),
-                _ => raft_trace::start(None, || {
-                    raft_trace::root!("job", otel.name = format!("job.{name}"))
-                }),
-            };
-            job.step(&mut turn).instrument(span).await
-        } else {
-            job.stand_by(&mut turn).await
-        };
-        turn.requested &= !may_run;
+        let name = J::SCOPE.name();
+        let outcome = take_turn(&mut job, &mut turn).await;
         if outcome.is_err() || has_failed {
             let why = outcome.as_ref().err().map(|error| node_common::chain(error));
             let problem = why.map(|why| format!("job {name} keeps failing: {why}"));
@@ -135,6 +133,41 @@ pub(super) async fn run<J: Job>(mut job: J, shared: Shared, stopped: watch::Rece
     }
     turn.backends.finish().await;
     job.finish().await;
+}
+
+pub(super) async fn run_once<J: Job>(mut job: J, shared: Shared, stopped: watch::Receiver<bool>) {
+    let mut turn = Turn::new(shared, stopped);
+    if let Err(error) = take_turn(&mut job, &mut turn).await {
+        error.report(J::SCOPE.name());
+    }
+    job.settle(&turn.shared).await;
+    turn.backends.finish().await;
+    job.finish().await;
+}
+
+async fn take_turn<J: Job>(job: &mut J, turn: &mut Turn) -> Result<(), JobError> {
+    let may_run = match J::SCOPE {
+        Scope::EveryNode(_) => true,
+        Scope::Leader(_) => turn.shared.metadata.leads(),
+        Scope::Controlled(id) => {
+            turn.requested |= turn.shared.take_run_request(id);
+            turn.shared.may_run(id)
+        }
+    };
+    if !may_run {
+        return job.stand_by(turn).await;
+    }
+    // The per-node jobs only poll and report. The exporter discards steps that had nothing to do.
+    let span = match J::SCOPE {
+        Scope::EveryNode(_) => Span::none(),
+        _ if !J::TRACES_STEPS => Span::none(),
+        _ => raft_trace::start(None, || {
+            raft_trace::root!("job", otel.name = format!("job.{}", J::SCOPE.name()))
+        }),
+    };
+    let outcome = job.step(turn).instrument(span).await;
+    turn.requested = false;
+    outcome
 }
 
 /// Completes when an operator requests a run.

@@ -113,7 +113,7 @@ impl MasterKeys {
     }
 
     /// The fingerprints of the keys that this node holds.
-    pub(crate) fn ids(&self) -> Vec<String> {
+    pub fn ids(&self) -> Vec<String> {
         self.held().iter().map(|key| key.id(self.domain)).collect()
     }
 

@@ -91,10 +91,8 @@ impl Gateway {
                 }
             });
         let body = self.body_from(pieces.boxed(), size);
-        // Ordered after the import, so that a rebuild prefers the blobs to a backup's external content.
-        let written = self
-            .write_again(version, &record, None, object.version.index, body)
-            .await;
+
+        let written = self.write_again(version, &record, None, None, body).await;
         let written = written.map_err(|error| failure.lock().take().map_or(error, RewriteError::Store))?;
 
         let (whole, of_parts) = (

@@ -39,7 +39,7 @@ impl Source {
             tag: String::new(),
             etag: Some(object.etag.to_string()),
             modified_ms: object.modified.0,
-            headers: translate::footer_headers(&shown).into_iter().collect(),
+            headers: super::footer::http_headers(object.headers.clone().unwrap_or_default()).collect(),
             metadata: shown.user.into_iter().collect(),
         };
         let target = self.spec.store_key(key.as_str());

@@ -20,10 +20,10 @@ use raft_types::{
 
 use super::body::{ObjectBody, source_memory};
 use super::errors::{execute_failed, store_failed, unexpected};
+use super::footer::headers_of_footer;
 use super::gateway::Gateway;
 use super::memory::UserBudget;
 use super::rewrite::RewriteError;
-use super::translate;
 
 /// Opens backends and remotes as stores of plain objects.
 pub trait Stores: Debug + Send + Sync {
@@ -65,7 +65,7 @@ impl Source {
         let object = NewObject {
             size,
             etag: shown_etag(etag.as_deref(), &tag),
-            headers: Some(translate::headers_of_footer(&Vec::from_iter(headers))),
+            headers: Some(headers_of_footer(&Vec::from_iter(headers))),
             metadata: metadata
                 .into_iter()
                 .map(|(name, value)| MetadataPair { name, value })

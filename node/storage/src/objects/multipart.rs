@@ -19,6 +19,7 @@ use super::buckets::writer;
 use super::complete::Listed;
 use super::customer_key::{self, Layered};
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
+use super::footer::WriteFacts;
 use super::gateway::Gateway;
 use super::list::{bytes_of, text};
 use super::put::{BodyOf, decide_early};
@@ -158,7 +159,15 @@ impl Gateway {
             .as_ref()
             .and_then(|headers| headers.attributes.as_deref());
         let body = Layered::new(body, customer_key::unlock(attributes, &caller)?.as_ref())?;
-        let headers = Vec::from_iter(translate::footer_customer_key(attributes));
+        let write = WriteFacts {
+            headers: open.record.headers.clone().unwrap_or_default(),
+            storage_class: open.record.storage_class.clone(),
+            owner: open.record.owner.clone(),
+            versioning: raft_types::records::Versioning::Off,
+            lock: open.bucket.record.lock,
+            rewrite: None,
+        };
+        let user_metadata = translate::port_metadata(None, &open.record.metadata).user;
         let number = raft_types::PartNumber::new(request.number.get()).ok_or(Error::Internal)?;
         let order = self.order(view.read_index());
         drop(view);
@@ -171,8 +180,8 @@ impl Gateway {
                 upload_id: target.upload.as_bytes().to_vec(),
                 part_number: u32::from(number.get()),
             }),
-            headers,
-            user_metadata: Vec::new(),
+            headers: write.entries(),
+            user_metadata,
             order,
             computed,
             source_memory,

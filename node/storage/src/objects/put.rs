@@ -1,17 +1,17 @@
 //! PUT: place, write, commit.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::port::{
     Caller, ChecksumAlgorithm, ChecksumType, ETag, Encryption, Error, PutObject, ReadVerdict, StoredObject,
     UnixMillis, VerifiedBody, WriteConditions,
 };
 use node_crypto::footer::{FooterFacts, Order, Place, UploadPart};
+use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{CommitObject, NewObject, OrderStamp};
 use raft_types::records::{BucketRecord, MetadataPair, ObjectAttributes};
-use raft_types::{BucketId, Command, ETag as StateETag, MillisUtc, ObjectKey, Outcome};
+use raft_types::{BucketId, Command, ETag as StateETag, ObjectKey, Outcome};
 
 use super::access::UsableBucket;
 use super::attributes::check_algorithm;
@@ -21,6 +21,7 @@ use super::customer_key::{self, Layered};
 use super::errors::{
     execute_failed, keys_failed, place_failed, rejected, state_fault, unavailable, unexpected, write_failed,
 };
+use super::footer::WriteFacts;
 use super::gateway::Gateway;
 use super::translate;
 use crate::metadata::RequestView;
@@ -96,15 +97,23 @@ impl Gateway {
         let order = self.order(view.read_index());
         // A body may take hours; a snapshot that old would pin files of the store.
         drop(view);
-        let mut headers = translate::footer_headers(&request.metadata);
-        headers.extend(translate::footer_versioning(record.versioning));
-        headers.extend(translate::footer_customer_key(Some(&attributes)));
+        let headers = translate::system_headers(&request.metadata, attributes);
+        let storage_class = caller.context().storage_class.clone();
+        let owner = writer(&caller, &record)?;
+        let write = WriteFacts {
+            headers: headers.clone().unwrap_or_default(),
+            storage_class: storage_class.clone(),
+            owner: owner.clone(),
+            versioning: record.versioning,
+            lock: record.lock,
+            rewrite: None,
+        };
         let facts = BodyOf {
             bucket: id,
             record: &record,
             key: &key,
             upload: None,
-            headers,
+            headers: write.entries(),
             user_metadata: request.metadata.user.clone(),
             order,
             computed: None,
@@ -125,14 +134,14 @@ impl Gateway {
             object: NewObject {
                 size: digests.length,
                 etag,
-                headers: translate::system_headers(&request.metadata, attributes),
+                headers,
                 metadata: translate::user_metadata(&request.metadata),
                 checksums: checksum
                     .iter()
                     .map(|c| translate::checksum(c, ChecksumType::FullObject))
                     .collect(),
-                storage_class: caller.context().storage_class.clone(),
-                owner: writer(&caller, &record)?,
+                storage_class,
+                owner,
             },
             conditions: translate::conditions(&request.conditions),
             order,
@@ -271,13 +280,10 @@ impl Gateway {
 
     /// Where this request stands among others: after everything that was applied at its barrier.
     pub(super) fn order(&self, read_index: u64) -> OrderStamp {
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .map_or(0, |since| since.as_millis() as u64);
         OrderStamp {
             incarnation: self.parts.incarnation,
             read_index,
-            time: MillisUtc(now),
+            time: SystemClock.now(),
         }
     }
 }

@@ -8,12 +8,13 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use node_crypto::footer::UploadPart;
 use raft_machine::{Fault, ReadTables, listed, queries};
 use raft_types::commands::{OrderStamp, ReplaceBlobs};
-use raft_types::records::{BucketRecord, Content, ObjectRecord, PartRecord, Piece, Versioning};
+use raft_types::records::{BucketRecord, Content, ObjectRecord, PartRecord, Piece};
 use raft_types::{BlobId, BucketId, Command, ETag, ObjectKey, Outcome, PartNumber, Rejection, UploadId};
 
 use super::body::source_memory;
 use super::customer_key::Layered;
 use super::errors::{execute_failed, read_failed, state_fault, unexpected};
+use super::footer::WriteFacts;
 use super::gateway::Gateway;
 use super::put::BodyOf;
 use super::translate;
@@ -166,8 +167,8 @@ impl Gateway {
             .map(|_| old.etag.md5);
         let (body, failure) = self.plaintext_of(reads, algorithm.filter(|_| counter.is_none()), throttle);
         let body = Layered::stored(body, counter);
-        let (version, read_index) = ((bucket, key, object), object.version.index.saturating_sub(1));
-        let written = self.write_again(version, &record, part, read_index, body).await;
+        let version = (bucket, key, object);
+        let written = self.write_again(version, &record, part, Some(first), body).await;
         let written = written.map_err(|error| match failure.get() {
             Some(ReadError::Replicas { last: Some(last), .. }) if last.is_over_budget() => OVER_BUDGET,
             Some(unread) => read_failed(unread).into(),
@@ -187,14 +188,13 @@ impl Gateway {
         .await
     }
 
-    /// Writes the bytes of a version or part to new blobs, with all their replicas. A rebuild orders them after
-    /// `read_index`.
+    /// Writes the bytes of a version or part to new blobs, with all their replicas.
     pub(super) async fn write_again(
         &self,
         (bucket, key, object): (BucketId, &ObjectKey, &ObjectRecord),
         record: &BucketRecord,
         part: Option<(UploadId, PartNumber)>,
-        read_index: u64,
+        replaces: Option<BlobId>,
         body: impl VerifiedBody,
     ) -> Result<WrittenBody, RewriteError> {
         let route = match Route::plan(
@@ -214,19 +214,11 @@ impl Gateway {
             Err(PlaceError::Fault(fault)) => return Err(fault.into()),
         };
         // The footer describes the original write, so that a rebuild keeps the order and the times of the versions.
-        let metadata = translate::port_metadata(object.headers.clone(), &object.metadata);
-        let mut headers = translate::footer_headers(&metadata);
-        headers.extend(translate::footer_versioning(match record.versioning {
-            _ if !object.is_null => Versioning::Enabled,
-            Versioning::Off => Versioning::Off,
-            Versioning::Enabled | Versioning::Suspended => Versioning::Suspended,
-        }));
-        headers.extend(translate::footer_customer_key(object.attributes()));
-        let (headers, user_metadata) = if part.is_some() {
-            Default::default()
-        } else {
-            (headers, metadata.user)
-        };
+        let index = self.parts.metadata.applied_index();
+        let headers = WriteFacts::of_rewrite(object, record, part.is_some(), index, replaces).entries();
+        let user_metadata = translate::port_metadata(None, &object.metadata).user;
+        // The copy of external content is ordered after its import.
+        let read_index = object.version.index.saturating_sub(replaces.is_some().into());
         let facts = BodyOf {
             bucket,
             record,

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use raft_types::checksum as state;
 use raft_types::commands::{Conditions, ETagCondition, ETags};
 use raft_types::records::{
-    CustomerKeyCheck, MetadataPair, ObjectAttributes, ObjectRecord, SystemHeaders, VersionName, Versioning,
+    MetadataPair, ObjectAttributes, ObjectRecord, SystemHeaders, VersionName, Versioning,
 };
-use raft_types::{BucketName, MillisUtc, PrincipalName, Record};
+use raft_types::{BucketName, MillisUtc, PrincipalName};
 
 /// The state's name of a bucket; `None` where no bucket can bear the name.
 pub(crate) fn bucket_name(name: &api::port::BucketName) -> Option<BucketName> {
@@ -147,77 +147,6 @@ pub(super) fn port_metadata(headers: Option<SystemHeaders>, user: &[MetadataPair
             .iter()
             .map(|pair| (pair.name.clone(), pair.value.clone()))
             .collect(),
-    }
-}
-
-/// What the footer of a blob says of the headers.
-pub(crate) fn footer_headers(metadata: &ObjectMetadata) -> Vec<(String, String)> {
-    [
-        ("content-type", &metadata.content_type),
-        ("content-encoding", &metadata.content_encoding),
-        ("content-disposition", &metadata.content_disposition),
-        ("content-language", &metadata.content_language),
-        ("cache-control", &metadata.cache_control),
-        ("expires", &metadata.expires),
-    ]
-    .into_iter()
-    .filter_map(|(name, value)| Some((name.to_owned(), value.clone()?)))
-    .collect()
-}
-
-/// The entry of a footer's system metadata that holds the bucket's versioning state at the time of the write.
-const VERSIONING_ENTRY: &str = "x-holdfast-versioning";
-
-/// The footer entry that tells a rebuild whether a write kept earlier versions. None for an unversioned bucket.
-pub(crate) fn footer_versioning(versioning: Versioning) -> Option<(String, String)> {
-    let value = match versioning {
-        Versioning::Off => return None,
-        Versioning::Enabled => "enabled",
-        Versioning::Suspended => "suspended",
-    };
-    Some((VERSIONING_ENTRY.to_owned(), value.to_owned()))
-}
-
-/// The entry of a footer's system metadata without which a rebuild would serve SSE-C ciphertext as the object.
-const CUSTOMER_KEY_ENTRY: &str = "x-holdfast-customer-key";
-
-pub(crate) fn footer_customer_key(attributes: Option<&ObjectAttributes>) -> Option<(String, String)> {
-    Some((
-        CUSTOMER_KEY_ENTRY.to_owned(),
-        hex::encode(attributes?.customer_key?.encode()),
-    ))
-}
-
-/// The inverse of [`footer_versioning`].
-pub fn versioning_of_footer(pairs: &[(String, String)]) -> Versioning {
-    let recorded = |state: &Versioning| footer_versioning(*state).is_some_and(|entry| pairs.contains(&entry));
-    [Versioning::Enabled, Versioning::Suspended]
-        .into_iter()
-        .find(recorded)
-        .unwrap_or(Versioning::Off)
-}
-
-/// The headers of which [`footer_headers`] has said this.
-pub fn headers_of_footer(pairs: &[(String, String)]) -> SystemHeaders {
-    let header = |wanted: &str| {
-        pairs
-            .iter()
-            .find(|(name, _)| name == wanted)
-            .map(|(_, value)| value.clone())
-    };
-    SystemHeaders {
-        content_type: header("content-type"),
-        content_encoding: header("content-encoding"),
-        content_disposition: header("content-disposition"),
-        content_language: header("content-language"),
-        cache_control: header("cache-control"),
-        expires: header("expires"),
-        attributes: ObjectAttributes {
-            customer_key: header(CUSTOMER_KEY_ENTRY)
-                .and_then(|text| CustomerKeyCheck::decode(hex::decode(text).ok()?.into()).ok()),
-            ..ObjectAttributes::default()
-        }
-        .stored(),
     }
 }
 

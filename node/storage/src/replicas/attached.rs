@@ -149,11 +149,6 @@ impl Backends {
         &self.usage
     }
 
-    /// Whether garbage is deleted early on some disk.
-    pub fn has_space_pressure(&self) -> bool {
-        self.capacity.load().has_pressure()
-    }
-
     /// The pace of background work.
     pub fn pace(&self) -> &Arc<Pace> {
         &self.pace

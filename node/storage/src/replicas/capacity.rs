@@ -70,7 +70,7 @@ impl Capacity {
             .any(|backend| self.is_under_pressure(*backend))
     }
 
-    pub(super) fn lacks(&self, candidate: &Candidate, bytes: u64) -> bool {
+    pub(crate) fn lacks(&self, candidate: &Candidate, bytes: u64) -> bool {
         self.space(candidate).is_some_and(|disk| disk.usable <= bytes)
     }
 

@@ -188,7 +188,7 @@ impl Account {
     }
 
     /// Whether the budgets seem to cover an ordinary request. A hint for routing: the charge decides.
-    pub(crate) fn affords(&self, cost: Counts) -> bool {
+    pub fn affords(&self, cost: Counts) -> bool {
         let mut state = self.state.lock();
         if state.settings.budgets.is_empty() {
             return true;

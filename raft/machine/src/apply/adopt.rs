@@ -12,7 +12,7 @@ use raft_types::records::{
     BackendNameRecord, BackendRecord, BackendState, BucketNameRecord, BucketRecord, CountersRecord,
     IncarnationRecord, KeyRecord, KeyState, Versioning,
 };
-use raft_types::{EpochId, Incarnation, Outcome, Rejection};
+use raft_types::{Incarnation, Outcome, Rejection};
 
 use super::context::Context;
 use super::stop::Stop;
@@ -25,8 +25,14 @@ pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: Adopt
     if !matches!(step, Adopt::Forget | Adopt::Begin(_)) && !queries::rebuild_pending(&*context.tx)? {
         return Err(Rejection::NoSuchRow.into());
     }
-    if let Some(epoch) = newest_epoch(&step) {
-        raise(context, |given| given.epoch = given.epoch.max(epoch))?;
+    enter(context, step)
+}
+
+pub(super) fn enter<T: ReadTables>(context: &mut Context<'_, '_, T>, step: Adopt) -> Result<Outcome, Stop> {
+    if let Adopt::Replica(command) = &step {
+        raise(context, |given| {
+            given.epoch = given.epoch.max(command.replica.epoch);
+        })?;
     }
     match step {
         Adopt::Forget => rebuild::forget(context),
@@ -59,19 +65,8 @@ pub(super) fn check_replica<T: ReadTables>(
     }
 }
 
-fn newest_epoch(step: &Adopt) -> Option<EpochId> {
-    let written = match step {
-        Adopt::Object(command) => &command.written,
-        Adopt::Part(command) => &command.written,
-        Adopt::Replica(command) => return Some(command.replica.epoch),
-        _ => return None,
-    };
-    let replicas = written.blobs.iter().flat_map(|blob| &blob.replicas);
-    replicas.map(|replica| replica.epoch).max()
-}
-
 /// Keeps an id that was adopted from being given out again.
-fn raise<T: ReadTables>(
+pub(super) fn raise<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     change: impl FnOnce(&mut CountersRecord),
 ) -> Result<(), Stop> {
@@ -178,13 +173,18 @@ fn adopt_bucket<T: ReadTables>(
         lock: None,
     };
     if let Some(known) = context.get(&BucketKey { bucket })? {
-        record.created = known.created;
-        record.key_version = known.key_version;
-        record.deleted_key_version = known.deleted_key_version;
-        record.transfers = known.transfers;
-        if versioning == Versioning::Off {
-            record.versioning = known.versioning;
-        }
+        // Without versioning, a write could replace a locked version.
+        let keeps_versioning = versioning == Versioning::Off || known.lock.is_some();
+        record = BucketRecord {
+            name: record.name,
+            owner: record.owner,
+            versioning: if keeps_versioning {
+                known.versioning
+            } else {
+                versioning
+            },
+            ..known
+        };
         if record == known {
             return Ok(Outcome::Done);
         }

@@ -169,6 +169,20 @@ fn check_unused<T: ReadTables>(
     Ok(())
 }
 
+pub(super) fn remove_empty<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    backend: BackendId,
+) -> Result<Outcome, Stop> {
+    let key = BackendKey { backend };
+    let record = required(context.get(&key)?, Rejection::NoSuchBackend)?;
+    check_empty(context, backend)?;
+    context.delete(&BackendNameKey {
+        name: record.name.clone(),
+    });
+    set(context, &key, record, BackendState::Removed);
+    Ok(Outcome::Done)
+}
+
 fn check_empty<T: ReadTables>(context: &Context<'_, '_, T>, backend: BackendId) -> Result<(), Stop> {
     let counters = queries::backend_counters(&*context.tx, backend)?;
     if counters.replicas > 0 || counters.garbage > 0 {

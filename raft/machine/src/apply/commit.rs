@@ -29,7 +29,11 @@ pub(super) fn commit_object<T: ReadTables>(
         check_order(context, order)?;
     }
     let bucket = bucket::open(context, id)?;
-    let place = Place::new(id, &bucket, &key);
+    let mut place = Place::new(id, &bucket, &key);
+    if context.adopts() {
+        // A rebuild supplies the retention of the original write.
+        place.default_retention = None;
+    }
     let existing = versions::current(context, &place)?;
     conditions::check(conditions.as_ref(), existing.as_ref().map(subject))?;
     let pieces = written::commit(context, id, &bucket, &written, object.size)?;

@@ -1,9 +1,9 @@
 //! Encryption and decryption of existing objects.
 
-use raft_types::commands::{ClearBucketKey, ReplaceBlobs};
+use raft_types::commands::{ClearBucketKey, ReplaceBlobs, Written};
 use raft_types::keys::{BucketKey, CurrentKey, PartKey, Table, VersionKey};
 use raft_types::records::{Content, VersionEntry};
-use raft_types::{Feature, Outcome, Record, Rejection, limits};
+use raft_types::{BlobId, BucketId, Feature, Outcome, Record, Rejection, limits};
 
 use super::context::Context;
 use super::numbered::required;
@@ -48,17 +48,7 @@ pub(super) fn replace_blobs<T: ReadTables>(
         (Content::Blobs(list), None) => list.pieces.first().map(|piece| piece.blob),
         // Copies of the object share the part row.
         (&Content::Manifest(upload), Some(number)) => {
-            let key = PartKey { upload, number };
-            let row = context
-                .get(&key)?
-                .filter(|row| row.pieces.first().is_some_and(|piece| Some(piece.blob) == old));
-            let mut row = required(row, Rejection::Changed)?;
-            context
-                .references
-                .let_go_list(row.pieces.iter().map(|piece| piece.blob).collect());
-            row.pieces = written::commit(context, bucket, &settings, &written, row.size)?;
-            context.put(&key, &row);
-            return Ok(Outcome::Done);
+            return replace_part(context, bucket, &PartKey { upload, number }, old, &written);
         }
         (Content::External(_), None) => None,
         _ => return Err(Rejection::Changed.into()),
@@ -84,6 +74,26 @@ pub(super) fn replace_blobs<T: ReadTables>(
     } else {
         context.put(&version_key, &VersionEntry::Object(Box::new(object)));
     }
+    Ok(Outcome::Done)
+}
+
+pub(super) fn replace_part<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    key: &PartKey,
+    old: Option<BlobId>,
+    written: &Written,
+) -> Result<Outcome, Stop> {
+    let settings = bucket::open(context, bucket)?;
+    let row = context
+        .get(key)?
+        .filter(|row| row.pieces.first().is_some_and(|piece| Some(piece.blob) == old));
+    let mut row = required(row, Rejection::Changed)?;
+    context
+        .references
+        .let_go_list(row.pieces.iter().map(|piece| piece.blob).collect());
+    row.pieces = written::commit(context, bucket, &settings, written, row.size)?;
+    context.put(key, &row);
     Ok(Outcome::Done)
 }
 

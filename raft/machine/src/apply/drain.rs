@@ -3,7 +3,7 @@
 use raft_types::commands::{AbandonReplicas, DrainBackend};
 use raft_types::keys::{BackendKey, BlobKey, Table, WorkKey};
 use raft_types::records::{BackendState, Drain, DrainGoal, Replica, ReplicaState, WorkKind, WorkRecord};
-use raft_types::{BackendId, BlobId, Feature, Outcome, Rejection, limits};
+use raft_types::{BlobId, Feature, Outcome, Rejection, limits};
 
 use super::context::Context;
 use super::counters::signed;
@@ -75,17 +75,17 @@ pub(super) fn abandon_replicas<T: ReadTables>(
         return Err(Rejection::Changed.into());
     }
     for &blob in &command.blobs {
-        abandon(context, backend, blob)?;
+        forget_replicas(context, blob, |replica| replica.backend == backend)?;
     }
     Ok(Outcome::Done)
 }
 
-fn abandon<T: ReadTables>(
+pub(super) fn forget_replicas<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
-    backend: BackendId,
     blob: BlobId,
+    is_gone: impl Fn(&Replica) -> bool,
 ) -> Result<(), Stop> {
-    let goes = |replica: &Replica| replica.backend == backend && replica.state != ReplicaState::Removing;
+    let goes = |replica: &Replica| is_gone(replica) && replica.state != ReplicaState::Removing;
     let key = BlobKey { blob };
     let Some(mut record) = context
         .get(&key)?
@@ -94,8 +94,8 @@ fn abandon<T: ReadTables>(
         return Ok(());
     };
     let stored = record.content.as_ref().map_or(0, |content| content.stored);
-    for _ in record.replicas.extract_if(.., |replica| goes(replica)) {
-        let delta = context.deltas.backend(backend);
+    for replica in record.replicas.extract_if(.., |replica| goes(replica)) {
+        let delta = context.deltas.backend(replica.backend);
         delta.replicas -= 1;
         delta.stored_bytes = delta.stored_bytes.saturating_sub(signed(stored));
     }

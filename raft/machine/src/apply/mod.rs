@@ -29,6 +29,7 @@ mod lock;
 mod member;
 mod numbered;
 mod rebuild;
+mod recovery;
 mod references;
 mod release;
 mod reservation;
@@ -36,6 +37,7 @@ mod rotation;
 mod session;
 mod stop;
 mod transfer;
+mod undelete;
 mod upload;
 mod usage;
 mod user;
@@ -58,6 +60,11 @@ use crate::transaction::Transaction;
 use crate::{queries, rows};
 use context::{Context, Moment};
 use stop::{Broken, Stop};
+
+#[doc(hidden)]
+pub use recovery::{RecoveryStep, recover};
+#[doc(hidden)]
+pub use undelete::Undelete;
 
 /// Where a command stands in history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

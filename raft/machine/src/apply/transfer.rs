@@ -167,7 +167,7 @@ fn origin_key(bucket: BucketId, key: &ObjectKey) -> OriginKey {
 }
 
 /// Changes the derived fields of a transfer, and with them the counters of its backend.
-fn count<T: ReadTables>(
+pub(super) fn count<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
     transfer: TransferId,

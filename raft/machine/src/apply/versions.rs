@@ -90,6 +90,27 @@ pub(super) fn put_current<T: ReadTables>(
     Ok(())
 }
 
+/// Puts a deleted entry back at the position that its version id gives it.
+pub(super) fn put_back<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    place: &Place<'_>,
+    entry: VersionEntry,
+) -> Result<(), Stop> {
+    if find(context, place, &VersionName::of(entry.version(), entry.is_null()))?.is_some() {
+        return Err(Rejection::Changed.into());
+    }
+    // The entries pass through `versions`, also in a bucket that keeps none.
+    let place = &Place {
+        versioning: Versioning::Enabled,
+        ..*place
+    };
+    let existing = current(context, place)?;
+    context.delete(&place.current());
+    displace(context, place, existing)?;
+    insert(context, place, entry);
+    promote(context, place)
+}
+
 /// Deletes a key as its bucket's versioning demands.
 pub(super) fn delete_current<T: ReadTables>(
     context: &mut Context<'_, '_, T>,

@@ -227,6 +227,9 @@ fn commit_blob<T: ReadTables>(
         if replicas.iter().any(|other| other.address() == replica.address()) {
             return Err(Rejection::NoSuchReplica.into());
         }
+        if context.adopts() {
+            adopt::raise(context, |given| given.epoch = given.epoch.max(replica.epoch))?;
+        }
         let replica = present(replica);
         attempts::count_added(context, &replica, new.stored);
         replicas.push(replica);

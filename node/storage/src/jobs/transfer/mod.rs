@@ -42,6 +42,7 @@ impl Job for Transfers {
     ) -> Result<(), JobError> {
         self.running.retain(|_, task| task.try_join_next().is_none());
         for (key, row) in queries::transfers(&shared.metadata.local())? {
+            shared.imports.unchanged_since(&shared.metadata.local(), &key)?;
             if !self.running.contains_key(&key)
                 && let Some(phase) = due(shared, &key, &row, *requested)?
             {
@@ -53,6 +54,27 @@ impl Job for Transfers {
             }
         }
         Ok(())
+    }
+
+    /// Waits until each run has finished or has saved a reason to wait.
+    async fn settle(&mut self, shared: &Shared) {
+        for (key, task) in &mut self.running {
+            let row = || {
+                queries::transfer(&shared.metadata.local(), key.bucket, key.transfer)
+                    .ok()
+                    .flatten()
+            };
+            let before = row().map(|row| row.revision);
+            let is_waiting =
+                || row().is_none_or(|row| Some(row.revision) > before && !row.progress.waits_for.is_empty());
+            let mut applied = shared.metadata.applied();
+            while !is_waiting() {
+                tokio::select! {
+                    _ = task.join_next() => break,
+                    Ok(()) = applied.changed() => {}
+                }
+            }
+        }
     }
 
     async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {

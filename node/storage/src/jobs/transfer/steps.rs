@@ -11,6 +11,8 @@ use raft_types::records::{Content, Original, SkippedRecord};
 use super::run::{Run, Step};
 use crate::objects::RewriteError;
 
+const IN_BACKUP_FILE: &str =
+    "the newest backup file may need its original; run `holdfast admin backup`, then commit again";
 const CHANGED: RewriteError = RewriteError::Wait("the transfer has been changed");
 
 fn object_key(key: &str) -> Result<ObjectKey, RewriteError> {
@@ -117,23 +119,63 @@ impl Run {
         if row.is_cancelled {
             return self.forget(keys, TransferChange::Remove).await;
         }
-        let deleted = parking_lot::Mutex::new(Vec::new());
-        let copied = self.for_each(keys, &mut step.skipped, |key| async {
-            let object = object_key(&key)?;
-            let copied = if copies { self.copy(&object).await? } else { None };
-            if row.is_committed && self.delete_original(&object).await? {
-                deleted.lock().push(key);
-            }
-            Ok(copied)
-        });
-        let copied = copied.await;
+        let wanted = if copies { keys.clone() } else { Vec::new() };
+        let copied = self
+            .for_each(wanted, &mut step.skipped, |key| async move {
+                self.copy(&object_key(&key)?).await
+            })
+            .await;
         // Also after a failure, because the rest may be waiting for the quota that this frees.
-        self.forget(deleted.into_inner(), TransferChange::Forget).await?;
+        if row.is_committed {
+            self.delete_originals(keys, &mut step.skipped).await?;
+        }
         copied?
             .into_iter()
             .flatten()
             .for_each(|size| step.progress.copied.add(size));
         Ok(())
+    }
+
+    /// Deletes the originals that neither a version nor the newest backup needs.
+    async fn delete_originals(
+        &self,
+        keys: Vec<String>,
+        skipped: &mut Vec<SkippedRecord>,
+    ) -> Result<(), RewriteError> {
+        let view = self.shared.metadata.local();
+        let mut unneeded = Vec::new();
+        for key in keys {
+            let Some(original) = self.original(&key)?.filter(|original| original.is_adopted) else {
+                continue;
+            };
+            if queries::external_version(&view, self.key.bucket, &object_key(&key)?)?.is_some() {
+                continue;
+            }
+            if self.shared.file_needs(&view, &self.key, &original)? {
+                skipped.push(SkippedRecord {
+                    key,
+                    reason: IN_BACKUP_FILE.to_owned(),
+                });
+            } else {
+                unneeded.push(key);
+            }
+        }
+        if !unneeded.is_empty() && !matches!(self.shared.release_originals(&view).await, Ok(true)) {
+            return Err(RewriteError::Wait(
+                "the originals are needed until the next automatic backup succeeds",
+            ));
+        }
+        drop(view);
+        let deleted = parking_lot::Mutex::new(Vec::new());
+        let outcome = self.for_each(unneeded, skipped, |key| async {
+            if self.delete_original(&object_key(&key)?).await? {
+                deleted.lock().push(key);
+            }
+            Ok(())
+        });
+        let outcome = outcome.await;
+        self.forget(deleted.into_inner(), TransferChange::Forget).await?;
+        outcome.map(drop)
     }
 
     async fn forget(

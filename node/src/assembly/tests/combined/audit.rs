@@ -1,0 +1,80 @@
+//! The check at the end of a history: nothing has leaked, and the counters add up.
+
+use std::path::{Path, PathBuf};
+
+use node_crypto::Crc64Nvme;
+use raft_machine::invariants::{World as Rows, violations};
+use raft_types::BlobId;
+
+use super::accidents::heal;
+use super::operators::wait_a_month;
+use super::world::World;
+
+pub(super) fn check_when_quiet(world: &mut World) {
+    world.journal.push("end".to_owned());
+    heal(world);
+    world.end_quarantines();
+    wait_a_month(world);
+    wait_a_month(world);
+    world.check();
+    check_invariants(world);
+    let rows = Rows::read(&world.node().view()).unwrap();
+    assert!(
+        rows.garbage.is_empty() && rows.release.is_empty(),
+        "{}",
+        world.admin("garbage")
+    );
+
+    let mut expected = Vec::new();
+    for (key, blob) in &rows.blobs {
+        assert!(
+            blob.replicas.is_empty() || world.config["replication"]["factor"] == blob.present(),
+            "{blob:?}"
+        );
+        let crc = blob.content.as_ref().unwrap().crc.0;
+        expected.extend(
+            blob.replicas
+                .iter()
+                .map(|replica| (replica.backend, key.blob, crc)),
+        );
+    }
+    let mut stored = Vec::new();
+    for (key, row) in &rows.backends {
+        for (blob, path) in stored_attempts(&world.path(row.name.as_str())) {
+            stored.push((key.backend, blob, Crc64Nvme::of(&std::fs::read(path).unwrap())));
+        }
+    }
+    expected.sort();
+    stored.sort();
+    assert_eq!(stored, expected);
+}
+
+pub(super) fn check_invariants(world: &World) {
+    let view = world.node().view();
+    assert_eq!(violations(&view).unwrap(), []);
+    let incidents = Rows::read(&view).unwrap().incidents;
+    assert!(incidents.is_empty(), "{incidents:?}");
+}
+
+/// The blob files under a folder, shortest first, because their names are random.
+pub(super) fn stored_attempts(folder: &Path) -> Vec<(BlobId, PathBuf)> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(folder).into_iter().flatten() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            found.extend(stored_attempts(&path));
+        } else if let Some(Ok(blob)) = path
+            .file_name()
+            .unwrap()
+            .to_str()
+            .unwrap()
+            .split('-')
+            .next()
+            .map(str::parse)
+        {
+            found.push((blob, path));
+        }
+    }
+    found.sort_by_key(|(_, path)| path.metadata().unwrap().len());
+    found
+}

@@ -1,0 +1,104 @@
+//! The combined test: random histories of clients, operators and accidents on a real node, checked against an oracle.
+//!
+//! The node runs in this process on directory backends, with a fake clock and stepped jobs. Clients send signed S3
+//! requests, and operators run command lines. After every action, all that clients can see must equal the [`model`].
+//!
+//! To add a feature, write an action that uses it and updates `World::model`, and list it in [`ACTIONS`]. An action
+//! that does not apply returns `None`, so any subset of a history can run.
+
+mod accidents;
+mod audit;
+mod clients;
+mod history;
+mod model;
+mod node;
+mod observe;
+mod operators;
+mod recoveries;
+mod scenarios;
+mod transfers;
+mod world;
+
+use std::time::{Duration, Instant};
+
+use history::{Action, History};
+
+macro_rules! actions {
+    ($($weight:literal $module:ident::$name:ident,)+) => {
+        &[$(Action { weight: $weight, name: stringify!($name), run: $module::$name },)+]
+    };
+}
+
+const ACTIONS: &[Action] = actions! {
+    24 clients::put,
+    8 clients::upload_in_parts,
+    6 clients::copy,
+    7 clients::delete,
+    5 clients::delete_version,
+    3 clients::tag,
+    4 clients::lock_version,
+    2 clients::create_bucket,
+    2 clients::delete_bucket,
+    4 clients::toggle_versioning,
+    3 clients::enable_lock,
+    3 clients::toggle_document,
+    6 operators::run_one_job,
+    5 operators::wait,
+    3 operators::wait_a_month,
+    2 operators::add_backend,
+    2 operators::remove_backend,
+    3 operators::rebalance,
+    2 operators::change_factor,
+    3 operators::rotate_bucket_keys,
+    2 operators::rotate_master_key,
+    4 operators::toggle_encryption,
+    2 operators::expire,
+    2 operators::change_user,
+    2 operators::set_budgets,
+    3 operators::back_up_to_file,
+    2 transfers::import,
+    2 transfers::commit_imports,
+    2 transfers::migrate,
+    1 transfers::export,
+    1 accidents::restart,
+    1 accidents::take_backend_away,
+    1 accidents::fill_backend,
+    1 accidents::spend_budget,
+    1 accidents::empty_backend,
+    2 accidents::corrupt_replica,
+    2 recoveries::restore,
+    2 recoveries::restore_after_crash,
+    3 recoveries::restore_earlier,
+    1 recoveries::restore_file,
+    1 recoveries::undo_restore,
+    2 recoveries::drill,
+    1 recoveries::rebuild,
+    2 recoveries::rebuild_from_file,
+    2 recoveries::rebuild_without_backup,
+    3 recoveries::undelete,
+};
+
+#[test]
+fn fixed_seeds() {
+    for seed in 1..=4 {
+        History::generate(seed).check();
+    }
+}
+
+#[test]
+#[ignore = "run by `make test-combined`"]
+fn new_seeds() {
+    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
+    let first = number("HOLDFAST_SEED").unwrap_or_else(|| fastrand::u32(..).into());
+    if let Ok(steps) = std::env::var("HOLDFAST_HISTORY") {
+        return History::parse(first, &steps).check();
+    }
+    let end = Instant::now() + Duration::from_mins(number("HOLDFAST_MINUTES").unwrap_or(0));
+    for seed in first.. {
+        History::generate(seed).check();
+        println!("seed {seed} passed; {} histories so far", seed - first + 1);
+        if Instant::now() >= end {
+            break;
+        }
+    }
+}

@@ -1,0 +1,307 @@
+//! The node with its files and clock, and the oracle's knowledge of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use fastrand::Rng;
+use raft::{Clock, FakeClock};
+use raft_types::MillisUtc;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::model::{Name, Object, State, Version};
+use super::node::{Node, Response};
+
+pub(super) const OWNER: &str = "owner";
+const SECRET: &str = "secret-of-the-owner";
+/// In January 2060. Requests check retention dates against the real time, so the fake time must be later.
+const START: MillisUtc = MillisUtc(2_841_000_000_000);
+pub(super) const DAY: Duration = Duration::from_hours(24);
+/// Enough rounds of all jobs for the longest chain of work, the removal of a backend.
+const ROUNDS: usize = 12;
+
+pub(super) struct World {
+    pub(super) node: Option<Node>,
+    folder: TempDir,
+    clock: Arc<FakeClock>,
+    pub(super) config: Value,
+    pub(super) rng: Rng,
+    pub(super) journal: Vec<String>,
+    serial: u8,
+    pub(super) fault: Option<Fault>,
+    pub(super) model: State,
+    /// The state after each action of this incarnation.
+    pub(super) moments: Vec<Moment>,
+    /// The automatic backup must have every change up to this time.
+    pub(super) backed_up: u64,
+    /// When an operator or an accident last gave a reason to shorten the restorable span.
+    pub(super) span_cut: u64,
+    pub(super) backup_file: Option<Moment>,
+    /// What each PUT has stored, with its time.
+    pub(super) puts: Vec<(u64, Name, Object)>,
+    /// Every body that was ever written under each key.
+    pub(super) bodies: BTreeMap<String, BTreeSet<String>>,
+
+    pub(super) bucket_names: Vec<String>,
+    pub(super) access_keys: BTreeMap<String, (String, String)>,
+    pub(super) old_master_keys: Vec<Value>,
+}
+
+#[derive(Clone)]
+pub(super) struct Moment {
+    pub(super) time: u64,
+    pub(super) state: State,
+}
+
+pub(super) enum Fault {
+    Away(String),
+    /// This key of a backend's settings is too low.
+    Limit(usize, &'static str),
+}
+
+impl World {
+    /// The lowest bits of the seed choose encryption, a restore window and single copies of backups.
+    pub(super) fn new(seed: u64) -> Self {
+        let clock = Arc::new(FakeClock::default());
+        clock.set(START);
+        clock.install();
+        let mut world = Self {
+            node: None,
+            // Syncs would take most of the time, and nothing here depends on them.
+            folder: scratch_folder(),
+            clock,
+            config: Value::Null,
+            rng: Rng::with_seed(seed),
+            journal: Vec::new(),
+            serial: 0,
+            fault: None,
+            model: State::default(),
+            moments: Vec::new(),
+            backed_up: 0,
+            span_cut: 0,
+            backup_file: None,
+            puts: Vec::new(),
+            bodies: BTreeMap::new(),
+
+            bucket_names: Vec::new(),
+            access_keys: BTreeMap::new(),
+            old_master_keys: Vec::new(),
+        };
+        world.config = json!({
+            "node_name": "node",
+            "data_dir": world.path("data"),
+            "backends": [world.new_backend(), world.new_backend()],
+            "remotes": [{"name": "remote", "path": world.new_folder("remote")}],
+            "users": [{"name": OWNER, "access_key_id": OWNER, "secret_access_key": SECRET, "allowed_buckets": ["*"]}],
+            "encryption": {"enabled": seed & 1 > 0, "master_key": world.new_master_key()},
+            "replication": {"factor": 1},
+            "rebalance": {"strategy": "spread"},
+            "garbage": {"min_age": "0s"},
+            "background": {"share": 1},
+            "disk_reserve": "1MiB",
+            "backup": {"enabled": true},
+        });
+        world.config["backup"]["restore_window"] = json!(if seed & 2 > 0 { "24h" } else { "0s" });
+        world.config["backup"]["copies"] = json!(if seed & 4 > 0 { 1 } else { 2 });
+        world.start();
+        super::clients::create_bucket(&mut world);
+        world.settle();
+        world.end_action();
+        world
+    }
+
+    pub(super) fn node(&self) -> &Node {
+        self.node.as_ref().unwrap()
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    pub(super) fn new_name(&mut self, kind: &str) -> String {
+        self.serial += 1;
+        format!("{kind}{}", self.serial)
+    }
+
+    pub(super) fn new_folder(&self, name: &str) -> PathBuf {
+        std::fs::create_dir_all(self.path(name)).unwrap();
+        self.path(name)
+    }
+
+    pub(super) fn new_backend(&mut self) -> Value {
+        let name = self.new_name("disk");
+        json!({"name": name, "path": self.new_folder(&name)})
+    }
+
+    pub(super) fn new_master_key(&mut self) -> String {
+        self.serial += 1;
+        BASE64_STANDARD.encode(crate::testing::bytes(self.serial.into(), 32))
+    }
+
+    /// Short or of several chunks, and unlike every other body.
+    pub(super) fn new_body(&mut self) -> Vec<u8> {
+        let length = self.rng.choice([0, 100, 5_000, 70_000]).unwrap();
+        [
+            self.new_name("body").as_bytes(),
+            &crate::testing::bytes(self.rng.u64(..), length),
+        ]
+        .concat()
+    }
+
+    pub(super) fn backends(&mut self) -> &mut Vec<Value> {
+        self.config["backends"].as_array_mut().unwrap()
+    }
+
+    pub(super) fn any_backend(&mut self) -> String {
+        let backend = self
+            .rng
+            .choice(self.config["backends"].as_array().unwrap())
+            .unwrap();
+        backend["name"].as_str().unwrap().to_owned()
+    }
+
+    pub(super) fn any_bucket(&mut self) -> Option<String> {
+        self.rng.choice(self.model.buckets.keys()).cloned()
+    }
+
+    pub(super) fn any_version(&mut self) -> Option<(Name, Version)> {
+        self.rng.choice(self.model.versions())
+    }
+
+    pub(super) fn note(&mut self, text: &str) {
+        self.journal.push(format!("    {text}"));
+    }
+
+    pub(super) fn write_config(&self) -> PathBuf {
+        std::fs::write(self.path("config"), self.config.to_string()).unwrap();
+        self.path("config")
+    }
+
+    /// Starts or restarts the node.
+    pub(super) fn start(&mut self) {
+        self.node = None;
+        self.node = Some(Node::start(&self.write_config(), Arc::clone(&self.clock)));
+    }
+
+    pub(super) fn reload(&self) {
+        self.node().reload(&self.write_config());
+    }
+
+    pub(super) fn send(&self, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
+        self.node().send((OWNER, SECRET), line, headers, body)
+    }
+
+    pub(super) fn get(&self, target: &str) -> Response {
+        self.send(&format!("GET {target}"), &[], b"")
+    }
+
+    /// Sends a request that must succeed, unless a backend has a fault.
+    pub(super) fn change(&mut self, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Option<Response> {
+        let response = self.send(line, headers, body);
+        self.note(&format!("{line}: {}", response.status));
+        (response.status < 500 || self.fault.is_none()).then(|| response.ok())
+    }
+
+    fn admin_line(&mut self, words: &str) -> String {
+        self.note(&format!("admin {words}"));
+        self.node().run_job("report");
+        format!(
+            "holdfast admin --json --data-dir {} {words}",
+            self.path("data").display()
+        )
+    }
+
+    pub(super) fn admin(&mut self, words: &str) -> Value {
+        let output = crate::cli::captured::run(&self.admin_line(words)).unwrap();
+        serde_json::from_str(&output).unwrap_or_default()
+    }
+
+    /// Runs a command that waits for a job.
+    pub(super) fn admin_beside(&mut self, job: &str, words: &str) -> Result<String, String> {
+        let line = self.admin_line(words);
+        let command = std::thread::spawn(move || crate::cli::captured::run(&line));
+        while !command.is_finished() {
+            self.node().run_job(job);
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        command.join().unwrap()
+    }
+
+    pub(super) fn now(&self) -> u64 {
+        self.clock.now().0
+    }
+
+    pub(super) fn advance(&self, time: Duration) {
+        self.clock.set(MillisUtc(self.now() + time.as_millis() as u64));
+    }
+
+    /// Runs all jobs and the backup until they change nothing more. Work that is blocked may keep retrying.
+    pub(super) fn settle(&mut self) {
+        for _ in 0..ROUNDS {
+            let before = self.node().view().applied_index();
+            self.advance(Duration::from_secs(1));
+            for job in self.node().jobs() {
+                self.node().run_job(job.name);
+            }
+            self.node().back_up();
+            if self.node().view().applied_index() == before {
+                break;
+            }
+        }
+        self.backed_up = self.now();
+    }
+
+    pub(super) fn end_quarantines(&mut self) {
+        for quarantine in self.admin("quarantine").as_array().unwrap() {
+            self.admin(&format!("quarantine end {} --yes", quarantine["incarnation"]));
+            self.span_cut = self.now();
+        }
+    }
+
+    /// Compares what clients see with the model.
+    pub(super) fn check(&self) {
+        let mut seen = self.observe();
+        if matches!(self.fault, Some(Fault::Away(_))) {
+            for (name, _) in seen.versions().iter().filter(|(_, version)| version.is_lost()) {
+                seen.object(name).unwrap().body = self.model.get(name).and_then(Version::body).cloned();
+            }
+        }
+        if seen != self.model {
+            let missing = Vec::from_iter(&self.model.facts() - &seen.facts()).join("\n  ");
+            let unexpected = Vec::from_iter(&seen.facts() - &self.model.facts()).join("\n  ");
+            panic!("expected:\n  {missing}\nseen:\n  {unexpected}");
+        }
+    }
+
+    pub(super) fn end_action(&mut self) {
+        self.check();
+        for (name, version) in self.model.versions() {
+            self.bodies
+                .entry(name.key)
+                .or_default()
+                .extend(version.body().cloned());
+        }
+        self.moments.push(self.moment());
+        self.advance(Duration::from_secs(1));
+    }
+
+    pub(super) fn moment(&self) -> Moment {
+        Moment {
+            time: self.now(),
+            state: self.model.clone(),
+        }
+    }
+}
+
+/// A folder in memory if there is enough of that, which in a container there may not be.
+fn scratch_folder() -> TempDir {
+    match rustix::fs::statvfs("/dev/shm") {
+        Ok(memory) if memory.f_bavail * memory.f_frsize > 2 << 30 => {
+            tempfile::tempdir_in("/dev/shm").unwrap()
+        }
+        _ => tempfile::tempdir().unwrap(),
+    }
+}

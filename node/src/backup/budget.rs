@@ -1,0 +1,102 @@
+//! Spaces log files so that they fit the monthly request budgets. Waiting saves no bytes, so other budgets do not count.
+
+use std::ops::Range;
+
+use node_backend::Operation;
+use node_backend::meter::cost;
+use raft_machine::Fault;
+
+use super::position::Position;
+use super::shipper::{Shipper, now_ms};
+
+const DAY_MS: u64 = 86_400_000;
+/// Unused allowance is saved for this long, so that occasional changes do not wait.
+const BURST_MS: u64 = DAY_MS / 4;
+/// Backups may use this much of a budget, however low `housekeeping.share` is.
+const LEAST_SHARE: f64 = 0.01;
+
+impl Shipper {
+    /// The mean time between files that the tightest budget allows, in milliseconds.
+    pub(super) fn spacing(&self) -> Result<u64, Fault> {
+        let share = self.backends.policy().maintenance.housekeeping_share;
+        let now = now_ms();
+        let mut longest = 0;
+        for target in self.targets()?.iter().take(self.config.copies) {
+            let account = self.backends.usage().account(target.backend.name());
+            let settings = account.settings();
+            let month = settings.billing.period(settings.billing.month_at(now));
+            let committed = account.this_month()?.unwrap_or_default().committed;
+            for limit in settings.budgets.iter().map(|budget| budget.limit) {
+                if limit.used(&cost(Operation::Put, 0)) > 0 {
+                    longest = longest.max(spacing(limit.max, limit.used(&committed), share, &month, now));
+                }
+            }
+        }
+        Ok(longest)
+    }
+}
+
+/// Spreads the share over the month, and at most half of what is left over the rest of it.
+fn spacing(limit: u64, used: u64, share: f64, month: &Range<u64>, now: u64) -> u64 {
+    let allowance = (limit as f64 * share.max(LEAST_SHARE)) as u64;
+    let by_share = (month.end - month.start) / allowance.max(1);
+    let by_rest = month.end.saturating_sub(now) / (limit.saturating_sub(used) / 2).max(1);
+    by_share.max(by_rest)
+}
+
+impl Position {
+    /// A token bucket, kept as the time at which it holds a token again. No change waits for more than a day.
+    pub(super) fn charge(&mut self, spacing: u64, now: u64) {
+        let from = self.affordable_ms.clamp(now.saturating_sub(BURST_MS), now);
+        self.affordable_ms = if spacing == 0 {
+            0
+        } else {
+            from + spacing.min(DAY_MS)
+        };
+    }
+
+    /// A time that is more than a day ahead comes from a wrong clock.
+    pub(super) fn is_affordable(&self, now: u64) -> bool {
+        !(now + 1..=now + DAY_MS).contains(&self.affordable_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The files of a month with a change every 30 s, and the longest time between two.
+    fn busy_month(limit: u64, used_by_others: u64) -> (u64, u64) {
+        let month = DAY_MS..31 * DAY_MS;
+        let mut position = Position::default();
+        let mut times = Vec::new();
+        for now in month.clone().step_by(30_000) {
+            if position.is_affordable(now) {
+                times.push(now);
+                position.charge(
+                    spacing(limit, used_by_others + times.len() as u64, 0.05, &month, now),
+                    now,
+                );
+            }
+        }
+        let ends = times[1..].iter().chain([&month.end]);
+        (
+            times.len() as u64,
+            ends.zip(&times).map(|(end, start)| end - start).max().unwrap(),
+        )
+    }
+
+    #[test]
+    fn backups_stretch_to_fit_their_share() {
+        assert_eq!(busy_month(9_000_000, 0), (86_400, 30_000));
+        let (files, longest) = busy_month(900_000, 0);
+        assert!((45_000..45_500).contains(&files), "{files}");
+        assert_eq!(longest, 60_000);
+    }
+
+    #[test]
+    fn the_reserve_of_a_spent_budget_lasts_the_month() {
+        let (files, longest) = busy_month(900_000, 895_500);
+        assert!(files < 4_500 && longest <= 20 * 60_000, "{files} {longest}");
+    }
+}

@@ -1,0 +1,83 @@
+//! The progress of the automatic backups, which lets a new leader go on without a gap.
+
+use prost::Message;
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::{BackendId, Command};
+
+use crate::lifecycle::AssembleError as Error;
+use crate::metadata::Metadata;
+
+/// The row in `jobs` that holds the [`Position`].
+const JOB: &str = "backup";
+
+/// What is on the backends.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(crate) struct Position {
+    #[prost(uint32, tag = "1")]
+    pub(crate) incarnation: u32,
+    /// The index after the last entry that is backed up; 0 before the first snapshot.
+    #[prost(uint64, tag = "2")]
+    pub(crate) next: u64,
+    /// When the last file was written, in milliseconds since 1970.
+    #[prost(uint64, tag = "3")]
+    pub(crate) written_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub(crate) snapshot_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub(crate) snapshot_bytes: u64,
+    /// Of the log since the snapshot.
+    #[prost(uint64, tag = "6")]
+    pub(crate) log_bytes: u64,
+    /// The backends that hold the snapshot or that log.
+    #[prost(uint32, repeated, tag = "7")]
+    pub(crate) holders: Vec<u32>,
+    /// Whether one of those files has fewer copies than it should.
+    #[prost(bool, tag = "8")]
+    pub(crate) is_short: bool,
+    /// Snapshots in a row that were taken to get more copies.
+    #[prost(uint32, tag = "9")]
+    pub(crate) retries: u32,
+    /// The time of the oldest snapshot from which the log is complete; 0 if there is none.
+    #[prost(uint64, tag = "10")]
+    pub(crate) since_ms: u64,
+    /// The backends that were active and reachable when the files were last listed; empty after a snapshot.
+    #[prost(uint32, repeated, tag = "11")]
+    pub(crate) surveyed: Vec<u32>,
+    /// The time from which the request budgets allow the next log file.
+    #[prost(uint64, tag = "12")]
+    pub(crate) affordable_ms: u64,
+}
+
+impl Position {
+    /// The default until this incarnation has a snapshot.
+    pub(crate) fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
+        let stored = Self::decode(queries::job(tables, JOB)?.cursor).ok();
+        let incarnation = queries::identity(tables)?.map(|identity| identity.incarnation.counter.0);
+        Ok(stored
+            .filter(|stored| Some(stored.incarnation) == incarnation)
+            .unwrap_or_default())
+    }
+
+    /// Whether the backend may hold files that no other has.
+    pub(crate) fn needs(&self, BackendId(id): BackendId) -> bool {
+        self.since_ms == 0
+            || self.surveyed.is_empty()
+            || self.surveyed.contains(&id)
+            || self.holders.contains(&id)
+    }
+
+    /// If another leader has saved its position meanwhile, the next step goes on from that.
+    pub(super) async fn save(&self, metadata: &Metadata) -> Result<(), Error> {
+        let from = queries::job(&metadata.local(), JOB)?.cursor;
+        let to = self.encode_to_vec().into();
+        let change = JobChange::MoveCursor(MoveCursor { from, to });
+        metadata
+            .execute(Command::ControlJob(ControlJob {
+                job: JOB.to_owned(),
+                change,
+            }))
+            .await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,191 @@
+//! `holdfast restore`: starts a new cluster incarnation from a backup, or reports what that would return.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use raft_types::NodeName;
+use tempfile::NamedTempFile;
+
+use super::recover::{IncarnationError, automatic_backup, finish, load, print_time, runtime, warn};
+use super::{CommandError, print_line, printable};
+use crate::assembly::Restore;
+use crate::backup::fetch::{Fetched, temporary_folder};
+use crate::config::Config;
+use crate::rebuild::RebuildError;
+use crate::recovery::destination::Destination;
+use crate::recovery::incarnation::{open, open_folder};
+use crate::restore::{Report, Staged, Totals, newer_versions};
+
+const STALE: &str = "this may not be the newest state, so nothing was changed; make all backends reachable (a node \
+    serves its disks while `holdfast serve` runs), or pass --accept-stale";
+
+#[derive(Args)]
+pub(super) struct RestoreArgs {
+    /// Configuration file of the node.
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    /// Backup file written by `holdfast admin backup`, or the folder of metadata that was moved aside. Without it, the
+    /// automatic backups on the backends are used. $TMPDIR needs three times the size of the metadata.
+    #[arg(value_name = "BACKUP")]
+    backup: Option<PathBuf>,
+    /// Leave out the changes after this time, such as 2027-01-31T14:00:00Z.
+    #[arg(long, value_name = "TIME", conflicts_with = "backup")]
+    until: Option<jiff::Timestamp>,
+    /// Only report what a restore would return, and exit with 1 if it would be refused. The cluster may be running.
+    #[arg(long)]
+    dry_run: bool,
+    /// Restore although the versions and uploads that the report lists are lost.
+    #[arg(long)]
+    accept_loss: bool,
+    /// Restore although a backend or a file of the automatic backups cannot be read, and may hold later changes.
+    #[arg(long, conflicts_with = "backup")]
+    accept_stale: bool,
+    /// Declare a node permanently lost even though its state cannot be checked. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    dead: Vec<NodeName>,
+}
+
+struct Source {
+    backup: Restore,
+    may_be_stale: bool,
+    _file: Option<NamedTempFile>,
+}
+
+pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
+    let config = load(&arguments.config)?;
+    let local = &config.node;
+    let runtime = runtime()?;
+    let source = read_source(arguments, &config)?;
+    let about = &source.backup.about;
+    print_line(&format!(
+        "cluster       {}\nincarnation   {}\nlast entry    {} in term {}\nsize          {} bytes",
+        about.cluster, about.incarnation.counter, about.index, about.term, about.bytes
+    ))?;
+
+    let scratch = arguments.dry_run.then(temporary_folder).transpose()?;
+    let (destination, store) = match &scratch {
+        Some(folder) => (
+            Destination::default(),
+            runtime
+                .block_on(open_folder(local, folder.path()))
+                .map_err(IncarnationError::from)?,
+        ),
+        None => runtime.block_on(Destination::open(local, &warn))?,
+    };
+    if let Some(begun) = store.completed_life().map_err(RebuildError::from)? {
+        return finish(destination, local, &begun);
+    }
+    if !arguments.dry_run {
+        destination.check_cluster(about.cluster)?;
+        let members = destination.members(&arguments.dead);
+        runtime
+            .block_on(members.check_gone(&store, local, Some(about), about.cluster))
+            .map_err(IncarnationError::from)?;
+    }
+
+    // If the output is broken, the totals fail to print too.
+    let report = Report {
+        warn: &warn,
+        lost: &|loss| drop(print_line(&printable(&format!("lost          {loss}")))),
+    };
+    let mut staged = runtime.block_on(Staged::new(&config, store, &source.backup, &report))?;
+    // With a time, leaving out the later versions is the purpose.
+    if let Some(old) = destination.old.as_ref().filter(|_| arguments.until.is_none()) {
+        staged.totals.lost_versions += newer_versions(&old.state.view(), about, &report)?;
+    }
+    print_totals(&staged)?;
+
+    let stale = (source.may_be_stale && !arguments.accept_stale).then(|| STALE.to_owned());
+    let loss = describe_loss(staged.totals).filter(|_| !arguments.accept_loss);
+    if let Some(refusal) = stale
+        .into_iter()
+        .chain(loss)
+        .reduce(|first, second| format!("{first}\n{second}"))
+    {
+        return Err(CommandError::Other(refusal.into()));
+    }
+    if arguments.dry_run {
+        eprintln!("holdfast: this was a dry run; nothing was changed");
+        return Ok(());
+    }
+    finish(destination, local, &staged.commit()?)
+}
+
+fn read_source(arguments: &RestoreArgs, config: &Config) -> Result<Source, CommandError> {
+    let check = |file: &Path| Restore::check(&config.node, file).map_err(IncarnationError::from);
+    let refusal = |why: &str| CommandError::Other(why.into());
+    let fetched = match &arguments.backup {
+        None => automatic_backup(config, arguments.until)?.ok_or_else(|| {
+            refusal("the backends hold no automatic backup; name a backup file, or run `holdfast rebuild`")
+        })?,
+        Some(file) if !file.is_dir() => {
+            return Ok(Source {
+                backup: check(file)?,
+                may_be_stale: false,
+                _file: None,
+            });
+        }
+        Some(folder) if folder.join("IDENTITY").is_file() => {
+            let mut earlier = config.node.clone();
+            earlier.data_dir.clone_from(folder);
+            Fetched::from_store(
+                &runtime()?
+                    .block_on(open(&earlier))
+                    .map_err(IncarnationError::from)?,
+            )?
+        }
+        Some(_) => {
+            return Err(refusal(
+                "that folder holds no metadata; name a backup file, or a folder `replaced-N` of the data directory",
+            ));
+        }
+    };
+    print_time("backup of", &fetched)?;
+    let may_be_stale = fetched.may_be_stale;
+    let file = fetched.into_file(&config.node)?;
+    Ok(Source {
+        backup: check(file.path())?,
+        may_be_stale,
+        _file: Some(file),
+    })
+}
+
+fn print_totals(
+    Staged {
+        totals, moved, later, ..
+    }: &Staged,
+) -> Result<(), CommandError> {
+    print_line(&format!(
+        "versions      {} restorable, {} lost",
+        totals.restorable, totals.lost_versions
+    ))?;
+    if *moved > 0 {
+        print_line(&format!(
+            "moved         {moved} replicas were found in new places"
+        ))?;
+    }
+    if *later > 0 {
+        print_line(&format!(
+            "left out      {later} replicas of later writes; `holdfast rebuild` would recover them"
+        ))?;
+    }
+    Ok(())
+}
+
+fn describe_loss(
+    Totals {
+        lost_versions,
+        lost_uploads,
+        locked_keys,
+        ..
+    }: Totals,
+) -> Option<String> {
+    let remedy = match (locked_keys, lost_versions + lost_uploads) {
+        (0, 0) => return None,
+        (0, _) => "make all backends reachable or choose a later state",
+        _ => "the backup needs another master key: list it in encryption.previous_keys",
+    };
+    Some(format!(
+        "{lost_versions} versions and {lost_uploads} open uploads would be lost, so nothing was changed; {remedy}, or pass --accept-loss"
+    ))
+}

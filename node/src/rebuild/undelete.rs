@@ -1,0 +1,356 @@
+//! `rebuild --until`: brings the buckets and versions of an earlier state back into the newest one.
+//!
+//! Rows are copied whole, so a version keeps its id and every attribute. Nothing of the newest state is dropped except
+//! delete markers. So a version `null` that was overwritten stays overwritten.
+
+use raft::View;
+use raft_machine::apply::{RecoveryStep, Undelete};
+use raft_machine::queries::{self, Lookup, VersionStart};
+use raft_machine::{Fault, listed};
+use raft_types::commands::{ControlJob, JobChange, NewReplica, Release};
+use raft_types::keys::{PartKey, TransferKey};
+use raft_types::records::{
+    BucketRecord, Content, FindingKind, FindingRecord, ObjectRecord, VersionEntry, VersionName,
+};
+use raft_types::{AttemptAddress, BlobId, BucketId, ObjectKey, TransferId};
+
+use super::backup::{Backup, later_replicas, listed_replica};
+use super::buckets::name_aside;
+use super::catalog::Catalog;
+use super::draft::Draft;
+use super::scan::Scan;
+use super::{RebuildError, keys_of, rows};
+use crate::jobs::JobId;
+
+const PAUSE_REASON: &str =
+    "deleted objects were brought back; check the lifecycle rules, then resume this job";
+
+fn put_back(draft: &mut Draft, row: Undelete) -> Result<(), RebuildError> {
+    draft.apply(
+        RecoveryStep::Undelete(Box::new(row)),
+        "a row of the earlier state",
+    )
+}
+
+/// Brings back buckets and keys, which the scan needs.
+pub(super) fn prepare(draft: &mut Draft, catalog: &Catalog, earlier: &View) -> Result<(), RebuildError> {
+    // Otherwise these would later reclaim what is brought back.
+    while let Some((row, record)) = queries::release(&draft.view(), u64::MAX, 1)?.pop() {
+        draft.apply(
+            RecoveryStep::Release(Release {
+                row,
+                after: record.after,
+                limit: 100,
+            }),
+            "deleted content",
+        )?;
+    }
+    let view = draft.view();
+    for (backend, _) in queries::backends(&view)? {
+        for row in rows::garbage(&view, backend) {
+            let (key, record) = row?;
+            let address = AttemptAddress {
+                backend,
+                incarnation: record.incarnation,
+                epoch: key.epoch,
+                attempt: key.attempt,
+            };
+            catalog.add_garbage(&key, &address)?;
+        }
+    }
+    check_keys(earlier, &view)?;
+    for (id, record) in queries::buckets_after(earlier, None, usize::MAX)? {
+        match queries::bucket(&view, id)? {
+            None => bring_back_bucket(draft, earlier, id, record)?,
+            Some(now) if now.name == record.name || now.name == name_aside(id)? => {}
+            Some(_) => return Err(RebuildError::LeftHistory(record.name.to_string())),
+        }
+        for (key, row) in queries::bucket_keys(earlier, Some(id))? {
+            if queries::key_version(&view, id, key.version)?.is_none() {
+                put_back(draft, Undelete::Key(key, row))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// After a restore, bucket ids and key versions can have been given out again.
+fn check_keys(earlier: &View, now: &View) -> Result<(), RebuildError> {
+    let keys = keys_of(now)?.keys;
+    let ids: std::collections::BTreeMap<_, _> = keys
+        .iter()
+        .map(|entry| ((entry.bucket, entry.key.version), entry.key.id))
+        .collect();
+    for old in keys_of(earlier)?.keys {
+        if ids
+            .get(&(old.bucket, old.key.version))
+            .is_some_and(|id| *id != old.key.id)
+            && let Some(bucket) = queries::bucket(earlier, BucketId(old.bucket.0))?
+        {
+            return Err(RebuildError::LeftHistory(bucket.name.to_string()));
+        }
+    }
+    Ok(())
+}
+
+fn bring_back_bucket(
+    draft: &mut Draft,
+    earlier: &View,
+    bucket: BucketId,
+    mut record: BucketRecord,
+) -> Result<(), RebuildError> {
+    let mut detail = "undeleted".to_owned();
+    if queries::bucket_by_name(&draft.view(), &record.name)?.is_some() {
+        detail = format!(
+            "it is the deleted {}; a later bucket has taken that name",
+            record.name
+        );
+        record.name = name_aside(bucket)?;
+    }
+    put_back(
+        draft,
+        Undelete::Bucket(
+            bucket,
+            record.clone(),
+            queries::bucket_documents(earlier, bucket)?,
+        ),
+    )?;
+    for (transfer, row) in queries::transfers_of(earlier, bucket, &record)? {
+        put_back(draft, Undelete::Transfer(TransferKey { bucket, transfer }, row))?;
+    }
+    for row in rows::origins(earlier, bucket) {
+        let (key, origin) = row?;
+        put_back(draft, Undelete::Origin(key, origin))?;
+    }
+    draft.note(
+        FindingKind::Bucket,
+        FindingRecord {
+            bucket: Some(record.name.to_string()),
+            detail,
+            ..FindingRecord::default()
+        },
+    )
+}
+
+/// Returns how many deletions it has undone.
+pub(super) fn run(scan: &Scan<'_>, draft: &mut Draft, earlier: &Backup) -> Result<u64, RebuildError> {
+    let mut count = 0;
+    for (bucket, record) in queries::buckets_after(&draft.view(), None, usize::MAX)? {
+        let mut walk = Walk {
+            scan,
+            draft,
+            earlier,
+            bucket,
+            name: record.name.as_str(),
+            count: &mut count,
+        };
+        walk.remove_markers()?;
+        walk.bring_back_versions()?;
+    }
+    // A rule may be what deleted them.
+    let pause = ControlJob {
+        job: JobId::Lifecycle.name().to_owned(),
+        change: JobChange::Pause(PAUSE_REASON.to_owned()),
+    };
+    if !queries::job(&draft.view(), &pause.job)?.cursor.is_empty() {
+        draft.apply(RecoveryStep::ControlJob(pause), "the lifecycle job")?;
+    }
+    Ok(count)
+}
+
+/// Takes attempts out of the garbage, as far as they are in it.
+pub(super) fn rescue(
+    draft: &mut Draft,
+    catalog: &Catalog,
+    blob: BlobId,
+    addresses: impl Iterator<Item = AttemptAddress>,
+) -> Result<(), RebuildError> {
+    for address in addresses {
+        if let Some(key) = catalog.garbage(blob, &address)? {
+            draft.apply(RecoveryStep::ForgetGarbage(key), blob)?;
+        }
+    }
+    Ok(())
+}
+
+struct Walk<'a> {
+    scan: &'a Scan<'a>,
+    draft: &'a mut Draft,
+    earlier: &'a Backup,
+    bucket: BucketId,
+    name: &'a str,
+    count: &'a mut u64,
+}
+
+impl Walk<'_> {
+    fn remove_markers(&mut self) -> Result<(), RebuildError> {
+        for row in rows::versions(&self.draft.view(), self.bucket, VersionStart::Beginning) {
+            let (key, entry) = row?;
+            let position = (entry.version().incarnation.0.into(), entry.version().index);
+            if matches!(entry, VersionEntry::DeleteMarker(_)) && position > self.earlier.position() {
+                self.note(FindingKind::Object, &key, &entry, "removed the delete marker")?;
+                put_back(self.draft, Undelete::Unmark(self.bucket, key, name_of(&entry)))?;
+                *self.count += 1;
+            }
+        }
+        Ok(())
+    }
+
+    fn bring_back_versions(&mut self) -> Result<(), RebuildError> {
+        // A deleted marker returns only with a version that it hides.
+        let mut marker = None;
+        for row in rows::versions(&self.earlier.view, self.bucket, VersionStart::Beginning) {
+            let (key, entry) = row?;
+            let found = queries::lookup(&self.draft.view(), self.bucket, &key, Some(&name_of(&entry)))?;
+            let object = match (&entry, found) {
+                (VersionEntry::Object(object), Lookup::Nothing) => object,
+                (VersionEntry::DeleteMarker(_), Lookup::Nothing) => {
+                    marker = Some((key, entry));
+                    continue;
+                }
+                (VersionEntry::Object(old), Lookup::Object(new)) if old.version != new.version => {
+                    self.note(
+                        FindingKind::Superseded,
+                        &key,
+                        &entry,
+                        "a later write replaced version",
+                    )?;
+                    marker = None;
+                    continue;
+                }
+                _ => {
+                    marker = None;
+                    continue;
+                }
+            };
+            let Some(content) = self.content_rows(&key, object)? else {
+                self.note(FindingKind::Missing, &key, &entry, "cannot undelete version")?;
+                continue;
+            };
+            for row in content {
+                if let Undelete::Blob(blob, _, replicas) = &row {
+                    rescue(
+                        self.draft,
+                        self.scan.catalog,
+                        *blob,
+                        replicas.iter().map(NewReplica::address),
+                    )?;
+                }
+                put_back(self.draft, row)?;
+            }
+            self.note(FindingKind::Object, &key, &entry, "undeleted version")?;
+            for (key, entry) in marker
+                .take()
+                .filter(|(hidden, _)| *hidden == key)
+                .into_iter()
+                .chain([(key, entry)])
+            {
+                put_back(self.draft, Undelete::Version(self.bucket, key, entry))?;
+            }
+            *self.count += 1;
+        }
+        Ok(())
+    }
+
+    /// The rows that a version needs; `None` if some of its bytes are gone.
+    fn content_rows(
+        &self,
+        key: &ObjectKey,
+        object: &ObjectRecord,
+    ) -> Result<Option<Vec<Undelete>>, RebuildError> {
+        let mut rows = Vec::new();
+        let mut blobs = Vec::new();
+        match object.content {
+            Content::Blob(blob) => blobs.push(blob),
+            Content::Blobs(ref list) => blobs.extend(list.pieces.iter().map(|piece| piece.blob)),
+            Content::External(transfer) => {
+                return Ok(self.has_original(key, transfer, object)?.then_some(rows));
+            }
+            Content::Manifest(upload) => {
+                let manifest =
+                    queries::manifest(&self.earlier.view, upload)?.ok_or(RebuildError::Lost("a manifest"))?;
+                if queries::manifest(&self.draft.view(), upload)?.is_none() {
+                    if !queries::list_parts(&self.draft.view(), upload, None, 1)?.is_empty() {
+                        // A rebuild has reopened the upload.
+                        return Ok(None);
+                    }
+                    let parts = queries::list_parts(&self.earlier.view, upload, None, usize::MAX)?;
+                    for (number, part) in parts
+                        .into_iter()
+                        .filter(|(number, _)| listed::contains(&manifest.listed, *number))
+                    {
+                        blobs.extend(part.pieces.iter().map(|piece| piece.blob));
+                        rows.push(Undelete::Part(PartKey { upload, number }, part));
+                    }
+                }
+                rows.push(Undelete::Manifest(upload, manifest));
+            }
+        }
+        for blob in blobs {
+            let Some(row) = self.blob_row(blob)? else {
+                return Ok(None);
+            };
+            rows.push(row);
+        }
+        Ok(Some(rows))
+    }
+
+    fn has_original(
+        &self,
+        key: &ObjectKey,
+        transfer: TransferId,
+        object: &ObjectRecord,
+    ) -> Result<bool, Fault> {
+        let view = self.draft.view();
+        let backend = queries::transfer(&view, self.bucket, transfer)?.and_then(|row| row.spec.backend);
+        let origin = queries::origin(&view, self.bucket, key.as_str())?.unwrap_or_default();
+        let is_unchanged = origin
+            .of(transfer)
+            .is_some_and(|original| original.is_adopted && original.version == Some(object.version));
+        Ok(is_unchanged && backend.is_none_or(|backend| self.scan.rebuild.remains.reads(backend)))
+    }
+
+    fn blob_row(&self, blob: BlobId) -> Result<Option<Undelete>, RebuildError> {
+        let record = queries::blob(&self.earlier.view, blob)?.ok_or(RebuildError::Lost("a blob"))?;
+        let mut replicas = Vec::new();
+        let has_bytes = match queries::blob(&self.draft.view(), blob)? {
+            Some(shared) if shared.is_live() => shared.has_copy(),
+            _ => {
+                replicas.extend(
+                    later_replicas(self.scan.catalog, blob, &record)?
+                        .into_iter()
+                        .flat_map(|found| found.replicas),
+                );
+                replicas.extend(self.scan.catalog.listed(blob)?.into_iter().map(listed_replica));
+                replicas.sort_by_key(|replica| replica.backend);
+                replicas.dedup_by_key(|replica| replica.backend);
+                !replicas.is_empty()
+            }
+        };
+        Ok(record
+            .content
+            .filter(|_| has_bytes)
+            .map(|content| Undelete::Blob(blob, content, replicas)))
+    }
+
+    fn note(
+        &mut self,
+        kind: FindingKind,
+        key: &ObjectKey,
+        entry: &VersionEntry,
+        what: &str,
+    ) -> Result<(), RebuildError> {
+        let finding = FindingRecord {
+            bucket: Some(self.name.to_owned()),
+            key: Some(key.as_str().to_owned()),
+            written: Some(entry.modified()),
+            detail: format!("{what} {}", name_of(entry)),
+            ..FindingRecord::default()
+        };
+        self.draft.note(kind, finding)
+    }
+}
+
+fn name_of(entry: &VersionEntry) -> VersionName {
+    VersionName::of(entry.version(), entry.is_null())
+}

@@ -1,0 +1,101 @@
+//! Where a restore or a rebuild prepares its metadata. Metadata that is there already stays until the new one is
+//! complete, and is then moved aside.
+
+use std::path::PathBuf;
+
+use raft::{Condition, CopyAbout, Replacement, Store};
+use raft_types::{ClusterId, NodeName};
+
+use super::incarnation::{NewLifeError, open, open_folder};
+use super::other_members::Others;
+use crate::backup::fetch::Fetched;
+use crate::config::NodeConfig;
+use crate::lifecycle::AssembleError as Error;
+
+#[derive(Default)]
+pub(crate) struct Destination {
+    /// A copy of the old metadata, unless there is none or it is damaged.
+    pub(crate) old: Option<Fetched>,
+    members: Vec<(NodeName, String)>,
+    replacement: Option<Replacement>,
+}
+
+/// Nodes that must not be running, besides those of the configuration and the backup.
+pub(crate) struct Members<'a> {
+    known: &'a [(NodeName, String)],
+    dead: &'a [NodeName],
+}
+
+impl Destination {
+    /// Locks the data directory. The store is empty, unless an interrupted command has just been completed in it.
+    pub(crate) async fn open(local: &NodeConfig, warn: &dyn Fn(String)) -> Result<(Self, Store), Error> {
+        let mut destination = Self::default();
+        match open(local).await {
+            Ok(store) if store.condition() == Condition::Pristine || store.completed_life()?.is_some() => {
+                return Ok((destination, store));
+            }
+            Ok(store) if matches!(store.condition(), Condition::Member(_)) => {
+                destination.old = Some(Fetched::from_store(&store)?);
+                destination.members = store.other_members().into_iter().collect();
+            }
+            Ok(_) => {}
+            Err(NewLifeError::Raft(
+                error @ (raft::Error::Damaged { .. }
+                | raft::Error::Database { .. }
+                | raft::Error::Foreign { .. }),
+            )) => {
+                warn(format!("the old metadata cannot be read: {error}"));
+            }
+            Err(error) => return Err(error.into()),
+        }
+        let folder = destination
+            .replacement
+            .insert(Replacement::begin(&local.data_dir)?)
+            .folder();
+        // An empty one is reused for the replicas that an interrupted rebuild has verified.
+        if let Ok(store) = open_folder(local, &folder).await
+            && store.condition() == Condition::Pristine
+        {
+            return Ok((destination, store));
+        }
+        std::fs::remove_dir_all(&folder)?;
+        Ok((destination, open_folder(local, &folder).await?))
+    }
+
+    pub(crate) fn check_cluster(&self, cluster: ClusterId) -> Result<(), Error> {
+        match self.old.as_ref().map(|old| old.state.identity().0) {
+            Some(other) if other != cluster => Err(format!("the data directory belongs to cluster {other}, but the backup to {cluster}; use an empty data directory").into()),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn members<'a>(&'a self, dead: &'a [NodeName]) -> Members<'a> {
+        Members {
+            known: &self.members,
+            dead,
+        }
+    }
+
+    /// Puts the committed store in place. Returns where the old metadata is now.
+    pub(crate) fn finish(self) -> Result<Option<PathBuf>, Error> {
+        Ok(self.replacement.map(Replacement::commit).transpose()?)
+    }
+}
+
+impl Members<'_> {
+    pub(crate) async fn check_gone(
+        &self,
+        store: &Store,
+        local: &NodeConfig,
+        backup: Option<&CopyAbout>,
+        cluster: ClusterId,
+    ) -> Result<(), NewLifeError> {
+        let members = self
+            .known
+            .iter()
+            .chain(backup.iter().flat_map(|about| &about.members));
+        Others::find(store, local, members.cloned().collect(), self.dead)
+            .await?
+            .are_gone(cluster)
+    }
+}

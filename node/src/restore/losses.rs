@@ -1,0 +1,277 @@
+//! Lists the versions and uploads whose replicas, originals or keys are not available.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use node_backend::plain::ListQuery;
+use node_crypto::keys::{KeyState, Keyring};
+use raft::{CopyAbout, View};
+use raft_machine::queries::{self, VersionStart};
+use raft_types::keys::TransferKey;
+use raft_types::records::{Content, ObjectRecord, ReplicaState, TransferSpec, VersionEntry, VersionName};
+use raft_types::{BackendId, BlobId, BucketId, BucketName, ObjectKey};
+
+use super::Report;
+use crate::attachment::stores::{open_backend, open_remote};
+use crate::config::Config;
+use crate::human::lock_of;
+use crate::lifecycle::chain;
+use crate::rebuild::backup::blobs_of;
+use crate::rebuild::catalog::Catalog;
+use crate::rebuild::source::retried;
+use crate::rebuild::{RebuildError, keys_of, rows};
+
+type Cause = &'static str;
+
+pub(crate) struct Loss {
+    bucket: BucketName,
+    key: ObjectKey,
+    /// A version or an upload, with its id.
+    what: String,
+    cause: Cause,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Totals {
+    pub(crate) restorable: u64,
+    pub(crate) lost_versions: u64,
+    pub(crate) lost_uploads: u64,
+    /// Bucket keys that the configured master keys do not open. A node is not ready while there are any.
+    pub(crate) locked_keys: usize,
+}
+
+impl Loss {
+    fn of_version(bucket: &BucketName, key: ObjectKey, object: &ObjectRecord, cause: Cause) -> Self {
+        let lock = lock_of(object)
+            .map(|lock| format!(" ({lock})"))
+            .unwrap_or_default();
+        let what = format!(
+            "version {}{lock}",
+            VersionName::of(object.version, object.is_null)
+        );
+        Self {
+            bucket: bucket.clone(),
+            key,
+            what,
+            cause,
+        }
+    }
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} {:?} {}: {}",
+            self.bucket,
+            self.key.as_str(),
+            self.what,
+            self.cause
+        )
+    }
+}
+
+struct Check<'a> {
+    view: &'a View,
+    catalog: &'a Catalog,
+    listed: &'a [BackendId],
+    /// Bucket ids and key versions.
+    locked: BTreeSet<(u64, u32)>,
+}
+
+pub(super) async fn list(
+    config: &Config,
+    view: &View,
+    catalog: &Catalog,
+    listed: &[BackendId],
+    report: &Report<'_>,
+) -> Result<Totals, RebuildError> {
+    for (key, row) in queries::transfers(view)?
+        .iter()
+        .filter(|(_, row)| row.external.objects > 0)
+    {
+        match list_originals(config, key, &row.spec, catalog).await {
+            Err(RebuildError::Backend { backend, why }) => {
+                (report.warn)(format!("cannot list the originals at {backend}: {why}"));
+            }
+            outcome => outcome?,
+        }
+    }
+    let check = Check {
+        view,
+        catalog,
+        listed,
+        locked: locked_keys(config, view, report)?,
+    };
+    let mut totals = Totals {
+        locked_keys: check.locked.len(),
+        ..Totals::default()
+    };
+    for (bucket, record) in queries::buckets_after(view, None, usize::MAX)? {
+        for row in rows::versions(view, bucket, VersionStart::Beginning) {
+            let (key, VersionEntry::Object(object)) = row? else {
+                continue;
+            };
+            match check.version(bucket, &key, &object)? {
+                None => totals.restorable += 1,
+                Some(cause) => {
+                    totals.lost_versions += 1;
+                    (report.lost)(Loss::of_version(&record.name, key, &object, cause));
+                }
+            }
+        }
+        for row in rows::uploads(view, bucket) {
+            let (key, upload) = row?;
+            let parts = queries::list_parts(view, upload, None, usize::MAX)?;
+            if let Some(cause) = check.blobs(
+                parts
+                    .iter()
+                    .flat_map(|(_, part)| &part.pieces)
+                    .map(|piece| piece.blob),
+            )? {
+                totals.lost_uploads += 1;
+                (report.lost)(Loss {
+                    bucket: record.name.clone(),
+                    key,
+                    what: format!("upload {upload}"),
+                    cause,
+                });
+            }
+        }
+    }
+    Ok(totals)
+}
+
+/// Lists the versions of the metadata to be replaced that came after the backup, and returns their number.
+pub(crate) fn newer_versions(
+    old: &View,
+    backup: &CopyAbout,
+    report: &Report<'_>,
+) -> Result<u64, RebuildError> {
+    let mut count = 0;
+    for (bucket, record) in queries::buckets_after(old, None, usize::MAX)? {
+        for row in rows::versions(old, bucket, VersionStart::Beginning) {
+            let (key, VersionEntry::Object(object)) = row? else {
+                continue;
+            };
+            if (object.version.incarnation, object.version.index) > (backup.incarnation.counter, backup.index)
+            {
+                count += 1;
+                (report.lost)(Loss::of_version(
+                    &record.name,
+                    key,
+                    &object,
+                    "it was written after the backup",
+                ));
+            }
+        }
+    }
+    Ok(count)
+}
+
+impl Check<'_> {
+    fn version(
+        &self,
+        bucket: BucketId,
+        key: &ObjectKey,
+        object: &ObjectRecord,
+    ) -> Result<Option<Cause>, RebuildError> {
+        let Content::External(transfer) = object.content else {
+            return self.blobs(blobs_of(self.view, object)?);
+        };
+        let origin = queries::origin(self.view, bucket, key.as_str())?.unwrap_or_default();
+        let known = origin.of(transfer).filter(|original| original.is_adopted);
+        Ok(
+            match self
+                .catalog
+                .original(&TransferKey { bucket, transfer }, key.as_str())?
+            {
+                None => Some("its original was not found"),
+                Some(tag) if known.is_some_and(|known| tag.is_empty() || tag == known.tag.as_bytes()) => None,
+                Some(_) => Some("its original has changed"),
+            },
+        )
+    }
+
+    fn blobs(&self, blobs: impl IntoIterator<Item = BlobId>) -> Result<Option<Cause>, RebuildError> {
+        for blob in blobs {
+            let row = queries::blob(self.view, blob)?.ok_or(RebuildError::Lost("a blob"))?;
+            let is_listed = row.replicas.iter().any(|replica| {
+                replica.state == ReplicaState::Present && self.listed.contains(&replica.backend)
+            });
+            let key = row
+                .content
+                .as_ref()
+                .and_then(|content| Some((content.bucket.0, content.frame.sealing.as_ref()?.key_version.0)));
+            if !row.has_copy() {
+                return Ok(Some("its data was not found"));
+            } else if row.present() == 0 {
+                return Ok(Some("its replicas are damaged"));
+            } else if !is_listed {
+                return Ok(Some("its backend cannot be read"));
+            } else if key.is_some_and(|key| self.locked.contains(&key)) {
+                return Ok(Some("its master key is not configured"));
+            }
+        }
+        Ok(None)
+    }
+}
+
+async fn list_originals(
+    config: &Config,
+    transfer: &TransferKey,
+    spec: &TransferSpec,
+    catalog: &Catalog,
+) -> Result<(), RebuildError> {
+    let name = &spec.store;
+    let store = match spec.backend {
+        Some(_) => {
+            retried(|| open_backend(name, &config.cluster, &config.node.backend_secrets, None)).await?
+        }
+        None => {
+            retried(|| open_remote(name, config.node.remotes.get(name).cloned(), &config.cluster)).await?
+        }
+    };
+    let mut query = ListQuery {
+        prefix: spec.prefix.clone(),
+        limit: 1000,
+        ..ListQuery::default()
+    };
+    loop {
+        let page = retried(|| store.list(&query)).await?;
+        for entry in page.entries {
+            let key = entry.key.strip_prefix(spec.prefixes().1).unwrap_or_default();
+            catalog.add_original(transfer, key, &entry.tag.unwrap_or_default())?;
+        }
+        match page.next {
+            Some(next) if next > query.after => query.after = next,
+            _ => return Ok(()),
+        }
+    }
+}
+
+fn locked_keys(
+    config: &Config,
+    view: &View,
+    report: &Report<'_>,
+) -> Result<BTreeSet<(u64, u32)>, RebuildError> {
+    let contents = keys_of(view)?;
+    if contents.keys.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let masters = crate::master_keys::for_keyring(&config.node, &contents).unwrap_or_else(|error| {
+        (report.warn)(format!("the master key cannot be loaded: {}", chain(&error)));
+        Vec::new()
+    });
+    let keyring =
+        Keyring::unlock(&contents, masters.as_slice()).map_err(|error| RebuildError::Keys(chain(&error)))?;
+    let ready: BTreeSet<_> = keyring
+        .states()
+        .filter(|(_, state)| *state == KeyState::Ready)
+        .map(|(key, _)| key)
+        .collect();
+    let locked = contents.keys.iter().filter(|entry| !ready.contains(&entry.key));
+    Ok(locked
+        .map(|entry| (entry.bucket.0, entry.key.version.0))
+        .collect())
+}

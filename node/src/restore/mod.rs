@@ -1,0 +1,65 @@
+//! Stages a restore, matches it with what the backends hold now, and lists what it cannot return.
+//!
+//! Backends are only listed and never changed, so this can run beside a cluster. Listings are kept on the disk.
+
+mod backends;
+mod losses;
+mod replicas;
+
+use raft::{NewLife, Store};
+
+use crate::config::Config;
+use crate::rebuild::RebuildError;
+use crate::rebuild::backup::Backup;
+use crate::rebuild::catalog::Catalog;
+use crate::rebuild::draft::Draft;
+use crate::recovery::incarnation::{Restore, beginning, newest_incarnation};
+pub(crate) use losses::{Loss, Totals, newer_versions};
+
+/// Receives findings as they are made.
+pub(crate) struct Report<'a> {
+    pub(crate) warn: &'a dyn Fn(String),
+    pub(crate) lost: &'a dyn Fn(Loss),
+}
+
+/// Dropping it leaves the store empty.
+pub(crate) struct Staged {
+    draft: Draft,
+    pub(crate) totals: Totals,
+    /// Replicas that were found where the backup has none.
+    pub(crate) moved: u64,
+    /// Replicas of writes that came after the backup.
+    pub(crate) later: u64,
+}
+
+impl Staged {
+    /// Blocks on the disk.
+    pub(crate) async fn new(
+        config: &Config,
+        store: Store,
+        file: &Restore,
+        report: &Report<'_>,
+    ) -> Result<Self, RebuildError> {
+        let newest = newest_incarnation(config, file.about.cluster).await?;
+        let (staging, before) =
+            store.stage_restore(&mut file.copy()?, &beginning(&config.node, newest.as_ref()))?;
+        let catalog = Catalog::open(staging.scratch()?)?;
+        let backup = Backup::new(before)?;
+        let mut draft = Draft::new(staging);
+
+        let sources = backends::enter(config, file, &mut draft, report).await?;
+        let listing = replicas::list(&sources, &backup, &catalog, &mut draft, report).await?;
+        let moved = replicas::update(&listing.backends, &catalog, &mut draft)?;
+        let totals = losses::list(config, &draft.view(), &catalog, &listing.backends, report).await?;
+        Ok(Self {
+            draft,
+            totals,
+            moved,
+            later: listing.later,
+        })
+    }
+
+    pub(crate) fn commit(self) -> Result<NewLife, RebuildError> {
+        self.draft.commit()
+    }
+}

@@ -1,0 +1,220 @@
+//! Keeps what backups need. Every job that deletes data that an object once referred to asks here first.
+//!
+//! Nothing is deleted until the automatic backup has the log entry that made it unneeded. Deleted objects also stay for
+//! the restore window, unless that costs space that writes need. Each deletion first raises the [`RestoreFloor`], so
+//! that status can tell how far back a restore is complete.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use node_planner::Candidate;
+use parking_lot::Mutex;
+use prost::Message;
+use raft::View;
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::keys::{GarbageKey, TransferKey};
+use raft_types::records::{BackendState, DeathCause, GarbageRecord, Original, Tally};
+use raft_types::{BackendId, Command, MillisUtc};
+
+use super::{JobError, Pass, Shared, millis, now};
+
+/// The row in `jobs` that holds the [`RestoreFloor`].
+const FLOOR_ROW: &str = "restore-floor";
+
+type Garbage = (GarbageKey, GarbageRecord);
+
+/// The automatic backups.
+pub trait Backups: Debug + Send + Sync {
+    /// The first log index that is not backed up.
+    fn next_index(&self, view: &View) -> Result<u64, Fault>;
+
+    fn restore_window(&self) -> Duration;
+
+    /// Whether the backend may hold backup files that no other has.
+    fn needs(&self, view: &View, backend: BackendId) -> Result<bool, Fault>;
+
+    /// Tries to back up everything that is applied.
+    fn flush(&self) -> BoxFuture<'_, ()>;
+}
+
+/// The time before which a restore may lack data.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct RestoreFloor {
+    /// 0 until the first automatic backup.
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+    /// Why the data was deleted regardless of the restore window; empty if it was not.
+    #[prost(string, tag = "2")]
+    pub reason: String,
+}
+
+impl RestoreFloor {
+    pub const LACK_OF_SPACE: &str = "space ran short";
+    pub(super) const REMOVAL: &str = "a backend was removed";
+    const IMPORT: &str = "a committed import deleted originals";
+
+    pub fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
+        Ok(Self::decode(queries::job(tables, FLOOR_ROW)?.cursor).unwrap_or_default())
+    }
+
+    /// The command that stores this in the place of the floor in `tables`.
+    pub fn command(&self, tables: &impl ReadTables) -> Result<Command, Fault> {
+        let from = queries::job(tables, FLOOR_ROW)?.cursor;
+        let to = self.encode_to_vec().into();
+        Ok(Command::ControlJob(ControlJob {
+            job: FLOOR_ROW.to_owned(),
+            change: JobChange::MoveCursor(MoveCursor { from, to }),
+        }))
+    }
+}
+
+/// For each import, its external versions and the log index since which this process has seen them unchanged.
+#[derive(Debug, Default)]
+pub(super) struct ImportHistory(Mutex<BTreeMap<TransferKey, (Tally, u64)>>);
+
+impl ImportHistory {
+    pub(super) fn unchanged_since(&self, view: &View, key: &TransferKey) -> Result<u64, Fault> {
+        let row = queries::transfer(view, key.bucket, key.transfer)?;
+        let seen = (
+            row.map(|row| row.external).unwrap_or_default(),
+            view.applied_index(),
+        );
+        let mut imports = self.0.lock();
+        let known = imports.entry(key.clone()).or_insert(seen);
+        if known.0 != seen.0 {
+            *known = seen;
+        }
+        Ok(known.1)
+    }
+}
+
+impl Shared {
+    /// Leaves in `batch` only what may be deleted.
+    pub(super) async fn spare_for_backups(
+        &self,
+        backend: BackendId,
+        batch: &mut Vec<Garbage>,
+        pass: &Pass,
+    ) -> Result<(), JobError> {
+        let Some((newest, _)) = batch.last() else {
+            return Ok(());
+        };
+        let urgency = self.urgency(backend)?;
+        if let Some(backups) = &self.backups {
+            if urgency.is_some() {
+                self.back_up_through(newest.died).await?;
+            }
+            let next = backups.next_index(&self.metadata.local())?;
+            let window = urgency.map_or(millis(backups.restore_window()), |_| 0);
+            batch.retain(|(key, row)| {
+                let reason = match row.cause {
+                    DeathCause::GivenUp | DeathCause::Rejected | DeathCause::Cancelled => return true,
+                    _ if key.died >= next => "waiting for the next automatic backup",
+                    DeathCause::Unreferenced if now().0.saturating_sub(row.since.0) < window => {
+                        "kept for backup.restore_window"
+                    }
+                    // A restore finds a replica that has moved.
+                    DeathCause::Unreferenced | DeathCause::Removed => return true,
+                };
+                pass.hold(reason, 1);
+                false
+            });
+        }
+        self.raise_floor_for(batch, urgency.unwrap_or_default()).await
+    }
+
+    /// Why garbage on a backend cannot wait for the restore window. It goes oldest first, and each batch asks again.
+    fn urgency(&self, backend: BackendId) -> Result<Option<&'static str>, Fault> {
+        let view = self.metadata.local();
+        let capacity = self.backends.capacity.load();
+        let mut is_at_quota = false;
+        let mut with_space = 0;
+        for (candidate, row) in self.backends.survey_by_quota(&view)? {
+            let Candidate { used, quota, .. } = candidate;
+            let wanted = 2 * queries::backend_counters(&view, candidate.backend)?.garbage_bytes;
+            let is_tight = quota.is_some_and(|quota| quota.saturating_sub(used) <= wanted.max(quota / 20));
+            if candidate.backend != backend {
+                with_space += u32::from(!is_tight && row.state == BackendState::Active && !row.cordoned);
+            } else if row.is_to_be_removed() {
+                return Ok(Some(RestoreFloor::REMOVAL));
+            } else if capacity.is_under_pressure(backend) || capacity.lacks(&candidate, wanted) {
+                return Ok(Some(RestoreFloor::LACK_OF_SPACE));
+            } else {
+                is_at_quota = is_tight;
+            }
+        }
+        // `pack` fills quotas by design. That matters once a write may have nowhere else to go.
+        let policy = self.backends.policy();
+        let has_own_placement = policy
+            .buckets
+            .values()
+            .any(|own| own.factor.is_some() || own.backends.is_some());
+        let is_needed = with_space < policy.replication.factor || has_own_placement;
+        Ok((is_at_quota && is_needed).then_some(RestoreFloor::LACK_OF_SPACE))
+    }
+
+    /// Returns whether the automatic backup, if there is one, has the log entry `index`.
+    async fn back_up_through(&self, index: u64) -> Result<bool, Fault> {
+        let Some(backups) = &self.backups else {
+            return Ok(true);
+        };
+        if backups.next_index(&self.metadata.local())? <= index {
+            backups.flush().await;
+        }
+        Ok(backups.next_index(&self.metadata.local())? > index)
+    }
+
+    /// Returns whether the automatic backup can do without the originals that no version in `view` needs.
+    pub(super) async fn release_originals(&self, view: &View) -> Result<bool, JobError> {
+        if !self.back_up_through(view.applied_index()).await? {
+            return Ok(false);
+        }
+        self.raise_floor(queries::clock(view)?, RestoreFloor::IMPORT)
+            .await?;
+        Ok(true)
+    }
+
+    /// Whether a backup file within `garbage.backup_hold` may need an original that no version in `view` needs.
+    pub(super) fn file_needs(
+        &self,
+        view: &View,
+        import: &TransferKey,
+        original: &Original,
+    ) -> Result<bool, Fault> {
+        let imported = original.version.map_or(0, |version| version.index);
+        let needed = imported..self.imports.unchanged_since(view, import)?;
+        let files = queries::backups(view)?;
+        let mut marks = files.begun.iter().chain(&files.completed);
+        Ok(marks.any(|mark| {
+            needed.contains(&mark.index) && now().0.saturating_sub(mark.at.0) < millis(self.times.backup_hold)
+        }))
+    }
+
+    pub(super) async fn raise_floor_for(&self, garbage: &[Garbage], reason: &str) -> Result<(), JobError> {
+        let deleted = garbage
+            .iter()
+            .filter(|(_, row)| row.cause == DeathCause::Unreferenced);
+        self.raise_floor(
+            deleted.map(|(_, row)| row.since).max().unwrap_or_default(),
+            reason,
+        )
+        .await
+    }
+
+    async fn raise_floor(&self, time: MillisUtc, reason: &str) -> Result<(), JobError> {
+        let floor = RestoreFloor {
+            time_ms: time.0,
+            reason: reason.to_owned(),
+        };
+        loop {
+            let view = self.metadata.local();
+            let is_lower = (1..time.0).contains(&RestoreFloor::read(&view)?.time_ms);
+            if !is_lower || self.compare_and_set(floor.command(&view)?).await? {
+                return Ok(());
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Starts the jobs on their timers, or hands them to a test that runs them one step at a time.
+
+use std::fmt;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::Shared;
+use super::repair::Claims;
+use super::runner::{self, Job};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Schedule {
+    Timed,
+    /// Background work runs only in [`SteppedJob::step`].
+    Stepped,
+}
+
+#[derive(Clone)]
+pub struct SteppedJob {
+    pub name: &'static str,
+    step: Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>,
+}
+
+impl SteppedJob {
+    /// Runs one step of a new instance of the job, which has no backoff, and waits for the tasks that it starts.
+    pub fn step(&self) -> BoxFuture<'static, ()> {
+        (self.step)()
+    }
+}
+
+impl fmt::Debug for SteppedJob {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+/// What a job is built from.
+#[derive(Clone)]
+pub(super) struct Inputs {
+    pub(super) shared: Shared,
+    pub(super) claims: Claims,
+    pub(super) stopped: watch::Receiver<bool>,
+}
+
+pub(super) struct Registry {
+    inputs: Inputs,
+    schedule: Schedule,
+    pub(super) tasks: JoinSet<()>,
+    pub(super) stepped: Vec<SteppedJob>,
+}
+
+impl Registry {
+    pub(super) fn new(shared: Shared, stopped: watch::Receiver<bool>, schedule: Schedule) -> Self {
+        Self {
+            inputs: Inputs {
+                shared,
+                claims: Claims::default(),
+                stopped,
+            },
+            schedule,
+            tasks: JoinSet::new(),
+            stepped: Vec::new(),
+        }
+    }
+
+    /// Runs a job on its timer, whatever the schedule.
+    pub(super) fn spawn(&mut self, job: impl Job) {
+        let Inputs { shared, stopped, .. } = self.inputs.clone();
+        self.tasks.spawn(runner::run(job, shared, stopped));
+    }
+
+    pub(super) fn add<J: Job>(&mut self, build: fn(&Inputs) -> J) {
+        if self.schedule == Schedule::Timed {
+            return self.spawn(build(&self.inputs));
+        }
+        let inputs = self.inputs.clone();
+        let step =
+            move || runner::run_once(build(&inputs), inputs.shared.clone(), inputs.stopped.clone()).boxed();
+        self.stepped.push(SteppedJob {
+            name: J::SCOPE.name(),
+            step: Arc::new(step),
+        });
+    }
+}

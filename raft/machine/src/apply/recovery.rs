@@ -1,0 +1,99 @@
+//! Steps by which a restore or a rebuild changes a staged state. They are never logged, so they have no encoding and
+//! need no feature level.
+
+use raft_types::commands::{Adopt, ConfirmDeleted, ControlJob, GarbageRow, Release, ReplaceBlobs, Written};
+use raft_types::keys::{BucketKey, GarbageKey, PartKey, Table};
+use raft_types::records::{BucketLock, Versioning};
+use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, Outcome};
+
+use super::context::Context;
+use super::stop::Stop;
+use super::undelete::{self, Undelete};
+use super::{
+    EntryContext, adopt, backend, blob, bucket, convert, drain, job, lock, moment, release, unnumbered,
+};
+use crate::fault::Fault;
+use crate::port::ReadTables;
+use crate::transaction::Transaction;
+
+/// One change of a staged state.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum RecoveryStep {
+    /// Like the proposal, but needs no rebuild in progress.
+    Adopt(Adopt),
+    /// Drops the record of a replica that is gone.
+    ForgetReplica(BlobId, AttemptAddress),
+    /// Drops a garbage row, so that its bytes are not deleted.
+    ForgetGarbage(GarbageKey),
+    /// Removes a backend that no row refers to.
+    RemoveBackend(BackendId),
+    /// Adopts a rewrite of a version.
+    ReplaceBlobs(Box<ReplaceBlobs>),
+    /// Replaces the blobs of a part that begins with this blob.
+    ReplacePart(BucketId, PartKey, BlobId, Written),
+    /// Turns on versioning and Object Lock.
+    SetLock(BucketId, BucketLock),
+    /// Reclaims the rows of deleted content.
+    Release(Release),
+    /// Pauses or resumes a job.
+    ControlJob(ControlJob),
+    /// Puts back a row of an earlier state.
+    Undelete(Box<Undelete>),
+}
+
+/// Applies one step.
+///
+/// # Errors
+/// The tables cannot be read.
+pub fn recover<T: ReadTables>(
+    transaction: &mut Transaction<'_, T>,
+    at: &EntryContext,
+    step: RecoveryStep,
+) -> Result<Outcome, Fault> {
+    let moment = moment(transaction, at)?;
+    Ok(unnumbered(transaction, &moment, |context| apply(context, step))?.outcome)
+}
+
+fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: RecoveryStep) -> Result<Outcome, Stop> {
+    match step {
+        RecoveryStep::Adopt(step) => adopt::enter(context, step),
+        RecoveryStep::ForgetReplica(blob, address) => {
+            drain::forget_replicas(context, blob, |replica| replica.address() == address)
+                .map(|()| Outcome::Done)
+        }
+        RecoveryStep::ForgetGarbage(GarbageKey {
+            backend,
+            died,
+            blob,
+            epoch,
+            attempt,
+        }) => {
+            let rows = vec![GarbageRow {
+                died,
+                blob,
+                epoch,
+                attempt,
+            }];
+            blob::confirm_deleted(context, &ConfirmDeleted { backend, rows })
+        }
+        RecoveryStep::RemoveBackend(id) => backend::remove_empty(context, id),
+        RecoveryStep::ReplaceBlobs(command) => convert::replace_blobs(context, *command),
+        RecoveryStep::ReplacePart(bucket, key, old, written) => {
+            convert::replace_part(context, bucket, &key, Some(old), &written)
+        }
+        RecoveryStep::SetLock(bucket, configuration) => {
+            let mut record = bucket::open(context, bucket)?;
+            if record.lock.replace(configuration).is_none() {
+                lock::add_bucket(context)?;
+            }
+            record.versioning = Versioning::Enabled;
+            context.put(&BucketKey { bucket }, &record);
+            context.changed(Table::Buckets);
+            Ok(Outcome::Done)
+        }
+        RecoveryStep::Release(command) => release::release(context, &command),
+        RecoveryStep::ControlJob(command) => job::control(context, command),
+        RecoveryStep::Undelete(row) => undelete::apply(context, *row).map(|()| Outcome::Done),
+    }
+}
