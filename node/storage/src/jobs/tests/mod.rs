@@ -2,8 +2,11 @@
 
 mod collecting;
 mod discarding;
+mod lifecycle;
 mod looping;
+mod notify;
 mod repairing;
+mod running_job;
 mod sessions;
 mod space;
 mod sweeping;
