@@ -4,6 +4,7 @@ mod copies;
 mod deletes;
 mod dropped;
 mod memory;
+mod opaque_etags;
 mod outcomes;
 mod puts;
 mod reads;

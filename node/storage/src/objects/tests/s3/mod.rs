@@ -7,6 +7,7 @@ mod conditions;
 mod copying;
 mod deleting;
 mod documents;
+mod expected_owner;
 mod fuzz;
 mod hostile;
 mod http2;
