@@ -9,6 +9,7 @@ mod questions;
 mod settings;
 mod status;
 mod upgrade;
+mod users;
 
 use std::sync::Arc;
 
