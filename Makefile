@@ -25,6 +25,8 @@ REQUESTS ?= 1000000
 BUDGET ?= 3600
 # Number of clusters whose leaders are killed in parallel: enough to keep two cores busy while some hold elections.
 LANES ?= 4
+# NODE_DISKS=1 runs the campaign on node disks, beside backups, lifecycle expiry, key rotation and rebalancing.
+CAMPAIGN_TEST = $(if $(NODE_DISKS),jobs_on_node_disks,a_campaign_of_all_faults)
 # Campaign nodes keep their data in /dev/shm if it has enough free space. This does not weaken the test: a kill loses no
 # written data, and power cuts are simulated above the disk.
 IN_MEMORY = $(shell df --output=avail /dev/shm 2>/dev/null | awk 'NR == 2 && $$1 > 8000000 { print "/dev/shm" }')
@@ -166,7 +168,7 @@ campaign: test-deps optimized
 	TMPDIR="$(or $(IN_MEMORY),$(TMPDIR),/tmp)" HOLDFAST_BINARY="$(CARGO_TARGET_DIR)/release/holdfast" \
 		HOLDFAST_KILLS=$(KILLS) HOLDFAST_POWER_CUTS=$(CUTS) HOLDFAST_REQUESTS=$(REQUESTS) HOLDFAST_BUDGET=$(BUDGET) \
 		HOLDFAST_LANES=$(LANES) HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/campaign" HOLDFAST_REQUIRE_FUSE=1 \
-		$(PREBUILT) $(CARGO) test --locked --workspace --test campaign -- --nocapture
+		$(PREBUILT) $(CARGO) test --locked --workspace --test campaign -- --nocapture $(CAMPAIGN_TEST)
 
 # Benchmarks Holdfast beside nginx and MinIO, and writes the report to target/bench.
 bench: bench-deps optimized

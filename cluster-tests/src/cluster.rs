@@ -80,6 +80,33 @@ impl Cluster {
         self.backends = stores.iter().map(|store| store.folder().to_owned()).collect();
     }
 
+    /// Replaces the shared directory of [`prepare_in`](Self::prepare_in) with a disk on each node, in new subdirectories
+    /// of it. Disks are reached at the advertised addresses, so the [`mesh`](Self::mesh) can no longer isolate a node.
+    pub fn use_node_disks(&mut self) {
+        let root = self.backends.pop().expect("the shared directory");
+        let shared = format!(
+            "  - name: disk\n    type: fs\n    shared: true\n    path: {}\n",
+            root.display()
+        );
+        let mut disks = String::new();
+        for node in (0..self.size()).map(name) {
+            let folder = root.join(&node);
+            fs::create_dir(&folder).expect("the folder of a disk");
+            disks += &format!(
+                "  - {{name: disk-{node}, type: node, node: {node}, path: {}}}\n",
+                folder.display()
+            );
+            self.backends.push(folder);
+        }
+        for (number, node) in self.nodes.iter().enumerate() {
+            node.configure(&shared, &disks);
+            node.configure(
+                &format!("advertise_addr: \"127.0.0.1:{}\"", number + 1),
+                &format!("advertise_addr: \"{}\"", self.peer_ports[number].address()),
+            );
+        }
+    }
+
     /// Has each node that runs read its file again.
     pub async fn reload(&self) {
         for node in self.nodes.iter().filter(|node| node.is_started()) {

@@ -7,6 +7,7 @@ use cluster_tests::trial::{Archive, Page, clients_of};
 use cluster_tests::{Cluster, Disk, Rng, Trial, cut};
 use tokio::task::JoinError;
 
+use crate::background::{self, Background};
 use crate::ledger::{Account, Ledger};
 
 /// Clients of each node, and keys of a page.
@@ -14,6 +15,17 @@ const CLIENTS: u64 = 8;
 const KEYS: u64 = 32;
 /// Requests after which a page is judged.
 const PAGE: u64 = 10_000;
+/// Faults between two checks that the background jobs make progress.
+const FAULTS_PER_CHECK: u64 = 5;
+
+/// Where a cluster stores objects, and what runs beside its clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Variant {
+    /// One replica in a directory that all nodes share.
+    SharedDirectory,
+    /// Two replicas on the nodes' disks, with the jobs of [`background`].
+    NodeDisks,
+}
 
 /// What strikes a cluster.
 #[derive(Debug, Clone, Copy)]
@@ -35,44 +47,76 @@ impl Nemesis {
 }
 
 /// Strikes one cluster; after a failure, which is reported, the next one.
-pub(crate) async fn run(nemesis: Nemesis, ledger: Arc<Ledger>, mut rng: Rng) {
+pub(crate) async fn run(variant: Variant, nemesis: Nemesis, ledger: Arc<Ledger>, mut rng: Rng) {
     while ledger.wants(nemesis.fault()) {
         let seed = Rng::new(rng.draw());
-        if let Err(error) = tokio::spawn(live(nemesis, Arc::clone(&ledger), seed)).await {
+        if let Err(error) = tokio::spawn(live(variant, nemesis, Arc::clone(&ledger), seed)).await {
             ledger.failed(&words(error));
         }
     }
 }
 
 /// The life of one cluster.
-async fn live(nemesis: Nemesis, ledger: Arc<Ledger>, mut rng: Rng) {
+async fn live(variant: Variant, nemesis: Nemesis, ledger: Arc<Ledger>, mut rng: Rng) {
     let disk = match nemesis {
         Nemesis::Kills => None,
         Nemesis::PowerCuts => Some(Disk::mount("a campaign").expect("a disk, as there was before")),
     };
-    let places = disk.as_ref().map(|disk| disk.places(3)).unwrap_or_default();
-    // In memory only, so that the cache cannot hide what a crash has lost.
-    let mut cluster = Cluster::prepare_in(3, "cache: {enabled: true}\n", &places).await;
-    for node in 0..cluster.size() {
-        // Other tests want to see at once what is deleted. Here nobody looks, and processors are scarce.
-        cluster.node(node).configure("interval: 20ms", "interval: 200ms");
-    }
-    cluster.run_all().await;
+    let cluster = start(variant, disk.as_ref()).await;
+    let background = match variant {
+        Variant::SharedDirectory => None,
+        Variant::NodeDisks => Some(Background::start(&cluster).await),
+    };
     let seed = Rng::new(rng.draw());
     let mut lane = Lane::of(
         Trial::with_clients("a campaign", cluster, seed, CLIENTS, KEYS).await,
         ledger,
     );
+    let mut faults = 0_u64;
     while lane.goes_on(nemesis).await {
+        if background.is_some() && faults.is_multiple_of(FAULTS_PER_CHECK) {
+            background::assert_progress(&lane.trial.cluster).await;
+        }
+        faults += 1;
         match &disk {
-            None => lane.strike().await,
+            None => lane.strike(variant).await,
             Some(disk) => {
                 let policy = cut::policy(&mut lane.trial.rng);
                 lane.trial.lose_power(disk, policy).await;
             }
         }
     }
+    if let Some(background) = background {
+        background.finish(&lane.trial.cluster).await;
+        // A killed node's disk keeps the other nodes' partial writes until their epochs are fenced and swept.
+        lane.trial.kill_all().await;
+    }
     lane.finish().await;
+}
+
+/// Starts three nodes. With a `disk`, their metadata and all object data are stored on it.
+async fn start(variant: Variant, disk: Option<&Disk>) -> Cluster {
+    let places = disk.map(|disk| disk.places(3)).unwrap_or_default();
+    let jobs = match variant {
+        Variant::SharedDirectory => "",
+        Variant::NodeDisks => background::SETTINGS,
+    };
+    // In memory only, so that the cache cannot hide what a crash has lost.
+    let settings = format!("cache: {{enabled: true}}\n{jobs}");
+    let mut cluster = Cluster::prepare_in(3, &settings, &places).await;
+    for node in 0..cluster.size() {
+        // Other tests want to see at once what is deleted. Here nobody looks, and processors are scarce.
+        cluster.node(node).configure("interval: 20ms", "interval: 200ms");
+    }
+    if variant == Variant::NodeDisks {
+        background::enable_key_rotation(&cluster);
+        cluster.use_node_disks();
+        if let Some(disk) = disk {
+            disk.commit_all().expect("durable folders");
+        }
+    }
+    cluster.run_all().await;
+    cluster
 }
 
 struct Lane {
@@ -125,11 +169,12 @@ impl Lane {
     }
 
     /// One fault; nine in ten kill the leader.
-    async fn strike(&mut self) {
+    async fn strike(&mut self, variant: Variant) {
         let trial = &mut self.trial;
         match trial.rng.below(60) {
             0 => trial.kill_all().await,
-            1 => trial.cut_off_leader().await,
+            // Nodes with disks can reach each other around the mesh.
+            1 if variant == Variant::SharedDirectory => trial.cut_off_leader().await,
             2 => trial.pause_leader().await,
             3 => trial.kill_follower().await,
             4 => trial.restart_fast().await,

@@ -9,6 +9,7 @@
     reason = "tests fail by panicking"
 )]
 
+mod background;
 mod lane;
 mod ledger;
 
@@ -18,7 +19,7 @@ use std::time::Duration;
 use cluster_tests::{Disk, Rng, budget};
 use tokio::task::JoinSet;
 
-use crate::lane::Nemesis;
+use crate::lane::{Nemesis, Variant};
 use crate::ledger::{Goal, Ledger};
 
 /// The goal of the default run, and its time limit in seconds.
@@ -33,7 +34,15 @@ const NEWS: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_campaign_of_all_faults_finds_nothing() {
-    let test = "a_campaign_of_all_faults_finds_nothing";
+    campaign("a_campaign_of_all_faults_finds_nothing", Variant::SharedDirectory).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jobs_on_node_disks_survive_faults() {
+    campaign("jobs_on_node_disks_survive_faults", Variant::NodeDisks).await;
+}
+
+async fn campaign(test: &str, variant: Variant) {
     let mut rng = Rng::of_test(test);
     let mut goal = Goal {
         leader_kills: budget("HOLDFAST_KILLS", KILLS),
@@ -51,7 +60,12 @@ async fn a_campaign_of_all_faults_finds_nothing() {
     let ledger = Arc::new(Ledger::open(rng.seed(), goal, time));
     let mut lanes = JoinSet::new();
     for nemesis in nemeses {
-        lanes.spawn(lane::run(nemesis, Arc::clone(&ledger), Rng::new(rng.draw())));
+        lanes.spawn(lane::run(
+            variant,
+            nemesis,
+            Arc::clone(&ledger),
+            Rng::new(rng.draw()),
+        ));
     }
     let mut news = tokio::time::interval(NEWS);
     loop {
