@@ -3,7 +3,10 @@
 //! one line of JSON.
 //!
 //! `cargo run --release -p raft --bin raft-state-size [OBJECTS] [DIRECTORY]`
+//!
+//! `raft-state-size fill OBJECTS DATA_DIR LISTINGS` instead adds such objects to a stopped node; see [`fill`].
 
+mod fill;
 mod short_blobs;
 
 use std::ops::Range;
@@ -41,7 +44,10 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
-    let mut arguments = std::env::args().skip(1);
+    let mut arguments = std::env::args().skip(1).peekable();
+    if arguments.next_if_eq("fill").is_some() {
+        return Box::pin(fill::run(arguments.collect())).await;
+    }
     let objects: u64 = arguments.next().map_or(Ok(1_000_000), |text| text.parse())?;
     let path = arguments.next().map_or_else(
         || std::env::temp_dir().join(format!("state-size-{}", std::process::id())),
@@ -141,6 +147,10 @@ async fn prepare(handle: &MetadataHandle, session: &Session) -> Result<Place, Fa
     ] {
         done(session.execute(command).await?)?;
     }
+    open_epoch(handle, session, bucket).await
+}
+
+async fn open_epoch(handle: &MetadataHandle, session: &Session, bucket: BucketId) -> Result<Place, Failure> {
     match session.execute(Command::OpenEpoch(OpenEpoch {})).await? {
         Outcome::EpochOpened(epoch) => Ok(Place {
             bucket,
@@ -182,7 +192,7 @@ async fn write(session: &Session, place: Place, numbers: Range<u64>, copies: u32
     Ok(())
 }
 
-fn commit(place: Place, number: u64, copies: u32) -> Result<Command, Failure> {
+fn new_blob(place: Place, number: u64, copies: u32) -> NewBlob {
     let replica = |copy: u32| NewReplica {
         backend: BackendId(copy + 1),
         incarnation: IncarnationCounter::FIRST,
@@ -191,7 +201,7 @@ fn commit(place: Place, number: u64, copies: u32) -> Result<Command, Failure> {
         provider_version: None,
     };
     let size = 4096;
-    let blob = NewBlob {
+    NewBlob {
         blob: BlobId::from_parts(0, noise(number)),
         size,
         stored: size + 640,
@@ -206,9 +216,13 @@ fn commit(place: Place, number: u64, copies: u32) -> Result<Command, Failure> {
             }),
         },
         replicas: (0..copies).map(replica).collect(),
-    };
+    }
+}
+
+fn commit(place: Place, number: u64, copies: u32) -> Result<Command, Failure> {
+    let blob = new_blob(place, number, copies);
     let object = NewObject {
-        size,
+        size: blob.size,
         etag: ETag::of_whole(noise(number ^ 4 << 40)),
         headers: None,
         metadata: Vec::new(),

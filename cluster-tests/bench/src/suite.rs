@@ -53,6 +53,8 @@ pub(crate) enum Part {
     Idle,
     /// Latency and memory with a tenth of --objects and with all of them.
     Scale,
+    /// Memory, time and backend requests of `restore --dry-run` with a large bucket.
+    RestoreDrill,
     /// Three nodes: commits per sync on a slow disk.
     SlowDisk,
     /// Three nodes: 4 KiB GETs, compared with nginx.
@@ -153,6 +155,9 @@ pub(crate) enum SuiteError {
     /// The measurement of the state failed.
     #[error("the size of the state was not measured: {0}")]
     StateSize(String),
+    /// The restore drill gave no valid measurement.
+    #[error("the restore drill failed: {0}")]
+    RestoreDrill(String),
     /// Requests that must succeed did not.
     #[error("{step}: {failed} requests failed, the first with {first}")]
     Failed {

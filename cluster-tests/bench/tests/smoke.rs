@@ -22,3 +22,18 @@ fn every_part_over_providers_gives_its_figures() {
     assert_eq!(report.lines().count(), 23, "{report}");
     assert!(!report.contains("NaN"), "{report}");
 }
+
+#[test]
+#[ignore = "needs GNU time and `cargo build --workspace --bins`"]
+fn restore_drill_uses_listings() {
+    let test = std::env::current_exe().unwrap();
+    let build = test.ancestors().nth(2).unwrap();
+    let arguments = "suite --holdfast ./holdfast --state-size ./raft-state-size --out bench-smoke-restore \
+                     --objects 2500 --only restore-drill";
+    let mut bench = Command::new(build.join("holdfast-bench"));
+    bench.current_dir(build).args(arguments.split(' '));
+    assert!(bench.status().unwrap().success());
+    let report = std::fs::read_to_string(build.join("bench-smoke-restore/report.txt")).unwrap();
+    assert!(report.contains("ListObjectsV2"), "{report}");
+    assert!(!report.contains("MISSED"), "{report}");
+}

@@ -5,6 +5,7 @@ mod faults;
 mod minio;
 mod nodes;
 mod providers;
+mod restore_drill;
 mod scale;
 mod slow_disk;
 
@@ -41,6 +42,9 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     }
     if wanted(Part::Scale) {
         scale::measure(plan, report)?;
+    }
+    if wanted(Part::RestoreDrill) {
+        restore_drill::measure(plan, report)?;
     }
     providers::run(plan, report)?;
     if wanted(Part::SlowDisk) {
