@@ -74,7 +74,9 @@ impl Model {
             (BackendState::Draining, BackendState::Removed) => {
                 self.holds_anything(id)
                     || (!backend.is_abandoned()
-                        && (self.keeps_a_life() || self.may_be_written(id, backend.state_index)))
+                        && (self.keeps_a_life()
+                            || self.imports_from(id).any(|import| import.external.objects > 0)
+                            || self.may_be_written(id, backend.state_index)))
             }
             _ => return malformed("a backend does not go from there to there"),
         };
@@ -143,7 +145,13 @@ impl Model {
 
     /// What a backend holds.
     pub fn backend_counters(&self, backend: BackendId) -> BackendCounters {
-        let mut counters = BackendCounters::default();
+        let mut counters = BackendCounters {
+            original_bytes: self
+                .imports_from(backend)
+                .map(|import| import.originals.bytes)
+                .sum(),
+            ..BackendCounters::default()
+        };
         for blob in self.blobs.values() {
             for replica in blob
                 .replicas

@@ -13,6 +13,10 @@ impl Model {
         Ok(self.buckets.get(&bucket).ok_or(Rejection::NoSuchBucket)?)
     }
 
+    pub(super) fn bucket_mut(&mut self, bucket: BucketId) -> Result<&mut BucketRecord, No> {
+        Ok(self.buckets.get_mut(&bucket).ok_or(Rejection::NoSuchBucket)?)
+    }
+
     pub(super) fn create_bucket(&mut self, command: &CreateBucket) -> Result<Outcome, No> {
         if let Some((_, existing)) = self.bucket_by_name(&command.name) {
             return Err(Rejection::BucketExists(existing.owner).into());
@@ -34,16 +38,26 @@ impl Model {
         Ok(Outcome::BucketCreated(id))
     }
 
-    /// Versions keep a bucket, delete markers included. Uploads do not: they are released.
+    /// Versions keep a bucket, delete markers included, and so does a store that is still being listed. Uploads do
+    /// not: they are released.
     pub(super) fn delete_bucket(&mut self, command: &DeleteBucket) -> Result<Outcome, No> {
         let id = command.bucket;
         self.bucket_or_none(id)?;
-        if self.versions.keys().any(|(bucket, _)| *bucket == id) {
+        let transfers = self.transfers_of(id);
+        let reads_through = transfers
+            .iter()
+            .any(|(_, transfer)| transfer.progress.reads_through);
+        if reads_through || self.versions.keys().any(|(bucket, _)| *bucket == id) {
             return Err(Rejection::BucketNotEmpty.into());
         }
         self.buckets.remove(&id);
         self.keys.retain(|(bucket, _), _| *bucket != id);
-        if self.uploads.keys().any(|(bucket, ..)| *bucket == id) {
+        self.documents.retain(|(bucket, _), _| *bucket != id);
+        self.transfers.retain(|(bucket, _), _| *bucket != id);
+        if self.buckets.values().all(|bucket| bucket.lock.is_none()) {
+            self.lock_clock = None;
+        }
+        if !transfers.is_empty() || self.uploads.keys().any(|(bucket, ..)| *bucket == id) {
             self.release_later(ReleaseSubject::Bucket(id));
         }
         Ok(Outcome::Done)
@@ -53,10 +67,10 @@ impl Model {
         if command.versioning == Versioning::Off {
             return malformed("versioning is never switched off");
         }
-        let bucket = self
-            .buckets
-            .get_mut(&command.bucket)
-            .ok_or(Rejection::NoSuchBucket)?;
+        let bucket = self.bucket_mut(command.bucket)?;
+        if bucket.lock.is_some() && command.versioning != Versioning::Enabled {
+            return Err(Rejection::LockNeedsVersioning.into());
+        }
         bucket.versioning = command.versioning;
         Ok(Outcome::Done)
     }

@@ -218,6 +218,9 @@ impl Model {
 
     /// The uploads of a bucket that is gone end like aborted ones.
     fn release_bucket(&mut self, bucket: BucketId, limit: usize) -> Step {
+        if self.reclaim_transfers(bucket, limit) {
+            return Step::At(0);
+        }
         let uploads: Vec<_> = self
             .uploads
             .keys()

@@ -19,13 +19,7 @@ impl Model {
             return malformed("a wrapped key is not empty");
         }
         self.bucket_or_none(*bucket)?;
-        let newest = self
-            .keys
-            .keys()
-            .filter(|(of, _)| of == bucket)
-            .map(|(_, version)| version.0)
-            .max();
-        if version.0 != newest.unwrap_or(0) + 1 {
+        if *version != self.next_key_version(*bucket) {
             return Err(Rejection::Changed.into());
         }
         let record = KeyRecord {
@@ -38,6 +32,17 @@ impl Model {
         };
         self.keys.insert((*bucket, *version), record);
         Ok(Outcome::Done)
+    }
+
+    /// A version number is never reused, even after its key was deleted.
+    pub(super) fn next_key_version(&self, bucket: BucketId) -> KeyVersion {
+        let deleted = self.bucket(bucket).and_then(|record| record.deleted_key_version);
+        let existing = self
+            .bucket_keys(Some(bucket))
+            .into_iter()
+            .map(|(key, _)| key.version);
+        let newest = existing.chain(deleted).max().unwrap_or_default();
+        KeyVersion(newest.0 + 1)
     }
 
     /// Proofs count while the key is pending and their session is open.

@@ -11,8 +11,9 @@
 //! command family has its own file, which also answers the related queries.
 //!
 //! Deliberately not modelled: effects, which are only hints; the texts of malformed-command rejections and incidents;
-//! and the row limit per command (a reclaim step runs up to its own limit, and all keys of a bucket are destroyed
-//! with it). If several rejections apply, the first in check order is returned.
+//! the size limits of the event queue and of the master key history; and the row limit per command (a reclaim step
+//! runs up to its own limit, and all keys of a bucket are destroyed with it).
+//! If several rejections apply, the first in check order is returned.
 //!
 //! A command that only stores or adds to a row needs no model. The generator does not send it, and it is tested in
 //! `apply/tests`.
@@ -22,20 +23,28 @@ mod backup;
 mod blob;
 mod bucket;
 mod cluster;
+mod configuration;
 mod death;
 mod drain;
+mod event;
+mod expiry;
 mod generator;
 mod job;
 mod key;
 mod life;
 mod listing;
+mod lock;
 mod member;
 mod object;
+mod original;
 mod queue;
 mod rebuild;
 mod replica;
 mod reservation;
+mod rewrite;
+mod rotation;
 mod session;
+mod transfer;
 mod upload;
 mod write;
 
@@ -48,14 +57,15 @@ use raft_types::commands::{Command, Numbered, Proposal, Settle};
 use raft_types::keys::Table;
 use raft_types::records::{
     BackendRecord, BackupsRecord, BucketRecord, CompletionRecord, Content, CountersRecord, DeathCause,
-    EpochRecord, FindingKind, FindingRecord, Identity, IncarnationRecord, IncidentKind, JobRecord, KeyRecord,
-    KeyringRecord, NodeRecord, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord, SettingsRecord,
-    TokenRecord, UploadRecord, VersionEntry,
+    DocumentKind, EpochRecord, EventsRecord, FindingKind, FindingRecord, Identity, IncarnationRecord,
+    IncidentKind, JobRecord, KeyRecord, KeyringRecord, MasterKeyRecord, NodeRecord, Original, PartRecord,
+    RebuildRecord, ReleaseRecord, ReservationRecord, SettingsRecord, SkippedRecord, TokenRecord,
+    TransferRecord, UploadRecord, VersionEntry,
 };
 use raft_types::{
-    AttemptAddress, BackendId, BlobAttempt, BlobId, BucketId, Envelope, EpochId, IncarnationCounter,
+    AttemptAddress, BackendId, BlobAttempt, BlobId, BucketId, Envelope, EpochId, Feature, IncarnationCounter,
     KeyVersion, MillisUtc, NodeId, ObjectKey, Outcome, PartNumber, Refusal, Rejection, RowId, SessionId,
-    TokenId, UploadId, VersionId, limits,
+    TokenId, TransferId, UploadId, VersionId, limits,
 };
 
 use crate::apply::EntryContext;
@@ -88,6 +98,18 @@ pub struct Model {
     buckets: BTreeMap<BucketId, BucketRecord>,
     keys: BTreeMap<(BucketId, KeyVersion), KeyRecord>,
     keyring: Option<KeyringRecord>,
+    master_keys: Vec<MasterKeyRecord>,
+    documents: BTreeMap<(BucketId, DocumentKind), String>,
+    lock_clock: Option<MillisUtc>,
+    /// Without their tallies, which [`Model::transfer`] computes.
+    transfers: BTreeMap<(BucketId, TransferId), TransferRecord>,
+    skipped: BTreeMap<(BucketId, TransferId, u64), SkippedRecord>,
+    /// Keys that no import may add, with the originals that are known under each.
+    origins: BTreeMap<(BucketId, ObjectKey), Vec<Original>>,
+    /// All events ever recorded, one item per command.
+    events: Vec<EventsRecord>,
+    /// How many items of `events` each endpoint no longer needs.
+    cursors: BTreeMap<String, u64>,
     /// All versions and delete markers of a key, the oldest first.
     versions: BTreeMap<(BucketId, ObjectKey), Vec<VersionEntry>>,
     uploads: BTreeMap<(BucketId, ObjectKey, UploadId), UploadRecord>,
@@ -175,6 +197,14 @@ impl Model {
             buckets: BTreeMap::new(),
             keys: BTreeMap::new(),
             keyring: None,
+            master_keys: Vec::new(),
+            documents: BTreeMap::new(),
+            lock_clock: None,
+            transfers: BTreeMap::new(),
+            skipped: BTreeMap::new(),
+            origins: BTreeMap::new(),
+            events: Vec::new(),
+            cursors: BTreeMap::new(),
             versions: BTreeMap::new(),
             uploads: BTreeMap::new(),
             parts: BTreeMap::new(),
@@ -309,8 +339,20 @@ impl Model {
             (Table::Settings, self.settings != before.settings),
         ];
         for (table, _) in changed.into_iter().filter(|(_, changed)| *changed) {
-            self.revisions.insert(table, self.moment.index);
+            self.touch(table);
         }
+    }
+
+    /// Raises the revision of a table. Some commands do so even if they leave it as it was.
+    fn touch(&mut self, table: Table) {
+        self.revisions.insert(table, self.moment.index);
+    }
+
+    fn require(&self, feature: Feature) -> Result<(), No> {
+        if !self.has(feature) {
+            return malformed("the feature level is too low");
+        }
+        Ok(())
     }
 
     /// Versions of one command differ in their low eight bits.
@@ -394,7 +436,7 @@ impl Model {
             Command::DeleteBucket(command) => self.delete_bucket(command),
             Command::SetVersioning(command) => self.set_versioning(command),
             Command::CommitObject(command) => self.commit_object(command),
-            Command::DeleteObjects(command) => self.delete_objects(command),
+            Command::DeleteObjects(command) => self.delete_objects(command, false),
             Command::CopyReference(command) => self.copy_reference(command),
             Command::CreateUpload(command) => self.create_upload(command),
             Command::CommitPart(command) => self.commit_part(command),
@@ -425,6 +467,21 @@ impl Model {
             Command::BeginBackup(_) => self.begin_backup(),
             Command::CompleteBackup(command) => self.complete_backup(*command),
             Command::RaiseFeatureLevel(command) => self.raise_feature_level(command),
+            Command::ConfigureBucket(command) => self.configure_bucket(command),
+            Command::ChangeObject(command) => self.change_object(command),
+            Command::DeleteBypassingGovernance(command) => {
+                self.require(Feature::BucketConfiguration)?;
+                self.delete_objects(command, true)
+            }
+            Command::ExpireObjects(command) => self.expire_objects(command),
+            Command::AdvanceLockClock(command) => self.advance_lock_clock(command.to),
+            Command::AdvanceEvents(command) => self.advance_events(command),
+            Command::ReplaceBlobs(command) => self.replace_blobs(command),
+            Command::ChangeTransfer(command) => self.change_transfer(command),
+            Command::PutMasterKey(command) => self.put_master_key(command),
+            Command::RewrapBucketKeys(command) => self.rewrap_bucket_keys(command),
+            Command::RewrapDataKeys(command) => self.rewrap_data_keys(command),
+            Command::ClearBucketKey(command) => self.clear_bucket_key(command.bucket),
             #[allow(unreachable_patterns, reason = "a new command does not have to be modelled")]
             _ => malformed("the command is not modelled"),
         }

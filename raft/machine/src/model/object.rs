@@ -3,12 +3,15 @@
 use raft_types::commands::{
     CommitObject, Conditions, CopyReference, DeleteObjects, DeleteTarget, ETagCondition, NewObject,
 };
-use raft_types::records::{Content, DeleteMarker, ObjectRecord, VersionEntry, VersionName, Versioning};
+use raft_types::records::{
+    Content, DeleteMarker, EventKind, ObjectRecord, VersionEntry, VersionName, Versioning,
+};
 use raft_types::{
     BucketId, Committed, DeleteResult, Deletions, Gone, ObjectKey, Outcome, PrincipalName, Record, Rejection,
     VersionId, limits,
 };
 
+use super::event::delete_event;
 use super::{Model, No, malformed};
 use crate::queries::Lookup;
 
@@ -59,6 +62,13 @@ pub(super) fn check(
     }
 }
 
+pub(super) fn check_size(object: &ObjectRecord) -> Result<(), Rejection> {
+    if object.encoded_len() > limits::OBJECT_RECORD {
+        return Err(Rejection::RecordTooLarge);
+    }
+    Ok(())
+}
+
 impl Model {
     pub(super) fn commit_object(&mut self, command: &CommitObject) -> Result<Outcome, No> {
         let CommitObject {
@@ -76,7 +86,7 @@ impl Model {
         self.bucket_or_none(*bucket)?;
         check(conditions.as_ref(), self.current_of(*bucket, key))?;
         let content = self.write(*bucket, written, object.size)?;
-        self.put_object(*bucket, key, object.clone(), content)
+        self.put_object(*bucket, key, object.clone(), content, EventKind::Put)
             .map(Outcome::Committed)
     }
 
@@ -101,8 +111,11 @@ impl Model {
             return malformed("length or ETag is not the source's");
         }
         check(command.conditions.as_ref(), self.current_of(*bucket, key))?;
+        if matches!(source.content, Content::External(_)) {
+            return malformed("an original cannot be shared");
+        }
         self.moment.taken.push(source.content.clone());
-        self.put_object(*bucket, key, object.clone(), source.content)
+        self.put_object(*bucket, key, object.clone(), source.content, EventKind::Copy)
             .map(Outcome::Committed)
     }
 
@@ -113,9 +126,33 @@ impl Model {
         key: &ObjectKey,
         object: NewObject,
         content: Content,
+        kind: EventKind,
     ) -> Result<Committed, No> {
         let versioning = self.bucket_or_none(bucket)?.versioning;
-        let record = ObjectRecord {
+        let mut record = self.new_version(versioning, object, content);
+        self.retain_by_default(bucket, &mut record)?;
+        check_size(&record)?;
+        let committed = Committed {
+            version: record.version,
+            is_null: record.is_null,
+            versioning,
+            etag: record.etag,
+            size: record.size,
+            checksums: Vec::new(),
+            modified: record.modified,
+        };
+        self.add_entry(bucket, key, VersionEntry::Object(Box::new(record)));
+        self.record_write(kind, bucket, key, &committed)?;
+        Ok(committed)
+    }
+
+    pub(super) fn new_version(
+        &mut self,
+        versioning: Versioning,
+        object: NewObject,
+        content: Content,
+    ) -> ObjectRecord {
+        ObjectRecord {
             version: self.next_version(),
             is_null: versioning != Versioning::Enabled,
             size: object.size,
@@ -127,21 +164,7 @@ impl Model {
             checksums: object.checksums,
             storage_class: object.storage_class,
             owner: object.owner,
-        };
-        if record.encoded_len() > limits::OBJECT_RECORD {
-            return Err(Rejection::RecordTooLarge.into());
         }
-        let committed = Committed {
-            version: record.version,
-            is_null: record.is_null,
-            versioning,
-            etag: record.etag,
-            size: record.size,
-            checksums: Vec::new(),
-            modified: record.modified,
-        };
-        self.add_entry(bucket, key, VersionEntry::Object(Box::new(record)));
-        Ok(committed)
     }
 
     /// A new null version replaces the existing one, whether that is current or noncurrent.
@@ -155,7 +178,12 @@ impl Model {
             .push(entry);
     }
 
-    fn remove_entry(&mut self, bucket: BucketId, key: &ObjectKey, name: VersionName) -> Option<VersionEntry> {
+    pub(super) fn remove_entry(
+        &mut self,
+        bucket: BucketId,
+        key: &ObjectKey,
+        name: VersionName,
+    ) -> Option<VersionEntry> {
         let place = (bucket, key.clone());
         let entries = self.versions.get_mut(&place)?;
         let removed = entries.remove(entries.iter().position(|entry| name_of(entry) == name)?);
@@ -169,7 +197,7 @@ impl Model {
     }
 
     /// Each target for itself.
-    pub(super) fn delete_objects(&mut self, command: &DeleteObjects) -> Result<Outcome, No> {
+    pub(super) fn delete_objects(&mut self, command: &DeleteObjects, bypass: bool) -> Result<Outcome, No> {
         let DeleteObjects {
             bucket,
             targets,
@@ -181,19 +209,45 @@ impl Model {
         self.bucket_or_none(*bucket)?;
         let mut results = Vec::new();
         for target in targets {
-            results.push(match self.delete_target(*bucket, target, owner.as_ref())? {
-                Ok(gone) => DeleteResult::Gone(gone),
-                Err(rejection) => DeleteResult::Rejected(rejection),
-            });
+            let result = self.delete_target(*bucket, target, owner.as_ref(), bypass)?;
+            results.push((&target.key, result));
         }
+        let kind = match targets.len() {
+            1 => EventKind::Delete,
+            _ => EventKind::DeleteBatch,
+        };
+        self.finish_deletes(kind, *bucket, results)
+    }
+
+    /// Reports the deletes that succeeded to imports and to the event queue.
+    pub(super) fn finish_deletes(
+        &mut self,
+        kind: EventKind,
+        bucket: BucketId,
+        targets: Vec<(&ObjectKey, Result<Gone, Rejection>)>,
+    ) -> Result<Outcome, No> {
+        let mut results = Vec::new();
+        let mut events = Vec::new();
+        for (key, result) in targets {
+            match result {
+                Ok(gone) => {
+                    self.block_import(bucket, key, &gone);
+                    events.push(delete_event(key, &gone));
+                    results.push(DeleteResult::Gone(gone));
+                }
+                Err(rejection) => results.push(DeleteResult::Rejected(rejection)),
+            }
+        }
+        self.record_events(kind, bucket, events)?;
         Ok(Outcome::Deleted(Deletions { results }))
     }
 
-    fn delete_target(
+    pub(super) fn delete_target(
         &mut self,
         bucket: BucketId,
         target: &DeleteTarget,
         owner: Option<&PrincipalName>,
+        bypass: bool,
     ) -> Result<Result<Gone, Rejection>, No> {
         let DeleteTarget {
             key,
@@ -210,6 +264,10 @@ impl Model {
         };
         if let Err(rejection) = check(conditions.as_ref(), subject) {
             return Ok(Err(rejection));
+        }
+        // Without a version, a delete in a bucket with Object Lock only adds a marker.
+        if version.is_some() && subject.is_some_and(|object| self.is_locked(object, bypass)) {
+            return Ok(Err(Rejection::Locked));
         }
         let mut gone = Gone {
             removed: *version,
@@ -256,6 +314,25 @@ impl Model {
             .map_or(&[], Vec::as_slice)
     }
 
+    /// The version that a proposer has read. It may have been deleted since.
+    pub(super) fn version_mut(
+        &mut self,
+        bucket: BucketId,
+        key: &ObjectKey,
+        version: VersionId,
+    ) -> Result<&mut ObjectRecord, No> {
+        self.bucket_or_none(bucket)?;
+        let entries = self.versions.get_mut(&(bucket, key.clone()));
+        match entries
+            .into_iter()
+            .flatten()
+            .find(|entry| entry.version() == version)
+        {
+            Some(VersionEntry::Object(object)) => Ok(object.as_mut()),
+            _ => Err(Rejection::Changed.into()),
+        }
+    }
+
     /// The newest entry of a key is its current version, unless it is a delete marker.
     fn current_of(&self, bucket: BucketId, key: &ObjectKey) -> Option<&ObjectRecord> {
         self.entries(bucket, key).last().and_then(as_object)
@@ -299,7 +376,7 @@ impl Model {
     }
 }
 
-fn as_object(entry: &VersionEntry) -> Option<&ObjectRecord> {
+pub(super) fn as_object(entry: &VersionEntry) -> Option<&ObjectRecord> {
     match entry {
         VersionEntry::Object(object) => Some(object),
         VersionEntry::DeleteMarker(_) => None,

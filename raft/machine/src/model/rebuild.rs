@@ -13,17 +13,24 @@ use super::{Model, No, malformed};
 const WAITING: &[&str] = &[
     "AbandonReplicas",
     "AbortUpload",
+    "ChangeObject",
+    "ChangeTransfer",
+    "ClearBucketKey",
     "CommitObject",
     "CommitPart",
     "CompleteUpload",
+    "ConfigureBucket",
     "CopyReference",
     "CreateUpload",
     "DeleteBucket",
+    "DeleteBypassingGovernance",
     "DeleteObjects",
     "DrainBackend",
     "EndQuarantine",
+    "ExpireObjects",
     "ForgetRebuild",
     "RemoveReplica",
+    "ReplaceBlobs",
     "SetBackendState",
     "SetVersioning",
 ];
@@ -215,7 +222,9 @@ impl Model {
             return Err(Rejection::BucketExists(other.owner.clone()).into());
         }
         let record = match known {
-            Some(known) if versioning == Versioning::Off => BucketRecord { name, owner, ..known },
+            Some(known) if versioning == Versioning::Off || known.lock.is_some() => {
+                BucketRecord { name, owner, ..known }
+            }
             Some(known) => BucketRecord {
                 name,
                 owner,

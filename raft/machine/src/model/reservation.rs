@@ -106,7 +106,7 @@ impl Model {
             matches!(state, Some(EpochState::Open | EpochState::Closing))
         });
         Occupancy {
-            used: counters.stored_bytes + counters.garbage_bytes,
+            used: counters.stored_bytes + counters.garbage_bytes + counters.original_bytes,
             reserved,
             held,
         }

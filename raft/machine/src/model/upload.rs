@@ -8,7 +8,8 @@ use raft_types::commands::{
     UploadTarget,
 };
 use raft_types::records::{
-    CompletionRecord, Content, DeadUpload, ManifestRecord, PartRecord, Piece, ReleaseSubject, UploadRecord,
+    CompletionRecord, Content, DeadUpload, EventKind, ManifestRecord, PartRecord, Piece, ReleaseSubject,
+    UploadRecord,
 };
 use raft_types::{
     BucketId, Committed, MillisUtc, ObjectKey, Outcome, PartNumber, Record, Rejection, Released, UploadId,
@@ -185,7 +186,13 @@ impl Model {
             owner: begun.owner,
         };
         self.manifests.insert(upload, manifest);
-        let committed = self.put_object(bucket, &key, object, Content::Manifest(upload))?;
+        let committed = self.put_object(
+            bucket,
+            &key,
+            object,
+            Content::Manifest(upload),
+            EventKind::Complete,
+        )?;
         let committed = Committed {
             checksums: command.checksums.clone(),
             ..committed

@@ -195,7 +195,7 @@ impl History {
     }
 
     /// Mostly a new entry, sometimes a further command of the same one. Leaders' clocks may differ.
-    fn pass_time(&mut self, dice: &mut Dice) {
+    pub(super) fn pass_time(&mut self, dice: &mut Dice) {
         if dice.once_in(4) {
             self.at.position += 1 + dice.below(2) as u32;
             return;

@@ -1,12 +1,12 @@
 //! Actions that consist of several commands.
 
 use bytes::Bytes;
+use raft_types::BackendId;
 use raft_types::commands::{
     ActivateKey, AddReplica, ClearSuspect, Command, ExpireCompletions, MarkSuspect, ProveKey, PutBucketKey,
     RecordKeyring, RemoveReplica,
 };
 use raft_types::keys::Table;
-use raft_types::{BackendId, KeyVersion};
 
 use super::action::Action;
 use super::dice::Dice;
@@ -44,12 +44,7 @@ impl History {
             return;
         };
         let bucket = self.some_bucket(dice);
-        let newest = self
-            .model
-            .bucket_keys(Some(bucket))
-            .last()
-            .map_or(0, |(key, _)| key.version.0);
-        let version = KeyVersion(newest + 1);
+        let version = self.model.next_key_version(bucket);
         let put = PutBucketKey {
             bucket,
             version,

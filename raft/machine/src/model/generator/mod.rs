@@ -8,6 +8,8 @@ mod cluster;
 mod combined;
 mod copies;
 pub(super) mod dice;
+#[cfg(test)]
+pub(super) mod features;
 pub(super) mod history;
 mod members;
 mod objects;

@@ -1,5 +1,6 @@
 //! Compares every query of the state machine with the model, using both targeted and random arguments.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -31,6 +32,9 @@ pub(super) fn compare(history: &History, dice: &mut Dice) {
     backends(tables, model, dice);
     blobs(tables, model, dice);
     buckets(tables, model, dice);
+    configuration(tables, model);
+    transfers(tables, model);
+    events(tables, model);
     objects(tables, model, dice);
     uploads(tables, model, &history.targets, dice);
     listings(tables, model, &history.targets, dice);
@@ -54,6 +58,7 @@ fn cluster(tables: &MemoryTables, model: &Model, dice: &mut Dice) {
     same!(queries::nodes(tables), model.nodes(), "nodes");
     same!(queries::tokens(tables), model.tokens(), "tokens");
     same!(queries::keyring(tables), model.keyring(), "keyring");
+    same!(queries::master_keys(tables), model.master_keys, "master keys");
     same!(
         queries::incarnations(tables),
         model.incarnations(),
@@ -369,6 +374,70 @@ fn buckets(tables: &MemoryTables, model: &Model, dice: &mut Dice) {
         "keys of",
         bucket
     );
+}
+
+fn configuration(tables: &MemoryTables, model: &Model) {
+    same!(queries::lock_clock(tables), model.lock_clock, "lock clock");
+    let mut found = BTreeMap::new();
+    for bucket in (1..=model.given.bucket.0).map(BucketId) {
+        for document in queries::bucket_documents(tables, bucket).unwrap() {
+            assert_eq!(found.insert((bucket, document.kind), document.text), None);
+        }
+    }
+    assert_eq!(found, model.documents, "documents");
+}
+
+fn transfers(tables: &MemoryTables, model: &Model) {
+    let mut origins = BTreeMap::new();
+    for bucket in (1..=model.given.bucket.0).map(BucketId) {
+        for (row, record) in queries::origins_after(tables, bucket, "", ALL).unwrap() {
+            let key: ObjectKey = row.key.parse().unwrap();
+            let external = model.external_version(bucket, &key);
+            same!(
+                queries::external_version(tables, bucket, &key),
+                external,
+                "external version",
+                bucket,
+                key
+            );
+            origins.insert((bucket, key), record.originals);
+        }
+    }
+    assert_eq!(origins, model.origins, "origins");
+    assert_eq!(queries::transfers(tables).unwrap().len(), model.transfers.len());
+    for &(bucket, id) in model.transfers.keys() {
+        same!(
+            queries::transfer(tables, bucket, id),
+            model.transfer(bucket, id),
+            "transfer",
+            bucket,
+            id
+        );
+        same!(
+            queries::skipped(tables, bucket, id, 0, ALL),
+            model.skipped(bucket, id),
+            "skipped",
+            bucket,
+            id
+        );
+    }
+}
+
+fn events(tables: &MemoryTables, model: &Model) {
+    let queue = queries::event_queue(tables).unwrap();
+    let cursors = queue
+        .cursors
+        .iter()
+        .map(|cursor| (cursor.endpoint.clone(), cursor.next));
+    assert_eq!(cursors.collect::<BTreeMap<_, _>>(), model.cursors, "cursors");
+    assert_eq!(queue.next, model.events.len() as u64, "end of the event queue");
+    let mut queued = 0;
+    for number in 0..queue.next {
+        let expected = model.queued_events(number);
+        same!(queries::events(tables, number), expected, "events", number);
+        queued += expected.map_or(0, |row| row.events.len() as u64);
+    }
+    assert_eq!(queue.events, queued, "queued events");
 }
 
 /// All versions of a bucket, by way of the model's own listing.

@@ -120,7 +120,7 @@ const REJECTIONS: [&str; 44] = [
     "UploadExists",
 ];
 
-/// Tables that no generated command writes. Findings and reservations have their own histories.
+/// Tables that these histories do not write. Findings, reservations, transfers, documents and events have their own.
 const UNREACHED: &[Table] = &[
     Table::Findings,
     Table::Transfers,
@@ -137,7 +137,7 @@ const UNREACHED: &[Table] = &[
 ];
 
 /// The name of a variant: what stands before its fields.
-fn variant(value: &impl std::fmt::Debug) -> String {
+pub(super) fn variant(value: &impl std::fmt::Debug) -> String {
     let text = format!("{value:?}");
     let end = text.find(|c: char| !c.is_alphanumeric()).unwrap_or(text.len());
     text[..end].to_owned()

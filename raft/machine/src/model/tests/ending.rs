@@ -12,7 +12,7 @@ use crate::model::generator::history::History;
 use crate::queries;
 
 /// Tables that hold nothing then.
-const EMPTY: [Table; 19] = [
+const EMPTY: [Table; 23] = [
     Table::Buckets,
     Table::BucketNames,
     Table::BucketCounters,
@@ -32,6 +32,10 @@ const EMPTY: [Table; 19] = [
     Table::Native,
     Table::Grants,
     Table::BackendNames,
+    Table::BucketDocuments,
+    Table::Transfers,
+    Table::Skipped,
+    Table::Origins,
 ];
 
 impl History {

@@ -3,6 +3,7 @@
 mod answers;
 mod coverage;
 mod ending;
+mod features;
 mod losses;
 mod rebuilds;
 mod reservations;

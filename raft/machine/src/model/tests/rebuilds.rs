@@ -19,6 +19,7 @@ use raft_types::{
 
 use super::{Step, check, config, live, steps};
 use crate::model::generator::dice::{Dice, WORDS};
+use crate::model::generator::features::feature_steps;
 use crate::model::generator::history::{History, attach};
 use crate::queries;
 
@@ -151,6 +152,28 @@ proptest! {
     #[test]
     fn the_machine_rebuilds_as_the_model_does(plot in plot()) {
         rebuild(plot);
+    }
+
+    #[test]
+    fn rebuild_keeps_locks_and_documents(before in feature_steps(60), tried in feature_steps(30)) {
+        let mut history = History::at_the_newest_level();
+        history.run_features(before);
+        history.begin_rebuild();
+        let versions = history.model.versions.clone();
+        for (bucket, record) in history.model.buckets_after(None, usize::MAX) {
+            let step = Adopt::Bucket(AdoptBucket {
+                bucket,
+                name: record.name,
+                owner: record.owner,
+                versioning: Versioning::Suspended,
+            });
+            assert_eq!(history.adopt(step), Outcome::Done);
+            let adopted = queries::bucket(&history.tables, bucket).unwrap().unwrap();
+            assert_eq!(adopted.lock, record.lock);
+            assert_eq!(adopted.documents_revision, record.documents_revision);
+        }
+        history.run_features(tried);
+        assert_eq!(history.model.versions, versions, "read-only");
     }
 }
 

@@ -1,0 +1,90 @@
+//! Event notifications: one list that only grows, and a position in it for each endpoint.
+
+use raft_types::commands::AdvanceEvents;
+use raft_types::records::{Event, EventKind, EventsRecord, VersionName, Versioning};
+use raft_types::{BucketId, Committed, Feature, Gone, ObjectKey, Outcome, limits};
+
+use super::{Model, No, malformed};
+
+/// Names the version that a delete removed, or else the marker that it added.
+pub(super) fn delete_event(key: &ObjectKey, gone: &Gone) -> Event {
+    Event {
+        key: key.clone(),
+        version: gone.removed.or(gone.marker),
+        size: 0,
+        etag: None,
+        is_marker: gone.removed_marker || gone.marker.is_some(),
+    }
+}
+
+impl Model {
+    /// The event matches the response to the writer.
+    pub(super) fn record_write(
+        &mut self,
+        kind: EventKind,
+        bucket: BucketId,
+        key: &ObjectKey,
+        committed: &Committed,
+    ) -> Result<(), No> {
+        let version = match committed.versioning {
+            Versioning::Off => None,
+            Versioning::Suspended => Some(VersionName::Null),
+            Versioning::Enabled => Some(VersionName::Id(committed.version)),
+        };
+        let event = Event {
+            key: key.clone(),
+            version,
+            size: committed.size,
+            etag: Some(committed.etag),
+            is_marker: false,
+        };
+        self.record_events(kind, bucket, vec![event])
+    }
+
+    /// Nothing is recorded without an endpoint, or by a rebuild.
+    pub(super) fn record_events(
+        &mut self,
+        kind: EventKind,
+        bucket: BucketId,
+        events: Vec<Event>,
+    ) -> Result<(), No> {
+        if events.is_empty() || self.cursors.is_empty() || self.adopts() {
+            return Ok(());
+        }
+        let record = EventsRecord {
+            kind,
+            bucket: self.bucket_or_none(bucket)?.name.clone(),
+            time: self.now,
+            events,
+        };
+        self.events.push(record);
+        Ok(())
+    }
+
+    /// A cursor starts at the end of the list and only moves forward.
+    pub(super) fn advance_events(&mut self, command: &AdvanceEvents) -> Result<Outcome, No> {
+        self.require(Feature::BucketConfiguration)?;
+        let end = self.events.len() as u64;
+        for endpoint in &command.remove {
+            self.cursors.remove(endpoint);
+        }
+        for endpoint in &command.add {
+            self.cursors.entry(endpoint.clone()).or_insert(end);
+        }
+        for (endpoint, next) in &mut self.cursors {
+            if let Some(cursor) = command.advance.iter().find(|cursor| cursor.endpoint == *endpoint) {
+                *next = cursor.next.clamp(*next, end);
+            }
+        }
+        if self.cursors.len() > 2 * limits::EVENT_ENDPOINTS {
+            return malformed("too many endpoints");
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// The events of one command, while an endpoint still needs them.
+    pub fn queued_events(&self, number: u64) -> Option<EventsRecord> {
+        let is_needed = self.cursors.values().any(|next| *next <= number);
+        self.events.get(number as usize).filter(|_| is_needed).cloned()
+    }
+}

@@ -1,0 +1,45 @@
+//! Rewrites: a version or part gets new blobs and keeps its id, time, metadata and locks.
+
+use raft_types::commands::ReplaceBlobs;
+use raft_types::records::Content;
+use raft_types::{Feature, Outcome, Rejection};
+
+use super::blob::{content_of, pieces_of};
+use super::object::check_size;
+use super::{Model, No};
+
+impl Model {
+    /// A multipart object is rewritten part by part, any other as a whole.
+    pub(super) fn replace_blobs(&mut self, command: &ReplaceBlobs) -> Result<Outcome, No> {
+        self.require(Feature::KeyRotation)?;
+        let before = self
+            .version_mut(command.bucket, &command.key, command.version)?
+            .clone();
+        match (before.content, command.part) {
+            (Content::Manifest(upload), Some(number)) => {
+                let mut part = self.part(upload, number).ok_or(Rejection::Changed)?;
+                let new = self.rewrite(command, content_of(part.pieces), part.size)?;
+                part.pieces = pieces_of(&new, part.size);
+                self.parts.entry(upload).or_default().insert(number, part);
+            }
+            (Content::Manifest(_), None) | (_, Some(_)) => return Err(Rejection::Changed.into()),
+            (old, None) => {
+                let new = self.rewrite(command, old, before.size)?;
+                let object = self.version_mut(command.bucket, &command.key, command.version)?;
+                object.content = new;
+                object.etag = command.etag.unwrap_or(before.etag);
+                check_size(object)?;
+            }
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Exchanges `old` for the written blobs, if it is the content that the proposer read.
+    fn rewrite(&mut self, command: &ReplaceBlobs, old: Content, size: u64) -> Result<Content, No> {
+        if pieces_of(&old, size).first().map(|piece| piece.blob) != command.old {
+            return Err(Rejection::Changed.into());
+        }
+        self.moment.lost.push(old);
+        self.write(command.bucket, &command.written, size)
+    }
+}

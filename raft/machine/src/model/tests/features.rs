@@ -1,0 +1,192 @@
+//! Random histories with Object Lock, expiry, events, transfers, rewrites and key rotation.
+
+use std::collections::BTreeSet;
+
+use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
+use raft_types::commands::{AdvanceLockClock, ChangeObject, ChangeTransfer, ObjectChange, TransferChange};
+use raft_types::{Command, DeleteResult, Outcome, Proposal};
+
+use super::coverage::variant;
+use super::{check, config};
+use crate::model::generator::dice::{Dice, WORDS};
+use crate::model::generator::features::feature_steps;
+use crate::model::generator::history::History;
+
+/// Longer than any generated retention.
+const TEN_YEARS_MILLIS: u64 = 3650 * 86_400_000;
+
+/// Commands, with the outcomes and rejections that the histories must reach.
+const CASES: &[(&str, &[&str])] = &[
+    ("AdvanceEvents", &["Done", "Malformed"]),
+    ("AdvanceLockClock", &["Done"]),
+    ("ChangeObject", &["Changed", "ExternalContent", "NoObjectLock"]),
+    ("ChangeObject Acl", &["Done"]),
+    ("ChangeObject LegalHold", &["Done"]),
+    ("ChangeObject NoRetention", &["Done", "Locked"]),
+    ("ChangeObject Retention", &["Done", "Locked"]),
+    ("ChangeObject Tags", &["Done", "RecordTooLarge"]),
+    ("ChangeTransfer", &["Malformed", "NoSuchBucket"]),
+    ("ChangeTransfer Cancel", &["Done"]),
+    ("ChangeTransfer Commit", &["Done"]),
+    ("ChangeTransfer Forget", &["Done"]),
+    ("ChangeTransfer Import", &["Done", "Changed"]),
+    ("ChangeTransfer Remove", &["Done"]),
+    ("ChangeTransfer Save", &["Done"]),
+    ("ChangeTransfer Start", &["Done", "Changed"]),
+    ("ClearBucketKey", &["Done", "NoSuchBucket"]),
+    (
+        "ConfigureBucket",
+        &["Done", "BucketCreated", "BucketExists", "LockNeedsVersioning"],
+    ),
+    ("DeleteBypassingGovernance", &["Removed", "Locked"]),
+    ("DeleteObjects", &["Removed", "Locked"]),
+    (
+        "ExpireObjects",
+        &[
+            "Removed",
+            "MarkerAdded",
+            "MarkerRemoved",
+            "Changed",
+            "Locked",
+            "Malformed",
+        ],
+    ),
+    ("PutMasterKey", &["Done", "Changed"]),
+    ("ReplaceBlobs", &["Changed", "Malformed"]),
+    ("ReplaceBlobs External", &["Done"]),
+    ("ReplaceBlobs Part", &["Done"]),
+    ("ReplaceBlobs Whole", &["Done"]),
+    ("RewrapBucketKeys", &["Done", "Changed"]),
+    ("RewrapDataKeys", &["Done", "Malformed"]),
+    ("SetVersioning", &["LockNeedsVersioning"]),
+];
+
+/// Commands that need feature level 5.
+const GATED: &[&str] = &[
+    "AdvanceEvents",
+    "AdvanceLockClock",
+    "ChangeObject",
+    "ChangeTransfer",
+    "ClearBucketKey",
+    "ConfigureBucket",
+    "DeleteBypassingGovernance",
+    "ExpireObjects",
+    "PutMasterKey",
+    "ReplaceBlobs",
+    "RewrapBucketKeys",
+    "RewrapDataKeys",
+];
+
+impl History {
+    /// Ends all legal holds, retentions and transfers, so that everything can be deleted.
+    fn unlock(&mut self) {
+        self.advance(TEN_YEARS_MILLIS);
+        let mut commands = vec![Command::AdvanceLockClock(AdvanceLockClock { to: self.at.now })];
+        for (bucket, key, object) in self.model.objects() {
+            if object
+                .attributes()
+                .is_some_and(|attributes| attributes.legal_hold)
+            {
+                commands.push(Command::ChangeObject(Box::new(ChangeObject {
+                    bucket,
+                    key: key.clone(),
+                    version: object.version,
+                    change: ObjectChange::LegalHold(false),
+                    bypasses_governance: false,
+                })));
+            }
+        }
+        for &(bucket, transfer) in self.model.transfers.keys() {
+            commands.push(Command::ChangeTransfer(Box::new(ChangeTransfer {
+                bucket,
+                transfer,
+                revision: None,
+                change: TransferChange::Cancel,
+            })));
+        }
+        for command in commands {
+            assert_eq!(self.send_first(command), Outcome::Done);
+        }
+    }
+}
+
+/// The names of a command in [`CASES`].
+fn command_names(command: &Command) -> Vec<String> {
+    let name = command.name();
+    let form = match command {
+        Command::ChangeObject(command) => variant(&command.change),
+        Command::ChangeTransfer(command) => variant(&command.change),
+        Command::ReplaceBlobs(command) if command.part.is_some() => "Part".to_owned(),
+        Command::ReplaceBlobs(command) if command.old.is_some() => "Whole".to_owned(),
+        Command::ReplaceBlobs(_) => "External".to_owned(),
+        _ => return vec![name.to_owned()],
+    };
+    vec![name.to_owned(), format!("{name} {form}")]
+}
+
+/// The names of an outcome in [`CASES`]. A delete has one per target.
+fn outcome_names(outcome: &Outcome) -> Vec<String> {
+    let of_target = |result: &DeleteResult| match result {
+        DeleteResult::Gone(gone) if gone.marker.is_some() => "MarkerAdded".to_owned(),
+        DeleteResult::Gone(gone) if gone.removed_marker => "MarkerRemoved".to_owned(),
+        DeleteResult::Gone(_) => "Removed".to_owned(),
+        DeleteResult::Rejected(rejection) => variant(rejection),
+    };
+    match outcome {
+        Outcome::Deleted(deletions) => deletions.results.iter().map(of_target).collect(),
+        Outcome::Rejected(rejection) => vec![variant(rejection)],
+        other => vec![variant(other)],
+    }
+}
+
+/// Runs a fixed sequence of histories until each pair of command and outcome has occurred.
+fn assert_reached(start: fn() -> History, mut missing: BTreeSet<(&str, &str)>) {
+    let mut runner = TestRunner::deterministic();
+    for _ in 0..200 {
+        let mut history = start();
+        history.run_features(feature_steps(120).new_tree(&mut runner).unwrap().current());
+        for ((_, envelope), (_, outcome)) in history.log.iter().zip(&history.seen) {
+            let Proposal::Numbered(numbered) = &envelope.proposal else {
+                continue;
+            };
+            for command in command_names(&numbered.command) {
+                for result in outcome_names(outcome) {
+                    missing.retain(|case| command != case.0 || result != case.1);
+                }
+            }
+        }
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("never: {missing:?}");
+}
+
+proptest! {
+    #![proptest_config(config(32))]
+
+    #[test]
+    fn machine_matches_model(steps in feature_steps(1..160), cut in any::<[u64; WORDS]>()) {
+        let mut history = History::at_the_newest_level();
+        history.run_features(steps);
+        history.unlock();
+        history.end();
+        history.replay(&mut Dice::new(cut));
+    }
+}
+
+#[test]
+fn histories_reach_every_case() {
+    let cases = CASES
+        .iter()
+        .flat_map(|&(command, outcomes)| outcomes.iter().map(move |&outcome| (command, outcome)));
+    assert_reached(History::at_the_newest_level, cases.collect());
+}
+
+#[test]
+fn commands_need_their_feature_level() {
+    let cases = GATED.iter().map(|&command| (command, "Malformed"));
+    assert_reached(|| History::new(check), cases.collect());
+}
