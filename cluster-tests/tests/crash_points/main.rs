@@ -13,7 +13,11 @@
     reason = "tests fail by panicking"
 )]
 
+mod copies;
 mod deletes;
+mod imports;
+mod keys;
+mod lifecycle;
 mod moves;
 mod nodes;
 mod providers;
@@ -33,7 +37,7 @@ use tokio::task::JoinSet;
 
 use rig::Rig;
 use strike::Mode;
-use table::{NOT_BUILT, POINTS, Point};
+use table::{POINTS, Point};
 
 /// Clusters that run at once. They mostly wait, for elections and timeouts.
 const LANES: u64 = 3;
@@ -64,18 +68,14 @@ async fn every_promise_holds_whatever_strikes_at_a_crash_point() {
 }
 
 #[test]
-fn the_page_names_every_point_and_says_which_are_not_built() {
+fn the_page_names_every_point() {
     let page = include_str!("../../../docs/reference/crash-points.md");
     let rows = page
         .lines()
         .filter_map(|line| line.strip_prefix("| `cp_")?.split_once('`'));
-    let (unbuilt, built): (Vec<_>, Vec<_>) = rows.partition(|(_, rest)| rest.contains("not built yet"));
-    let ids = |rows: Vec<(&'static str, _)>| rows.into_iter().map(|(id, _)| id).collect::<Vec<_>>();
-    assert_eq!(
-        ids(built),
-        POINTS.iter().map(|point| point.id).collect::<Vec<_>>()
-    );
-    assert_eq!(ids(unbuilt), NOT_BUILT);
+    let documented: Vec<_> = rows.map(|(id, _)| id).collect();
+    let tested: Vec<_> = POINTS.iter().map(|point| point.id).collect();
+    assert_eq!(documented, tested);
 }
 
 /// Runs the cells of a point on one cluster, as long as that stays fit. Returns those that failed.

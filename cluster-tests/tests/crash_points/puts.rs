@@ -41,7 +41,7 @@ pub(crate) async fn before_the_commit(rig: &mut Rig) {
 pub(crate) async fn answer_of_the_commit_lost(rig: &mut Rig) {
     let first = rig.body(SMALL);
     let put = rig.hold(&Request::put(&rig.key, &first)).await;
-    assert_visible(rig, &first).await;
+    rig.assert_visible(&first).await;
     rig.write(SMALL).await;
     rig.strike_and_lose_answer(put).await.expect_if_answered(200);
 }
@@ -135,7 +135,7 @@ pub(crate) async fn bad_body(rig: &mut Rig) {
 async fn overwrite(rig: &mut Rig, old: &Bytes, length: usize) {
     let new = rig.body(length);
     let put = rig.hold(&Request::put(&rig.key, &new)).await;
-    assert_visible(rig, old).await;
+    rig.assert_visible(old).await;
     let fate = rig.strike_request(put).await;
     rig.expect(&fate.leaves(200, Some(old), Some(&new)));
 }
@@ -146,9 +146,4 @@ async fn overwrite_with_a_bad_target(rig: &mut Rig, fault: Fault) {
     let bad = rig.providers.once(ALL, Calls::Puts, fault);
     overwrite(rig, &old, SMALL).await;
     assert_eq!(bad.fired(), 1);
-}
-
-async fn assert_visible(rig: &Rig, body: &Bytes) {
-    let found = rig.ask(&Request::get(&rig.key)).await.expect(200);
-    assert!(found.body == body, "another version is visible");
 }

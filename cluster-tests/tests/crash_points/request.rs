@@ -13,7 +13,7 @@ pub(crate) struct Request {
     method: Method,
     path: String,
     query: Vec<(&'static str, String)>,
-    headers: Vec<(&'static str, &'static str)>,
+    headers: Vec<(&'static str, String)>,
     body: Bytes,
 }
 
@@ -45,8 +45,8 @@ impl Request {
         self
     }
 
-    pub(crate) fn header(mut self, name: &'static str, value: &'static str) -> Self {
-        self.headers.push((name, value));
+    pub(crate) fn header(mut self, name: &'static str, value: &str) -> Self {
+        self.headers.push((name, value.to_owned()));
         self
     }
 
@@ -55,23 +55,20 @@ impl Request {
     /// # Errors
     /// Its outcome is unknown: a 5xx came, or no whole answer.
     pub(crate) async fn send(&self, client: Client) -> Result<Answer, String> {
-        let query: Vec<_> = self
-            .query
-            .iter()
-            .map(|(name, value)| (*name, value.as_str()))
-            .collect();
+        let query = borrowed(&self.query);
+        let headers = borrowed(&self.headers);
         let sent = client.try_send(
             self.method.clone(),
             &self.path,
             &query,
-            &self.headers,
+            &headers,
             self.body.clone(),
         );
         let mut answer = sent
             .await
             .map_err(|none| format!("{} {}: {}", self.method, self.path, none.0))?;
-        // A Complete that takes long has sent its 200 before it fails, as at Amazon S3.
-        if self.method == Method::POST && answer.status == StatusCode::OK {
+        // A Complete or a copy that takes long has sent its 200 before it fails, as at Amazon S3.
+        if self.method != Method::GET && answer.status == StatusCode::OK {
             answer.status = match answer.element("Code").as_deref() {
                 None => StatusCode::OK,
                 Some("NoSuchUpload") => StatusCode::NOT_FOUND,
@@ -89,4 +86,11 @@ impl Request {
         let request = self.clone();
         tokio::spawn(async move { request.send(client).await.ok() })
     }
+}
+
+fn borrowed<'a>(pairs: &'a [(&'static str, String)]) -> Vec<(&'a str, &'a str)> {
+    pairs
+        .iter()
+        .map(|(name, value)| (*name, value.as_str()))
+        .collect()
 }

@@ -9,6 +9,7 @@ use cluster_tests::audit::Inventory;
 use cluster_tests::hooks::{Failpoint, Held};
 use cluster_tests::s3::etag_of;
 use cluster_tests::{Answer, Cluster, Rng, backend, wait};
+use serde_json::Value;
 
 use crate::providers::Providers;
 use crate::request::{Pending, Request};
@@ -192,10 +193,20 @@ impl Rig {
 
     /// Puts a new body under the cell's key, where it is expected from now on.
     pub(crate) async fn write(&mut self, length: usize) -> Bytes {
+        let path = self.key.clone();
+        self.write_to(&path, length).await
+    }
+
+    pub(crate) async fn write_to(&mut self, path: &str, length: usize) -> Bytes {
         let body = self.body(length);
-        self.ask(&Request::put(&self.key, &body)).await.expect(200);
-        self.expect(&[Some(&body)]);
+        self.ask(&Request::put(path, &body)).await.expect(200);
+        self.expect_of(path.to_owned(), &[Some(&body)]);
         body
+    }
+
+    pub(crate) async fn assert_visible(&self, body: &Bytes) {
+        let found = self.ask(&Request::get(&self.key)).await.expect(200);
+        assert!(found.body == body, "another version is visible");
     }
 
     /// Deletes the cell's key, which is expected to stay so.
@@ -217,6 +228,21 @@ impl Rig {
     pub(crate) async fn admin(&self, arguments: &[&str]) -> String {
         let node = self.cluster.node(self.witness);
         until(&arguments.join(" "), || node.admin(arguments)).await
+    }
+
+    /// The response of `holdfast admin TOPIC list`.
+    pub(crate) async fn list(&self, topic: &str) -> Value {
+        let text = self.admin(&[topic, "list", "--json"]).await;
+        serde_json::from_str(&text).unwrap()
+    }
+
+    pub(crate) async fn until_listed(&self, topic: &str, holds: impl Fn(&Value) -> bool) {
+        let what = format!("the expected state of the {topic}");
+        until(&what, || async {
+            let list = self.list(topic).await;
+            holds(&list).then_some(()).ok_or_else(|| list.to_string())
+        })
+        .await;
     }
 
     /// The state, with all that was committed before this call.
@@ -272,6 +298,9 @@ pub(crate) async fn first_at(point: Failpoint) -> Held {
     wait::within("a task at the point", PATIENCE, point.reached()).await
 }
 
-async fn until<T, F: Future<Output = Result<T, String>>>(what: &str, look: impl FnMut() -> F) -> T {
+pub(crate) async fn until<T, F: Future<Output = Result<T, String>>>(
+    what: &str,
+    look: impl FnMut() -> F,
+) -> T {
     wait::until_every(what, PATIENCE, PAUSE, look).await
 }

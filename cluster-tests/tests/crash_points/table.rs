@@ -3,11 +3,11 @@
 use std::pin::Pin;
 
 use crate::rig::Rig;
-use crate::{deletes, moves, nodes, puts, uploads};
+use crate::{copies, deletes, imports, keys, lifecycle, moves, nodes, puts, uploads};
 
 /// A row of the table.
 pub(crate) struct Point {
-    /// The name of its failpoint, without `cp_`.
+    /// Its name without `cp_`. Most points have a failpoint of the same name.
     pub(crate) id: &'static str,
     pub(crate) scenario: Scenario,
     pub(crate) setup: Setup,
@@ -50,6 +50,10 @@ const SHORT_LOG: Setup = Setup {
     extra: "metadata: {snapshot_entries: 40, snapshot_interval: 100ms, check_interval: 100ms, log_entries: 20}\n",
     ..USUAL
 };
+const SHORT_DAYS: Setup = Setup {
+    extra: "lifecycle: {interval: 200ms, day_length: 1s}\n",
+    ..USUAL
+};
 
 macro_rules! points {
     ($($id:ident: $scenario:path, $setup:expr;)*) => {
@@ -77,7 +81,11 @@ pub(crate) static POINTS: &[Point] = points! {
     d1: deletes::before_the_commit, USUAL;
     d2: deletes::answer_lost, USUAL;
     d3: deletes::backend_refuses, USUAL;
+    d4: imports::deleted_meanwhile, USUAL;
     d5: deletes::overtaken, USUAL;
+    c1: copies::source_overwritten, USUAL;
+    c2: copies::before_the_commit, USUAL;
+    c3: copies::onto_itself, USUAL;
     m1: uploads::before_the_commit_of_a_part, USUAL;
     m2: uploads::one_part_twice, USUAL;
     m3: uploads::answer_of_complete_lost, USUAL;
@@ -85,6 +93,7 @@ pub(crate) static POINTS: &[Point] = points! {
     m5: uploads::abort_overtakes_complete, USUAL;
     m6: uploads::before_the_cleanup, USUAL;
     m7: uploads::two_uploads_of_one_key, USUAL;
+    m8: lifecycle::complete_overtakes_expiry, SHORT_DAYS;
     r1: moves::copied, USUAL;
     r2: moves::deleted_meanwhile, USUAL;
     r3: moves::source_rotten, THREE_COPIES;
@@ -94,13 +103,14 @@ pub(crate) static POINTS: &[Point] = points! {
     b2: moves::removed_and_not_deleted, USED_ONCE;
     b3: moves::copies_flap, USED_ONCE;
     b4: moves::left_out_of_the_settings, USUAL;
+    k1: keys::in_mid_rewrap, USUAL;
+    k2: keys::overwritten_meanwhile, USUAL;
+    k3: keys::master_key_dropped, USUAL;
     k4: nodes::wrong_master_key, USUAL;
     s1: nodes::snapshot, SHORT_LOG;
     s2: nodes::sync_fails, USUAL;
     s3: nodes::member_removed, FOUR_NODES;
     g1: deletes::deleted_and_not_confirmed, USUAL;
     g2: deletes::two_collectors, USUAL;
+    l1c: lifecycle::overwritten_meanwhile, SHORT_DAYS;
 };
-
-/// Points of import, copy, lifecycle and re-wrapping.
-pub(crate) const NOT_BUILT: [&str; 9] = ["d4", "c1", "c2", "c3", "m8", "k1", "k2", "k3", "l1c"];

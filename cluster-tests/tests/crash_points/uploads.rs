@@ -84,7 +84,7 @@ pub(crate) async fn two_uploads_of_one_key(rig: &mut Rig) {
     rig.ask(&slow.abort()).await;
 }
 
-struct Upload {
+pub(crate) struct Upload {
     path: String,
     id: String,
 }
@@ -99,7 +99,7 @@ impl Upload {
         }
     }
 
-    async fn with_a_part(rig: &mut Rig) -> (Self, Bytes) {
+    pub(crate) async fn with_a_part(rig: &mut Rig) -> (Self, Bytes) {
         let (upload, body) = (Self::create(rig).await, rig.body(SMALL));
         rig.ask(&upload.part("1", &body)).await.expect(200);
         (upload, body)
@@ -111,7 +111,7 @@ impl Upload {
             .query("uploadId", &self.id)
     }
 
-    fn complete(&self, body: &Bytes) -> Request {
+    pub(crate) fn complete(&self, body: &Bytes) -> Request {
         let part = format!(
             "<Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part>",
             etag_of(body)
@@ -120,12 +120,16 @@ impl Upload {
         Request::new(Method::POST, &self.path, list.into()).query("uploadId", &self.id)
     }
 
+    pub(crate) fn list_parts(&self) -> Request {
+        Request::get(&self.path).query("uploadId", &self.id)
+    }
+
     fn abort(&self) -> Request {
         Request::delete(&self.path).query("uploadId", &self.id)
     }
 
     /// Completes it, and expects the object. Returns its ETag.
-    async fn finish(&self, rig: &mut Rig, body: &Bytes) -> String {
+    pub(crate) async fn finish(&self, rig: &mut Rig, body: &Bytes) -> String {
         rig.expect(&[Some(body)]);
         rig.ask(&self.complete(body))
             .await
@@ -136,9 +140,7 @@ impl Upload {
 
     /// Which of these is listed as its first part.
     async fn first_part_among<'a>(&self, rig: &Rig, possible: &[Option<&'a Bytes>]) -> Option<&'a Bytes> {
-        let parts = rig
-            .ask(&Request::get(&self.path).query("uploadId", &self.id))
-            .await;
+        let parts = rig.ask(&self.list_parts()).await;
         let listed = parts
             .expect(200)
             .element("ETag")

@@ -60,6 +60,7 @@ impl Run {
                 self.source.look_up(&object_key(&key)?).await
             });
             let found: Vec<_> = found.await?.into_iter().flatten().collect();
+            raft::failpoint::reach(&["cp_d4"]).await;
             if !found.is_empty()
                 && !self
                     .source
