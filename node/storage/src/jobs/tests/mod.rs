@@ -10,3 +10,4 @@ mod running_job;
 mod sessions;
 mod space;
 mod sweeping;
+mod transferring;
