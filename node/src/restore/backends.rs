@@ -4,7 +4,7 @@ use raft_machine::queries;
 
 use super::Report;
 use crate::attachment::access::BackendAccess;
-use crate::config::Config;
+use crate::config::{BackendSecrets, Config};
 use crate::lifecycle::chain;
 use crate::rebuild::draft::Draft;
 use crate::rebuild::{RebuildError, Source};
@@ -28,11 +28,14 @@ pub(super) async fn enter(
     let is_managed = config.cluster.file.is_managed();
     let mut all = config.cluster.backends.clone();
     let stored = queries::settings(&draft.view())?;
-    if let Some(row) = &stored {
+    let mut differences = Vec::new();
+if let Some(row) = &stored {
         // The configuration or the recovery kit may be older than the backup.
         let settings =
             agreement::open(row, &file.secret).map_err(|error| RebuildError::Settings(chain(&error)))?;
-        let own = crate::config::BackendSecrets::default();
+        differences.extend(settings.changes_to(&config.cluster).into_iter().flatten().map(|change| change.key));
+// This node's credentials win.
+let own = BackendSecrets::default();
         own.update(&config.node.backend_secrets);
         config.node.backend_secrets.update(&settings.credentials);
         config.node.backend_secrets.update(&own);
@@ -78,7 +81,10 @@ pub(super) async fn enter(
                 .to_owned(),
         );
     }
-    if is_managed && keeps_settings {
+    if keeps_settings && !differences.is_empty() {
+(report.warn)(format!("the backup's settings apply until `holdfast admin settings apply`, and differ in {}", differences.join(", ")));
+}
+if is_managed && keeps_settings {
         return Ok(sources);
     }
     // The node does not start if its own settings omit a backend in use.

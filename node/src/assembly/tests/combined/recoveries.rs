@@ -104,7 +104,7 @@ impl World {
             // Those of the backup apply until the operator replaces them.
             self.admin_beside(
                 "report",
-                &format!("settings apply {} --yes", self.path("config").display()),
+                &format!("settings apply {}", self.path("config").display()),
             )
             .unwrap();
             self.start();
