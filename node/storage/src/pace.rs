@@ -15,10 +15,8 @@ use crate::objects::Throttle;
 const SLICE: Duration = Duration::from_millis(10);
 /// A longer stretch of work was spent waiting for a backend, and earns no longer pause.
 const LONGEST_SLICE: Duration = Duration::from_secs(1);
-/// How far the byte rate may catch up after timers have fired late.
+/// How far the work may catch up after timers have fired late.
 const BURST: Duration = Duration::from_millis(50);
-/// A timer fires this late on average, which counts as part of the pause.
-const TIMER_DELAY: Duration = Duration::from_millis(1);
 
 /// The pace that all of a node's background jobs share.
 #[derive(Debug, Default)]
@@ -27,6 +25,8 @@ pub struct Pace {
     are_clients_active: AtomicBool,
     /// When the bytes admitted so far have passed at the configured rate.
     bytes_due: Mutex<Option<Instant>>,
+    /// How much longer than planned the pauses have been. Timers fire late, more so on a busy node.
+    overslept: Mutex<Duration>,
 }
 
 /// Paces the work on one object or blob.
@@ -85,10 +85,11 @@ impl Pace {
             return Duration::ZERO;
         }
         let share = self.settings().share.clamp(0.01, 1.0);
-        worked
-            .min(LONGEST_SLICE)
-            .mul_f64((1.0 - share) / share)
-            .saturating_sub(TIMER_DELAY)
+        let pause = worked.min(LONGEST_SLICE).mul_f64((1.0 - share) / share);
+        let mut overslept = self.overslept.lock();
+        let credit = (*overslept).min(pause / 2);
+        *overslept -= credit;
+        pause - credit
     }
 }
 
@@ -112,6 +113,8 @@ impl Worker {
         }
         if until > now {
             sleep_until(until).await;
+            let mut overslept = self.pace.overslept.lock();
+            *overslept = (*overslept + until.elapsed()).min(BURST);
             *self.working_since.lock() = Instant::now();
         }
     }
