@@ -29,13 +29,19 @@ pub(super) async fn enter(
     let mut all = config.cluster.backends.clone();
     let stored = queries::settings(&draft.view())?;
     let mut differences = Vec::new();
-if let Some(row) = &stored {
+    if let Some(row) = &stored {
         // The configuration or the recovery kit may be older than the backup.
         let settings =
             agreement::open(row, &file.secret).map_err(|error| RebuildError::Settings(chain(&error)))?;
-        differences.extend(settings.changes_to(&config.cluster).into_iter().flatten().map(|change| change.key));
-// This node's credentials win.
-let own = BackendSecrets::default();
+        differences.extend(
+            settings
+                .changes_to(&config.cluster)
+                .into_iter()
+                .flatten()
+                .map(|change| change.key),
+        );
+        // This node's credentials win.
+        let own = BackendSecrets::default();
         own.update(&config.node.backend_secrets);
         config.node.backend_secrets.update(&settings.credentials);
         config.node.backend_secrets.update(&own);
@@ -82,9 +88,12 @@ let own = BackendSecrets::default();
         );
     }
     if keeps_settings && !differences.is_empty() {
-(report.warn)(format!("the backup's settings apply until `holdfast admin settings apply`, and differ in {}", differences.join(", ")));
-}
-if is_managed && keeps_settings {
+        (report.warn)(format!(
+            "the backup's settings apply until `holdfast admin settings apply`, and differ in {}",
+            differences.join(", ")
+        ));
+    }
+    if is_managed && keeps_settings {
         return Ok(sources);
     }
     // The node does not start if its own settings omit a backend in use.

@@ -156,6 +156,7 @@ backup:
   enabled: false
   interval: 24h
   log_interval: 30s
+  restore_window: 0s
   retention: 72h
   copies: 2
 "#;

@@ -230,16 +230,22 @@ async fn copies_on_a_backend_that_is_left_out_are_no_surplus() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_to_give_the_settings_names_every_backend_of_the_backup() {
+async fn a_backend_that_is_gone_and_unconfigured_is_removed() {
     let mut site = Site::new(Options::two_copies()).await;
     site.put("key", 1).await;
     site.back_up().await;
     site.old.backends.pop();
     let gone: BackendName = "memory-2".parse().unwrap();
-    site.choices.without.insert(gone.clone());
     site.configured.remove(&gone);
     assert!(matches!(site.run().await, Err(RebuildError::UnnamedBackend(name)) if name == gone));
-    site.old.shutdown().await;
+    site.choices.without.insert(gone.clone());
+    let world = site.rebuild().await;
+    assert_eq!(
+        raft_machine::queries::backend_by_name(&world.metadata.local(), &gone).unwrap(),
+        None
+    );
+    assert_holds(&world, "key", 1).await;
+    world.shutdown().await;
 }
 
 #[tokio::test]

@@ -130,11 +130,12 @@ impl Shared {
     fn urgency(&self, backend: BackendId) -> Result<Option<&'static str>, Fault> {
         let view = self.metadata.local();
         let capacity = self.backends.capacity.load();
+        let wanted = 2 * queries::backend_counters(&view, backend)?.garbage_bytes;
         let mut is_at_quota = false;
         let mut with_space = 0;
         for (candidate, row) in self.backends.survey_by_quota(&view)? {
             let Candidate { used, quota, .. } = candidate;
-            let wanted = 2 * queries::backend_counters(&view, candidate.backend)?.garbage_bytes;
+
             let is_tight = quota.is_some_and(|quota| quota.saturating_sub(used) <= wanted.max(quota / 20));
             if candidate.backend != backend {
                 with_space += u32::from(!is_tight && row.state == BackendState::Active && !row.cordoned);

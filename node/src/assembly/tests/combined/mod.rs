@@ -15,6 +15,7 @@ mod node;
 mod observe;
 mod operators;
 mod recoveries;
+mod rules;
 mod scenarios;
 mod transfers;
 mod world;

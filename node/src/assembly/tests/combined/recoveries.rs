@@ -14,7 +14,7 @@ use super::operators::wait_a_month;
 use super::world::{DAY, Moment, OWNER, World};
 
 impl World {
-    fn offline(&mut self, words: &str) -> Result<String, String> {
+    pub(super) fn offline(&mut self, words: &str) -> Result<String, String> {
         self.note(words);
         crate::cli::captured::run(&format!(
             "holdfast {words} --config {}",
@@ -22,7 +22,7 @@ impl World {
         ))
     }
 
-    fn lose_metadata(&mut self) {
+    pub(super) fn lose_metadata(&mut self) {
         self.node = None;
         fs::rename(self.path("data/cluster.secret"), self.path("secret")).unwrap();
         fs::remove_dir_all(self.path("data")).unwrap();
@@ -113,7 +113,7 @@ impl World {
         self.backup_file = None;
     }
 
-    fn run_rebuild(&mut self, arguments: &str) {
+    pub(super) fn run_rebuild(&mut self, arguments: &str) {
         let owners: String = self
             .bucket_names
             .iter()
@@ -206,7 +206,7 @@ impl World {
     }
 }
 
-fn listed_losses(report: &str) -> Vec<Name> {
+pub(super) fn listed_losses(report: &str) -> Vec<Name> {
     let loss = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
         ["lost", bucket, key, "version", id, ..] => Some(Name {
             bucket: bucket.to_owned(),
@@ -226,7 +226,7 @@ fn field<'a>(report: &'a str, label: &str) -> &'a str {
         .trim()
 }
 
-fn until(moment: &Moment) -> String {
+pub(super) fn until(moment: &Moment) -> String {
     format!(
         "--until {}",
         Timestamp::from_millisecond(moment.time as i64).unwrap()

@@ -16,4 +16,10 @@ scenarios! {
     restore_finds_moved_replicas: (0, "toggle_versioning put put put put put rebalance restore_earlier"),
     rebuild_keeps_the_current_version: (0, "toggle_versioning put:1 upload_in_parts:1 wait wait wait wait wait toggle_encryption:1 undelete:9"),
     backups_go_before_housekeeping: (0, "set_budgets migrate put wait restore_after_crash"),
+    a_clean_stop_is_backed_up: (0, "put restore"),
+    rewritten_parts_keep_sse_c: (0, "upload_in_parts:1 toggle_encryption:1 rebuild_without_backup"),
+    footers_carry_attributes: (1, "enable_lock put put put put put put put put put put put put rebuild_without_backup"),
+    rebuild_adopts_rewrites: (0, "toggle_versioning put:1 upload_in_parts:1 back_up_to_file toggle_encryption:1 wait_a_month rebuild_from_file"),
+    order_survives_two_rebuilds: (0, "toggle_versioning put:1 rebuild_without_backup put:1 toggle_encryption:1 rebuild_without_backup"),
+    restore_can_be_undone: (3, "put put upload_in_parts create_bucket put put undo_restore"),
 }
