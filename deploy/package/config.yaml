@@ -40,3 +40,5 @@ buckets:
 # Metadata backups go to the backends. A restore needs /var/lib/holdfast/metadata/cluster.secret: keep a copy elsewhere.
 backup:
   enabled: true
+  # How far back deleted objects can be restored.
+  restore_window: 24h

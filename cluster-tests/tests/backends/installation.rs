@@ -274,13 +274,15 @@ async fn old_backups_expire_and_an_idle_node_writes_none() {
         "backup:\n",
         "usage_flush: {interval: 1s}\nbackup:\n  log_interval: 1s\n  interval: 1s\n  retention: 0s\n",
     );
+    machine.configure("restore_window: 24h", "restore_window: 0s");
     machine.serve();
     let names = || machine.backups();
     wait::until_true("a snapshot", PATIENCE, || !names().is_empty()).await;
     let first = names();
     machine.admin("jobs pause scrub").expect(0);
     wait::until_true("its replacement", PATIENCE, || {
-        names().len() == 1 && names() != first
+        let now = names();
+        !now.is_empty() && first.iter().all(|name| !now.contains(name))
     })
     .await;
     wait::until("a quiet period of several intervals", PATIENCE, || async {

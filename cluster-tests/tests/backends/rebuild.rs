@@ -279,7 +279,8 @@ async fn a_backup_is_brought_up_to_date_also_from_a_backend_and_a_bucket_that_it
     let arguments = [&DEAD[..], &["--backup", backup]].concat();
     let said = rebuild(&cluster, &arguments).expect(0).out;
     assert!(said.contains("from this node's configuration file"), "{said}");
-    rebuild(&cluster, &arguments).expect(1);
+    // Until it is accepted, it can be repeated.
+    assert!(rebuild(&cluster, &arguments).expect(0).out.contains("replaced-1"));
     let s3 = start(&mut cluster, 0).await;
     assert_eq!(findings(&cluster, "object").len(), later.len());
     objects.extend(later);

@@ -48,7 +48,11 @@ impl AdminService {
         let row = row.filter(|(_, row)| row.state.takes_replicas());
         let mut config = self.config.lock().clone();
         if let Some(owner) = backend.node().filter(|owner| **owner != config.node.name) {
-            if row.is_some_and(|(id, _)| self.backends.is_usable(id)) {
+            let is_running = match queries::node_by_name(&self.metadata.local(), owner).map_err(fault)? {
+                Some((node, _)) => self.is_running(node).await?,
+                None => false,
+            };
+            if row.is_some_and(|(id, _)| is_running || self.backends.is_usable(id)) {
                 return Err(Error::Refused(format!(
                     "only {owner} can check the new place of backend {name}; run this against that node"
                 )));

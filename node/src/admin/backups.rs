@@ -1,13 +1,16 @@
 //! `backup`.
 
-use api::port::admin::{Admin, Backup, Error};
+use api::port::admin::{Admin, Backup, Error, JobAction};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use node_common::audit;
+use raft_types::commands::{ControlJob, JobChange};
+use raft_types::{Command, Feature};
 
-use super::service::AdminService;
+use super::service::{AdminService, no_outcome, require};
 use crate::backup::BackupError;
+use crate::backup::position::JOB;
 use crate::lifecycle::chain;
 
 fn failed(error: BackupError) -> Error {
@@ -33,6 +36,26 @@ impl AdminService {
                 .map(|piece| piece.map_err(|error| Error::Internal(chain(&error))))
                 .boxed(),
         })
+    }
+
+    /// Has the leader write a snapshot of the automatic backups.
+    pub(super) async fn request_snapshot(&self, admin: &Admin, action: JobAction) -> Result<(), Error> {
+        if action != JobAction::Run || !self.config.lock().node.backup.enabled {
+            return Err(Error::Refused(
+                "automatic backups need backup.enabled: true, and cannot be paused".to_owned(),
+            ));
+        }
+        self.query(|tables| require(tables, Feature::JobControl)).await?;
+        let run = Command::ControlJob(ControlJob {
+            job: JOB.to_owned(),
+            change: JobChange::Run,
+        });
+        self.metadata
+            .execute(run)
+            .await
+            .map_err(|error| no_outcome(&error))?;
+        audit!(INFO, "admin.job", %admin, job = JOB, action = "Run", "admin sent a job control request");
+        Ok(())
     }
 
     pub(super) async fn confirm_backup(&self, admin: &Admin, index: u64) -> Result<(), Error> {

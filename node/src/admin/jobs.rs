@@ -54,6 +54,9 @@ impl AdminService {
 
     pub(super) async fn control_job(&self, admin: &Admin, request: ControlJob) -> Result<(), Error> {
         let ControlJob { job: name, action } = request;
+        if name == crate::backup::position::JOB {
+            return self.request_snapshot(admin, action).await;
+        }
         let job = JobId::ALL
             .into_iter()
             .find(|job| job.name() == name)

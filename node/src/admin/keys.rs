@@ -10,6 +10,7 @@ use api::admin::proto::{
 };
 use api::port::admin::Error;
 use node_common::audit;
+use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
 use raft_types::records::BucketRecord;
 use raft_types::{BucketId, BucketName, Feature};
@@ -18,6 +19,7 @@ use tonic::{Request, Response, Status};
 use super::gateway::Administrator;
 use super::service::{fault, name_of, require};
 use crate::backup::position::Position;
+use crate::config::BackupConfig;
 use crate::jobs::{JobId, Progress};
 use crate::keys::{BucketKeyState, BucketKeys, KeysError, Rotation};
 use crate::lifecycle::chain;
@@ -39,7 +41,7 @@ impl Keys for Administrator {
         );
         let (keys, mut reports) = (Arc::clone(&service.keys), service.latest_reports().await?);
         reports.retain(|_, received| received.age < LIVE_WITHIN);
-        let backs_up = service.config.lock().node.backup.enabled;
+        let backups = service.config.lock().node.backup.clone();
         let list = service.query(move |tables| {
             let names = reports
                 .keys()
@@ -52,7 +54,7 @@ impl Keys for Administrator {
             let page = queries::buckets_after(tables, after.as_ref(), PAGE).map_err(fault)?;
             let job = queries::job(tables, JobId::Rewrap.name()).map_err(fault)?;
             Ok(KeyList {
-                master_keys: master_keys(tables, &keys, &names, &nodes, backs_up)?,
+                master_keys: master_keys(tables, &keys, &names, &nodes, &backups)?,
                 rotation: describe(&keys.rotation(&nodes).map_err(failed)?).map(str::to_owned),
                 buckets: page
                     .iter()
@@ -198,7 +200,7 @@ fn master_keys(
     keys: &BucketKeys,
     names: &[String],
     nodes: &[About],
-    backs_up: bool,
+    backups: &BackupConfig,
 ) -> Result<Vec<MasterKey>, Error> {
     let versions = keys.masters.versions().map_err(|error| failed(error.into()))?;
     let active = versions
@@ -210,6 +212,10 @@ fn master_keys(
         .map_or(0, |keyring| keyring.revision);
     let backup = queries::backups(tables).map_err(fault)?.completed;
     let not_backed_up = Position::read(tables).map_err(fault)?.next;
+    let window_start = SystemClock
+        .now()
+        .0
+        .saturating_sub(backups.restore_window.as_millis() as u64);
     let ids: Vec<_> = versions
         .iter()
         .map(|known| keys.masters.id_of(known).unwrap_or_default())
@@ -239,10 +245,14 @@ fn master_keys(
                 .iter()
                 .zip(nodes)
                 .filter(|(_, node)| node.master_keys.contains(id));
-            let awaits_backup = backs_up
+            let awaits_backup = backups.enabled
                 && record.is_some_and(|record| {
                     record.replaced.is_some() && record.replaced_index >= not_backed_up
                 });
+            let is_in_window = backups.enabled
+                && record
+                    .and_then(|record| record.replaced)
+                    .is_some_and(|at| at.0 > window_start);
             MasterKey {
                 version: known.entry.version.0,
                 id: id.clone(),
@@ -256,6 +266,7 @@ fn master_keys(
                         .zip(record)
                         .is_some_and(|(backup, record)| backup.index < record.replaced_index),
                 safe_to_drop: !awaits_backup
+                    && !is_in_window
                     && (0..=last).all(|other| ids[other] != *id || state_of(other) == "retired"),
             }
         });

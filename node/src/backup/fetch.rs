@@ -89,15 +89,18 @@ enum Reached {
 /// Each file with its copies.
 type Files = BTreeMap<Name, Vec<(Arc<dyn Backend>, KeyPrefix, u64)>>;
 
-/// The newest state up to `until`; `None` if the backends hold no backup. Reports to `warn` what it could not use, and
+/// The newest state up to `until`, `only` of one incarnation if given;
+/// `None` if the backends hold no backup. Reports to `warn` what it could not use, and
 /// blocks on the disk.
 pub(crate) async fn fetch(
     config: &Config,
     until: MillisUtc,
+    only: Option<IncarnationCounter>,
     warn: &dyn Fn(String),
 ) -> Result<Option<Fetched>, Error> {
     let (access, mut files) = (BackendAccess::new(config)?, Files::new());
     let mut unread = Vec::new();
+    let mut newest_incarnation = 0;
     for settings in &config.cluster.backends {
         let listed = async {
             let backend = open(
@@ -111,6 +114,7 @@ pub(crate) async fn fetch(
             let Found::Identity(identity) = read_identity(&*backend, &settings.prefix()).await? else {
                 return Err("it has no identity".into());
             };
+            newest_incarnation = newest_incarnation.max(identity.incarnation.counter.0);
             let folder = archive::folder(&settings.prefix(), identity.cluster)?;
             for (name, size, _) in archive::list(&*backend, &folder, Listing::Objects).await? {
                 files
@@ -131,6 +135,7 @@ pub(crate) async fn fetch(
             ));
         }
     };
+    files.retain(|name, _| only.is_none_or(|only| name.incarnation == only.0));
     if files.is_empty() {
         report(&unread);
         return Ok(None);
@@ -179,8 +184,17 @@ pub(crate) async fn fetch(
                         unread.clear();
                     }
                     report(&unread);
-                    let has_later_incarnation = archive::snapshots(&files)
-                        .any(|other| other.incarnation > snapshot.incarnation && other.end <= until.0);
+                    let successor =
+                        archive::snapshots(&files).find(|other| other.incarnation > snapshot.incarnation);
+                    let has_later_incarnation = only.is_none()
+                        && reached != Reached::Time
+                        && newest_incarnation > snapshot.incarnation
+                        && successor.is_none_or(|successor| successor.end <= until.0);
+                    if has_later_incarnation {
+                        warn(format!(
+                            "the cluster went on as incarnation {newest_incarnation}, of which no backup can be read"
+                        ));
+                    }
                     let may_be_stale = reached == Reached::Gap || has_later_incarnation || !unread.is_empty();
                     return Ok(Some(Fetched {
                         state,

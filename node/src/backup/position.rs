@@ -9,7 +9,7 @@ use crate::lifecycle::AssembleError as Error;
 use crate::metadata::Metadata;
 
 /// The row in `jobs` that holds the [`Position`].
-const JOB: &str = "backup";
+pub(crate) const JOB: &str = "backup";
 
 /// What is on the backends.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -47,6 +47,12 @@ pub(crate) struct Position {
     /// The time from which the request budgets allow the next log file.
     #[prost(uint64, tag = "12")]
     pub(crate) affordable_ms: u64,
+    /// How many requests of `holdfast admin jobs run backup` have been served.
+    #[prost(uint64, tag = "13")]
+    pub(crate) runs: u64,
+    /// When the files were last listed.
+    #[prost(uint64, tag = "14")]
+    pub(crate) surveyed_ms: u64,
 }
 
 impl Position {

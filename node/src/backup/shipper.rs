@@ -21,7 +21,7 @@ use tokio::task::spawn_blocking;
 
 use super::Backup;
 use super::archive::{FILE_BYTES, Kind, Name};
-use super::position::Position;
+use super::position::{JOB, Position};
 use super::seal::SealedPieces;
 use super::tail::Tail;
 use super::targets::NO_TARGET;
@@ -51,6 +51,8 @@ pub(crate) struct Progress {
     tail: Option<Tail>,
     /// When a failed survey is repeated.
     survey_after: Option<Instant>,
+    /// Whether this leader has listed the files.
+    has_surveyed: bool,
 }
 
 impl Shipper {
@@ -89,8 +91,11 @@ impl Shipper {
     fn report(&self, changed: Option<Instant>) -> Result<(), Fault> {
         let position = Position::read(&self.backup.metadata.local())?;
         metrics::gauge!(names::BACKUP_WRITTEN).set(Duration::from_millis(position.written_ms));
-        let is_far_behind =
-            changed.is_some_and(|changed| changed.elapsed() > self.config.log_interval + 15 * LONGEST_DELAY);
+        let wait = Duration::from_millis(position.affordable_ms.saturating_sub(now_ms()));
+        let is_far_behind = !wait.is_zero()
+            && changed.is_some_and(|changed| {
+                changed.elapsed() + wait > self.config.log_interval.max(15 * LONGEST_DELAY)
+            });
         let problem = if !self.backup.metadata.leads() {
             None
         } else if self.config.backends.is_some() && self.named()?.is_empty() {
@@ -99,7 +104,7 @@ impl Shipper {
             )
         } else if position.is_short && position.retries > 1 {
             Some("the metadata backup has fewer than backup.copies; a backend is down, full or over budget")
-        } else if is_far_behind && position.affordable_ms > now_ms() {
+        } else if is_far_behind {
             Some(
                 "a request budget delays the metadata backup by over 15 minutes; raise housekeeping.share, or set backup.backends",
             )
@@ -139,13 +144,21 @@ impl Shipper {
         let is_outgrown =
             age >= self.config.interval || position.log_bytes > position.snapshot_bytes.max(LONG_LOG);
         let can_improve = self.can_add_copies(&position, age)?;
-        if !is_continuous || can_improve || (is_due && is_outgrown) || self.has_lost_files(&position)? {
+        let runs = queries::job(&metadata.local(), JOB)?.runs_requested;
+        let is_requested = std::mem::replace(&mut position.runs, runs) < runs;
+        if !is_continuous
+            || can_improve
+            || is_requested
+            || (is_due && is_outgrown)
+            || self.has_lost_files(&position)?
+        {
             position.retries = if can_improve { position.retries + 1 } else { 0 };
             self.renew(&mut progress, &mut position).await?;
         }
 
         if progress.survey_after.is_none_or(|time| time <= Instant::now()) {
-            let failure = self.survey_if_due(position).await.err();
+            let is_first = !std::mem::replace(&mut progress.has_surveyed, true);
+            let failure = self.survey_if_due(position, is_first).await.err();
             progress.survey_after = failure.as_ref().map(|_| Instant::now() + 5 * LONGEST_DELAY);
             let problem = failure.map(|error| {
                 format!(
@@ -237,6 +250,7 @@ impl Shipper {
         *position = Position {
             next: position.next,
             retries: position.retries,
+            runs: position.runs,
             affordable_ms: position.affordable_ms,
             since_ms: position.since_ms,
             ..snapshot

@@ -1,5 +1,5 @@
-//! Lists the backup files after each snapshot and whenever backends come or go. Moves them off draining backends,
-//! deletes the expired ones, and finds out how far back the rest reaches.
+//! Lists the backup files from time to time. Moves them off draining backends, deletes the expired ones, and finds out
+//! how far back the rest reaches. If the newest backup is incomplete, the next step writes a snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +19,12 @@ use crate::replicas::AttachedBackend;
 
 /// Files are moved for this long at a time, because the log waits meanwhile.
 const MOVE_SLICE: Duration = Duration::from_secs(10);
+const DRAIN_RETRIES: usize = 2;
+
+/// The time between surveys while files are written.
+const INTERVAL_MS: u64 = 3_600_000;
+/// Under a request budget, surveys are this much rarer than files.
+const FILES_PER_SURVEY: u64 = 100;
 
 struct Holder {
     attached: Arc<AttachedBackend>,
@@ -31,7 +37,7 @@ struct Holder {
 }
 
 impl Shipper {
-    pub(super) async fn survey_if_due(&self, mut position: Position) -> Result<(), Error> {
+    pub(super) async fn survey_if_due(&self, mut position: Position, is_first: bool) -> Result<(), Error> {
         let metadata = &self.backup.metadata;
         let reachable: Vec<_> = self
             .active()?
@@ -39,7 +45,9 @@ impl Shipper {
             .filter(|id| self.backends.is_usable(*id))
             .map(|id| id.0)
             .collect();
-        if reachable.is_empty() || reachable == position.surveyed {
+        let unlisted_for = position.written_ms.saturating_sub(position.surveyed_ms);
+        let is_old = unlisted_for > INTERVAL_MS && unlisted_for > FILES_PER_SURVEY * self.spacing()?;
+        if reachable.is_empty() || (reachable == position.surveyed && !is_first && !is_old) {
             return Ok(());
         }
         if RestoreFloor::read(&metadata.local())?.time_ms == 0 {
@@ -88,6 +96,7 @@ impl Shipper {
             holder.delete(|name| holder.is_draining || !is_needed(name)).await;
         }
         position.surveyed = reachable;
+        position.surveyed_ms = now_ms();
         position.save(metadata).await
     }
 
@@ -105,12 +114,16 @@ impl Shipper {
                 files: BTreeMap::new(),
                 targets: Vec::new(),
             };
-            match holder.list().await {
-                Err(error) if holder.is_draining => return Err(error),
-                Err(error) => {
-                    tracing::warn!(backend = %row.name, error = chain(&*error), "cannot list the backups");
+            let mut listed = holder.list().await;
+            // A draining backend is not listed again. But it may be a lost disk, which must not block its own removal.
+            for _ in 0..DRAIN_RETRIES {
+                if listed.is_err() && holder.is_draining {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                    listed = holder.list().await;
                 }
-                Ok(()) => {}
+            }
+            if let Err(error) = listed {
+                tracing::warn!(backend = %row.name, error = chain(&*error), "cannot list the backups");
             }
             holders.push(holder);
         }

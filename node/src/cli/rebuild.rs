@@ -12,9 +12,9 @@ use super::recover::{IncarnationError, automatic_backup, finish, load, print_tim
 use super::{CommandError, print_line};
 use crate::assembly::Restore;
 use crate::backup::fetch::Fetched;
-use crate::config::Config;
+use crate::config::{Config, NodeConfig};
 use crate::rebuild::{Choices, Progress, RebuildError, Rebuilt, Summary, Unencrypted, offline};
-use crate::recovery::destination::Destination;
+use crate::recovery::destination::{Destination, read_folder};
 
 #[derive(Args)]
 pub(super) struct RebuildArgs {
@@ -26,8 +26,8 @@ pub(super) struct RebuildArgs {
     /// `backup.enabled`, defaults to the automatic backups on the backends.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
-    /// Undo the deletions of objects and buckets after this time, such as 2027-01-31T14:00:00Z, from the automatic
-    /// backups. All other later changes are kept.
+    /// Bring back the deleted objects and buckets that existed at this time, such as 2027-01-31T14:00:00Z, from the
+    /// automatic backups. All other later changes are kept.
     #[arg(long, value_name = "TIME", conflicts_with = "backup")]
     until: Option<jiff::Timestamp>,
     /// Do not use the automatic backups, for example because the cluster secret is lost.
@@ -93,16 +93,18 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     if let Some(earlier) = &earlier {
         destination.check_cluster(earlier.state.identity().0)?;
     }
-    // A rebuild that is not accepted may be repeated with other options.
-    let own = destination
-        .old
-        .take()
-        .filter(|old| !matches!(queries::rebuild_pending(&old.state.view()), Ok(true)));
+    let own = match (destination.old.take(), &earlier) {
+        // A rebuild that is not accepted may be repeated with other options.
+        (Some(old), Some(earlier)) if is_unaccepted(&old) => runtime.block_on(last_replaced(local, earlier)),
+        (old, _) => old.filter(|old| !is_unaccepted(old)),
+    };
     if own.is_some() && earlier.is_none() {
-        return Err(RebuildError::from(raft::Error::NotEmpty {
+        let error = raft::Error::NotEmpty {
             path: local.data_dir.clone(),
-        })
-        .into());
+        };
+        return Err(CommandError::Other(
+            format!("{error}; move its metadata aside or, to undo deletions, pass --until").into(),
+        ));
     }
     let is_automatic = named.is_none() && !arguments.no_backup && (local.backup.enabled || earlier.is_some());
     let automatic = if is_automatic {
@@ -112,7 +114,14 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     };
     let newest = automatic.into_iter().chain(own).max_by_key(Fetched::position);
     if let Some(newest) = &newest {
-        print_time("backup of", newest)?;
+        print_time(
+            if earlier.is_some() {
+                "newest state"
+            } else {
+                "backup of"
+            },
+            newest,
+        )?;
     }
     let file = newest.map(|newest| newest.into_file(local)).transpose()?;
     let backup = named.or(file.as_ref().map(|file| check(file.path())).transpose()?);
@@ -135,10 +144,30 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     finish(destination, local, &incarnation).map(|()| print_next_step())
 }
 
+fn is_unaccepted(metadata: &Fetched) -> bool {
+    matches!(queries::rebuild_pending(&metadata.state.view()), Ok(true))
+}
+
+/// The newest metadata of the same cluster that was in use and has been moved aside.
+async fn last_replaced(local: &NodeConfig, earlier: &Fetched) -> Option<Fetched> {
+    let mut newest = None;
+    for entry in std::fs::read_dir(&local.data_dir).ok()?.flatten() {
+        if entry.file_name().to_string_lossy().starts_with("replaced-")
+            && entry.path().join("IDENTITY").is_file()
+            && let Ok(found) = read_folder(local, &entry.path()).await
+            && found.state.identity().0 == earlier.state.identity().0
+            && !is_unaccepted(&found)
+        {
+            newest = newest.into_iter().chain([found]).max_by_key(Fetched::position);
+        }
+    }
+    newest
+}
+
 fn state_at(config: &Config, time: jiff::Timestamp) -> Result<Fetched, CommandError> {
     let none = || CommandError::Other("--until needs automatic backups, and the backends hold none".into());
     let state = automatic_backup(config, Some(time))?.ok_or_else(none)?;
-    print_time("undelete from", &state)?;
+    print_time("backup of", &state)?;
     Ok(state)
 }
 

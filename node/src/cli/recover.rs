@@ -94,7 +94,7 @@ pub(super) fn automatic_backup(
     until: Option<jiff::Timestamp>,
 ) -> Result<Option<Fetched>, CommandError> {
     let until = MillisUtc(until.map_or(u64::MAX, |until| until.as_millisecond().max(0).unsigned_abs()));
-    Ok(runtime()?.block_on(fetch(config, until, &warn))?)
+    Ok(runtime()?.block_on(fetch(config, until, None, &warn))?)
 }
 
 pub(super) fn warn(warning: String) {
@@ -135,7 +135,7 @@ pub(super) fn report(local: &NodeConfig, begun: &NewLife) {
     eprintln!(
         "holdfast: started incarnation {} with {} as its only member; run `holdfast serve` next. Other nodes must \
          rejoin: with the line from `holdfast admin nodes invite --replace NAME` or, without cluster.settings_file, \
-         with empty data directories, using `cluster.discovery`, or `cluster.join` and a new token",
+         with their metadata moved aside, using `cluster.discovery`, or `cluster.join` and a new token",
         begun.incarnation.counter, local.name
     );
 }

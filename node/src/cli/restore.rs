@@ -3,21 +3,21 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use raft_types::NodeName;
+use raft_types::{MillisUtc, NodeName};
 use tempfile::NamedTempFile;
 
 use super::recover::{IncarnationError, automatic_backup, finish, load, print_time, runtime, warn};
 use super::{CommandError, print_line, printable};
 use crate::assembly::Restore;
-use crate::backup::fetch::{Fetched, temporary_folder};
+use crate::backup::fetch::{Fetched, fetch, temporary_folder};
 use crate::config::Config;
 use crate::rebuild::RebuildError;
-use crate::recovery::destination::Destination;
-use crate::recovery::incarnation::{open, open_folder};
-use crate::restore::{Report, Staged, Totals, newer_versions};
+use crate::recovery::destination::{Destination, read_folder};
+use crate::recovery::incarnation::open_folder;
+use crate::restore::{Report, Staged, Totals};
 
-const STALE: &str = "this may not be the newest state, so nothing was changed; make all backends reachable (a node \
-    serves its disks while `holdfast serve` runs), or pass --accept-stale";
+const STALE: &str = "this may not be the newest state, so nothing was changed; remove the cause of the warnings, or \
+    pass --accept-stale. While the cluster runs, `holdfast admin jobs run backup` replaces damaged backups";
 
 #[derive(Args)]
 pub(super) struct RestoreArgs {
@@ -31,7 +31,8 @@ pub(super) struct RestoreArgs {
     /// Leave out the changes after this time, such as 2027-01-31T14:00:00Z.
     #[arg(long, value_name = "TIME", conflicts_with = "backup")]
     until: Option<jiff::Timestamp>,
-    /// Only report what a restore would return, and exit with 1 if it would be refused. The cluster may be running.
+    /// Only report what a restore on an empty machine would return, and exit with 1 if it would be refused. The
+    /// cluster may be running.
     #[arg(long)]
     dry_run: bool,
     /// Restore although the versions and uploads that the report lists are lost.
@@ -89,9 +90,19 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
         lost: &|loss| drop(print_line(&printable(&format!("lost          {loss}")))),
     };
     let mut staged = runtime.block_on(Staged::new(&config, store, &source.backup, &report))?;
-    // With a time, leaving out the later versions is the purpose.
-    if let Some(old) = destination.old.as_ref().filter(|_| arguments.until.is_none()) {
-        staged.totals.lost_versions += newer_versions(&old.state.view(), about, &report)?;
+    // With a time, leaving out later versions is the purpose, unless they are locked.
+    let only_locked = arguments.until.is_some();
+    let newest = if only_locked {
+        runtime.block_on(fetch(&config, MillisUtc(u64::MAX), None, &drop))?
+    } else {
+        None
+    };
+    let known = newest
+        .iter()
+        .chain(&destination.old)
+        .max_by_key(|state| state.position());
+    if let Some(newer) = known.filter(|state| state.position() > (about.incarnation.counter, about.index)) {
+        staged.compare(&newer.state.view(), only_locked, &report)?;
     }
     print_totals(&staged)?;
 
@@ -126,13 +137,7 @@ fn read_source(arguments: &RestoreArgs, config: &Config) -> Result<Source, Comma
             });
         }
         Some(folder) if folder.join("IDENTITY").is_file() => {
-            let mut earlier = config.node.clone();
-            earlier.data_dir.clone_from(folder);
-            Fetched::from_store(
-                &runtime()?
-                    .block_on(open(&earlier))
-                    .map_err(IncarnationError::from)?,
-            )?
+            runtime()?.block_on(read_replaced(config, folder))?
         }
         Some(_) => {
             return Err(refusal(
@@ -148,6 +153,27 @@ fn read_source(arguments: &RestoreArgs, config: &Config) -> Result<Source, Comma
         may_be_stale,
         _file: Some(file),
     })
+}
+
+/// A follower's metadata can be behind the automatic backups of its incarnation.
+async fn read_replaced(config: &Config, folder: &Path) -> Result<Fetched, CommandError> {
+    let own = read_folder(&config.node, folder).await?;
+    match fetch(config, MillisUtc(u64::MAX), Some(own.position().0), &warn).await {
+        Ok(Some(mut backup))
+            if backup.state.identity() == own.state.identity() && backup.position() > own.position() =>
+        {
+            warn(
+                "the folder is behind the automatic backups of its incarnation, so those are used".to_owned(),
+            );
+            backup.may_be_stale = false;
+            return Ok(backup);
+        }
+        Ok(_) => {}
+        Err(error) => warn(format!(
+            "cannot check whether the folder is behind the automatic backups: {error}"
+        )),
+    }
+    Ok(own)
 }
 
 fn print_totals(
@@ -166,7 +192,7 @@ fn print_totals(
     }
     if *later > 0 {
         print_line(&format!(
-            "left out      {later} replicas of later writes; `holdfast rebuild` would recover them"
+            "left out      {later} replicas of later writes stay on the backends, for a rebuild"
         ))?;
     }
     Ok(())
@@ -182,7 +208,7 @@ fn describe_loss(
 ) -> Option<String> {
     let remedy = match (locked_keys, lost_versions + lost_uploads) {
         (0, 0) => return None,
-        (0, _) => "make all backends reachable or choose a later state",
+        (0, _) => "remove the listed causes, choose a later state",
         _ => "the backup needs another master key: list it in encryption.previous_keys",
     };
     Some(format!(

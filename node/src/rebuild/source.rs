@@ -53,7 +53,13 @@ impl Source {
             backend: settings.name.clone(),
             why: chain(&error),
         })?;
-        Self::identify(backend, open::kind(&settings.kind), settings.prefix()).await
+        let mut source = Self::identify(backend, open::kind(&settings.kind), settings.prefix()).await;
+        if let Err(RebuildError::Backend { why, .. }) = &mut source
+            && let Some(node) = settings.node().filter(|node| **node != access.own)
+        {
+            *why = format!("{why} (to serve its disk, {node} must run with its metadata moved aside)");
+        }
+        source
     }
 
     /// Reads the identity of a backend.

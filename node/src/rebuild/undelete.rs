@@ -10,7 +10,7 @@ use raft_machine::{Fault, listed};
 use raft_types::commands::{ControlJob, JobChange, NewReplica, Release};
 use raft_types::keys::{PartKey, TransferKey};
 use raft_types::records::{
-    BucketRecord, Content, FindingKind, FindingRecord, ObjectRecord, VersionEntry, VersionName,
+    BucketRecord, Content, DocumentKind, FindingKind, FindingRecord, ObjectRecord, VersionEntry, VersionName,
 };
 use raft_types::{AttemptAddress, BlobId, BucketId, ObjectKey, TransferId};
 
@@ -135,7 +135,14 @@ fn bring_back_bucket(
 /// Returns how many deletions it has undone.
 pub(super) fn run(scan: &Scan<'_>, draft: &mut Draft, earlier: &Backup) -> Result<u64, RebuildError> {
     let mut count = 0;
+    // The job also runs for rules in the settings.
+    let mut has_rules = !queries::job(&draft.view(), JobId::Lifecycle.name())?
+        .cursor
+        .is_empty();
     for (bucket, record) in queries::buckets_after(&draft.view(), None, usize::MAX)? {
+        has_rules |= queries::bucket_documents(&draft.view(), bucket)?
+            .iter()
+            .any(|document| document.kind == DocumentKind::Lifecycle);
         let mut walk = Walk {
             scan,
             draft,
@@ -152,7 +159,7 @@ pub(super) fn run(scan: &Scan<'_>, draft: &mut Draft, earlier: &Backup) -> Resul
         job: JobId::Lifecycle.name().to_owned(),
         change: JobChange::Pause(PAUSE_REASON.to_owned()),
     };
-    if !queries::job(&draft.view(), &pause.job)?.cursor.is_empty() {
+    if has_rules {
         draft.apply(RecoveryStep::ControlJob(pause), "the lifecycle job")?;
     }
     Ok(count)

@@ -1,7 +1,7 @@
 //! Where a restore or a rebuild prepares its metadata. Metadata that is there already stays until the new one is
 //! complete, and is then moved aside.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use raft::{Condition, CopyAbout, Replacement, Store};
 use raft_types::{ClusterId, NodeName};
@@ -35,7 +35,17 @@ impl Destination {
                 return Ok((destination, store));
             }
             Ok(store) if matches!(store.condition(), Condition::Member(_)) => {
-                destination.old = Some(Fetched::from_store(&store)?);
+                match Fetched::from_store(&store) {
+                    Err(error)
+                        if matches!(
+                            error.downcast_ref(),
+                            Some(raft::Error::Damaged { .. } | raft::Error::NewLife(_))
+                        ) =>
+                    {
+                        warn(format!("the old metadata cannot be read: {error}"));
+                    }
+                    copy => destination.old = Some(copy?),
+                }
                 destination.members = store.other_members().into_iter().collect();
             }
             Ok(_) => {}
@@ -80,6 +90,13 @@ impl Destination {
     pub(crate) fn finish(self) -> Result<Option<PathBuf>, Error> {
         Ok(self.replacement.map(Replacement::commit).transpose()?)
     }
+}
+
+/// A copy of metadata that was moved aside.
+pub(crate) async fn read_folder(local: &NodeConfig, folder: &Path) -> Result<Fetched, Error> {
+    let mut earlier = local.clone();
+    earlier.data_dir = folder.to_owned();
+    Fetched::from_store(&open(&earlier).await?)
 }
 
 impl Members<'_> {

@@ -5,8 +5,8 @@ use std::fmt;
 
 use node_backend::plain::ListQuery;
 use node_crypto::keys::{KeyState, Keyring};
-use raft::{CopyAbout, View};
-use raft_machine::queries::{self, VersionStart};
+use raft::View;
+use raft_machine::queries::{self, Lookup, VersionStart};
 use raft_types::keys::TransferKey;
 use raft_types::records::{Content, ObjectRecord, ReplicaState, TransferSpec, VersionEntry, VersionName};
 use raft_types::{BackendId, BlobId, BucketId, BucketName, ObjectKey};
@@ -142,28 +142,35 @@ pub(super) async fn list(
     Ok(totals)
 }
 
-/// Lists the versions of the metadata to be replaced that came after the backup, and returns their number.
-pub(crate) fn newer_versions(
-    old: &View,
-    backup: &CopyAbout,
+/// Lists the versions of `newer` that `restored` lacks or protects less, and returns their number.
+pub(super) fn list_absent(
+    newer: &View,
+    restored: &View,
+    only_locked: bool,
     report: &Report<'_>,
 ) -> Result<u64, RebuildError> {
     let mut count = 0;
-    for (bucket, record) in queries::buckets_after(old, None, usize::MAX)? {
-        for row in rows::versions(old, bucket, VersionStart::Beginning) {
+    for (bucket, record) in queries::buckets_after(newer, None, usize::MAX)? {
+        for row in rows::versions(newer, bucket, VersionStart::Beginning) {
             let (key, VersionEntry::Object(object)) = row? else {
                 continue;
             };
-            if (object.version.incarnation, object.version.index) > (backup.incarnation.counter, backup.index)
-            {
-                count += 1;
-                (report.lost)(Loss::of_version(
-                    &record.name,
-                    key,
-                    &object,
-                    "it was written after the backup",
-                ));
+            let name = VersionName::of(object.version, object.is_null);
+            let is_locked = lock_of(&object).is_some();
+            if only_locked && !is_locked {
+                continue;
             }
+            let cause = match queries::lookup(restored, bucket, &key, Some(&name))? {
+                Lookup::Object(found) if found.version == object.version => {
+                    if !is_locked || lock_of(&found) == lock_of(&object) {
+                        continue;
+                    }
+                    "its lock is not in the backup"
+                }
+                _ => "it is not in the backup",
+            };
+            count += 1;
+            (report.lost)(Loss::of_version(&record.name, key, &object, cause));
         }
     }
     Ok(count)

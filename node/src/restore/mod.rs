@@ -6,7 +6,7 @@ mod backends;
 mod losses;
 mod replicas;
 
-use raft::{NewLife, Store};
+use raft::{NewLife, Store, View};
 
 use crate::config::Config;
 use crate::rebuild::RebuildError;
@@ -14,7 +14,7 @@ use crate::rebuild::backup::Backup;
 use crate::rebuild::catalog::Catalog;
 use crate::rebuild::draft::Draft;
 use crate::recovery::incarnation::{Restore, beginning, newest_incarnation};
-pub(crate) use losses::{Loss, Totals, newer_versions};
+pub(crate) use losses::{Loss, Totals};
 
 /// Receives findings as they are made.
 pub(crate) struct Report<'a> {
@@ -57,6 +57,17 @@ impl Staged {
             moved,
             later: listing.later,
         })
+    }
+
+    /// Also counts the versions that only a newer state has.
+    pub(crate) fn compare(
+        &mut self,
+        newer: &View,
+        only_locked: bool,
+        report: &Report<'_>,
+    ) -> Result<(), RebuildError> {
+        self.totals.lost_versions += losses::list_absent(newer, &self.draft.view(), only_locked, report)?;
+        Ok(())
     }
 
     pub(crate) fn commit(self) -> Result<NewLife, RebuildError> {

@@ -65,7 +65,7 @@ impl AdminService {
         Ok((node.map(|(id, _)| id), disks))
     }
 
-    pub(super) async fn is_running(&self, node: NodeId) -> Result<bool, Error> {
+    pub(in crate::admin) async fn is_running(&self, node: NodeId) -> Result<bool, Error> {
         let overview = self.settled_overview().await.ok_or_else(no_leader)?;
         let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
         let reports = by_node(&nodes, &overview.reports);

@@ -23,7 +23,8 @@ enum JobsCommand {
     Pause(Named),
     /// Resume a paused job.
     Resume(Named),
-    /// Run a job now instead of waiting for its schedule. Work deferred for safety stays deferred.
+    /// Run a job now instead of waiting for its schedule. Work deferred for safety stays deferred. `run backup` writes a
+    /// snapshot of the automatic backups.
     Run(Named),
 }
 

@@ -236,9 +236,7 @@ fn show(keys: &KeyList) -> String {
 
 fn verdict(key: &MasterKey) -> String {
     match key.replaced_ms {
-        _ if !key.safe_to_drop && key.state == "retired" && key.needed_by_last_backup => {
-            "not before the next automatic backup".to_owned()
-        }
+        _ if !key.safe_to_drop && key.state == "retired" => "not while automatic backups need it".to_owned(),
         _ if !key.safe_to_drop => "no".to_owned(),
         _ if key.needed_by_last_backup => "yes, but the last backup may need it".to_owned(),
         Some(replaced) => format!("yes; backups before {} need it", moment(replaced)),

@@ -58,23 +58,27 @@ pub(super) fn check_invariants(world: &World) {
 
 /// The blob files under a folder, shortest first, because their names are random.
 pub(super) fn stored_attempts(folder: &Path) -> Vec<(BlobId, PathBuf)> {
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(folder).into_iter().flatten() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            found.extend(stored_attempts(&path));
-        } else if let Some(Ok(blob)) = path
-            .file_name()
-            .unwrap()
-            .to_str()
-            .unwrap()
-            .split('-')
-            .next()
-            .map(str::parse)
-        {
-            found.push((blob, path));
-        }
-    }
+    let blob_of = |path: &Path| path.file_name()?.to_str()?.split_once('-')?.0.parse().ok();
+    let mut found: Vec<_> = files_under(folder)
+        .into_iter()
+        .filter_map(|path| Some((blob_of(&path)?, path)))
+        .collect();
     found.sort_by_key(|(_, path)| path.metadata().unwrap().len());
     found
+}
+
+pub(super) fn files_under(folder: &Path) -> Vec<PathBuf> {
+    let paths = std::fs::read_dir(folder)
+        .into_iter()
+        .flatten()
+        .map(|entry| entry.unwrap().path());
+    paths
+        .flat_map(|path| {
+            if path.is_dir() {
+                files_under(&path)
+            } else {
+                vec![path]
+            }
+        })
+        .collect()
 }

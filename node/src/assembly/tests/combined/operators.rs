@@ -120,7 +120,6 @@ pub(super) fn rotate_master_key(world: &mut World) -> Option<()> {
         world.note("drop the old keys");
         world.config["encryption"]["previous_keys"] = json!([]);
         world.reload();
-        world.span_cut = world.now();
     }
     Some(())
 }

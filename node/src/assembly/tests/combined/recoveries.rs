@@ -215,7 +215,12 @@ pub(super) fn listed_losses(report: &str) -> Vec<Name> {
         }),
         _ => None,
     };
-    report.lines().filter_map(loss).collect()
+    // Those that only the replaced metadata has are not part of the expected state.
+    report
+        .lines()
+        .filter(|line| !line.ends_with("not in the backup"))
+        .filter_map(loss)
+        .collect()
 }
 
 fn field<'a>(report: &'a str, label: &str) -> &'a str {

@@ -24,6 +24,14 @@ impl World {
         self.moments.last().unwrap().clone()
     }
 
+    fn backup_files(&self, suffix: &str) -> Vec<std::path::PathBuf> {
+        let mut files = super::audit::files_under(&self.path(""));
+        files.retain(|path| {
+            path.to_string_lossy().contains("/backups/") && path.to_string_lossy().ends_with(suffix)
+        });
+        files
+    }
+
     fn span(&mut self) -> Value {
         self.admin("status")["health"]["restorable"].take()
     }
@@ -121,7 +129,7 @@ fn a_refused_restore_changes_nothing() {
     );
     let report = world.offline("restore").unwrap_err();
     assert!(
-        report.contains("(locked until 2099-01-01 00:00:00 UTC): it was written after the backup"),
+        report.contains("(locked until 2099-01-01 00:00:00 UTC): it is not in the backup"),
         "{report}"
     );
     world.start();
@@ -227,4 +235,109 @@ fn a_rebuild_keeps_the_default_retention_of_the_write() {
     world.lose_metadata();
     world.run_rebuild("--no-backup");
     assert_eq!(seen(&world), before);
+}
+
+#[test]
+fn an_undelete_can_be_repeated_and_undone() {
+    let mut world = World::new(WINDOW);
+    let before = world.act(&[put]);
+    // No backup has the last upload.
+    world.act(&[delete_bucket, wait, upload_in_parts]);
+    world.node.take().unwrap().crash();
+    world
+        .offline(&format!("rebuild --unencrypted adopt {}", until(&before)))
+        .unwrap();
+    world.run_rebuild(&until(&before));
+    world.model.buckets.extend(before.state.buckets);
+    world.check();
+    world.node = None;
+    let report = world
+        .offline(&format!("restore {}", world.path("data/replaced-1").display()))
+        .unwrap_err();
+    assert!(report.contains("1 restorable, 1 lost"), "{report}");
+}
+
+#[test]
+fn deleted_and_damaged_backups_are_replaced() {
+    let mut world = World::new(0);
+    let before = world.act(&[put, wait]);
+    for file in world.backup_files("") {
+        std::fs::remove_file(file).unwrap();
+    }
+    world.act(&[put, wait]);
+    assert!(world.span()["since_ms"].as_u64().unwrap() > before.time);
+    world.offline("restore --dry-run").unwrap();
+
+    world.act(&[put, wait]);
+    for file in world.backup_files(".log") {
+        std::fs::write(file, "damaged").unwrap();
+    }
+    assert!(
+        world
+            .offline("restore --dry-run")
+            .unwrap_err()
+            .contains("jobs run backup")
+    );
+    world.admin("jobs run backup");
+    world.settle();
+    world.offline("restore --dry-run").unwrap();
+}
+
+#[test]
+fn a_backup_of_an_earlier_incarnation_is_stale() {
+    let mut world = World::new(0);
+    let earlier = world.backup_files(".last");
+    world.act(&[super::recoveries::restore, put, wait]);
+    for file in world
+        .backup_files(".last")
+        .iter()
+        .filter(|file| !earlier.contains(file))
+    {
+        std::fs::remove_file(file).unwrap();
+    }
+    assert!(
+        world
+            .offline("restore --dry-run")
+            .unwrap_err()
+            .contains("--accept-stale")
+    );
+}
+
+#[test]
+fn old_metadata_that_lags_is_caught_up() {
+    let mut world = World::new(0);
+    world.node = None;
+    let copied = std::process::Command::new("cp")
+        .arg("-r")
+        .args([world.path("data"), world.path("follower")])
+        .status();
+    assert!(copied.unwrap().success());
+    world.start();
+    world.act(&[put]);
+    world.lose_metadata();
+    world
+        .offline(&format!("restore {}", world.path("follower").display()))
+        .unwrap();
+    world.start();
+    world.check();
+}
+
+#[test]
+fn going_back_behind_a_lock_counts_as_a_loss() {
+    let mut world = World::new(0);
+    let empty = world.act(&[wait]);
+    let unlocked = world.act(&[put]);
+    world.act(&[enable_lock, lock_version, wait]);
+    assert!(
+        world
+            .drill(&empty)
+            .unwrap_err()
+            .contains("it is not in the backup")
+    );
+    assert!(
+        world
+            .drill(&unlocked)
+            .unwrap_err()
+            .contains("its lock is not in the backup")
+    );
 }
