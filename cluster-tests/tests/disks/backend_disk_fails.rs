@@ -1,11 +1,15 @@
 //! A full or failing backend disk: writes get 507 or 503 and leave nothing behind, other requests are served, and writes
 //! resume once the disk recovers.
 
+use std::time::Duration;
+
 use cluster_tests::{Disk, Node, NodeConfig, Rng};
+use cluster_tests_kit::wait;
 use cluster_tests_powercut::{Effect, Fault, FaultError, OpClass};
 use http::Method;
 
-/// Room left on a disk that is full.
+const RESERVE: u64 = 1 << 20;
+/// Space above the reserve on a disk that is full.
 const ROOM: u64 = 192 << 10;
 /// Bodies that do not fit: stored in one call, streamed, and long enough that room is reserved.
 const TOO_LARGE: [usize; 3] = [250_000, 900_000, 6 << 20];
@@ -30,7 +34,8 @@ async fn a_full_backend_refuses_writes_without_a_trace_and_takes_them_once_there
     node.assert_no_orphans().await;
 
     let used = disk.stats().expect("the counters").space.used;
-    disk.set_space_budget(Some(used + ROOM)).expect("a smaller disk");
+    disk.set_space_budget(Some(used + RESERVE + ROOM))
+        .expect("a smaller disk");
     for length in TOO_LARGE {
         s3.put("/full/new", rng.bytes(length)).await.expect(507);
         s3.put("/full/old", rng.bytes(length)).await.expect(507);
@@ -55,14 +60,23 @@ async fn a_full_backend_refuses_writes_without_a_trace_and_takes_them_once_there
     assert_eq!(listed.elements("PartNumber"), Vec::<String>::new());
     assert_eq!(s3.list("full").await, ["old"]);
     node.assert_no_orphans().await;
-    s3.put("/full/fits", "fits").await.expect(200);
+    // Nodes measure their disks about once a second.
+    let until_stored = async |path: &str, body: Vec<u8>| {
+        wait::until(path, Duration::from_secs(30), || async {
+            let response = s3.put(path, body.clone()).await;
+            (response.status == 200).then_some(()).ok_or(response.text())
+        })
+        .await;
+    };
+    until_stored("/full/fits", b"fits".to_vec()).await;
 
     // What is deleted makes room, without anybody's help.
     s3.delete("/full/old").await.expect(204);
     node.assert_no_orphans().await;
     let new = rng.bytes(TOO_LARGE[0]);
-    s3.put("/full/new", new.clone()).await.expect(200);
+    until_stored("/full/new", new.clone()).await;
     disk.set_space_budget(None).expect("a larger disk");
+    until_stored("/full/fits", rng.bytes(TOO_LARGE[2])).await;
     for length in TOO_LARGE {
         s3.send(Method::PUT, "/full/parts", &part, &[], rng.bytes(length))
             .await
@@ -158,7 +172,7 @@ async fn start(test: &str) -> Option<(Node, Disk)> {
     let disk = Disk::mount(test)?;
     let config = NodeConfig {
         backend: Some(disk.folder("backend")),
-        extra: "disk_reserve: 0\n".to_owned(),
+        extra: format!("disk_reserve: {RESERVE}\n"),
         ..NodeConfig::default()
     };
     Some((Node::start(&config).await, disk))

@@ -146,7 +146,11 @@ pub(super) fn copy(world: &mut World) -> Option<()> {
     headers.extend(&write.headers);
     world.note(&format!("from {source}"));
     let response = world.change(&format!("PUT {}", write.path()), &headers, b"")?;
-    write.record(world, &response, body);
+    let (name, object) = write.record(world, &response, body);
+    // A copy onto the version `null` of a PUT can have its bytes, but is another version.
+    world
+        .puts
+        .retain(|(_, put, written)| *put != name || written.body != object.body);
     Some(())
 }
 
