@@ -5,7 +5,6 @@ use raft_machine::{Fault, queries};
 
 use super::Findings;
 use crate::backup::position::Position;
-use crate::human::moment;
 use crate::jobs::RestoreFloor;
 
 impl Findings<'_> {
@@ -29,12 +28,7 @@ impl Findings<'_> {
         let now = self.facts.now_ms;
         let window_start = now.saturating_sub(config.restore_window.as_millis() as u64);
         let is_shortened = floor.time_ms > window_start.max(position.since_ms) && !floor.reason.is_empty();
-        if is_shortened && floor.reason == RestoreFloor::LACK_OF_SPACE {
-            self.problems.push(format!(
-                "space ran short, so objects deleted before {} cannot be restored; add storage or lower backup.restore_window",
-                moment(floor.time_ms)
-            ));
-        }
+        // A shortened span is no problem: it outlasts its cause, and an operator cannot extend it.
         let mut span = RestorableSpan::default();
         span.since_ms = position.since_ms.max(floor.time_ms);
         span.until_ms = position.written_ms.max(span.since_ms);

@@ -52,7 +52,7 @@ pub struct RestoreFloor {
 }
 
 impl RestoreFloor {
-    pub const LACK_OF_SPACE: &str = "space ran short";
+    const LACK_OF_SPACE: &str = "space ran short";
     pub(super) const REMOVAL: &str = "a backend was removed";
     const IMPORT: &str = "a committed import deleted originals";
 

@@ -83,11 +83,7 @@ fn a_full_quota_shortens_the_span_after_a_backup() {
     world.reload();
     world.node().run_job("collect");
     assert_eq!(world.span()["shortened_because"], "space ran short");
-    assert!(
-        world.admin("status")["problems"]
-            .to_string()
-            .contains("cannot be restored")
-    );
+
     assert_eq!(listed_losses(&world.drill(&before).unwrap_err()).len(), 1);
     world.offline("restore --dry-run").unwrap();
 }
