@@ -40,5 +40,6 @@ pub use code::ErrorCode;
 pub use config::{Limits, S3Config, S3Options, ServerSideEncryption};
 pub use observe::{Ending, RequestDetails, RequestObserver, RequestRecord};
 pub use reply::ReplyBody;
+pub(crate) use request::STORAGE_CLASSES;
 pub use service::{Answer, RequestIds, S3Service};
 pub use token::TokenKey;

@@ -32,7 +32,9 @@ impl PublicAccessBlock {
         xml::parse(text, Self::ROOT)
     }
 
-    pub(crate) fn document(self) -> String {
+    /// Its XML document.
+    #[must_use]
+    pub fn document(self) -> String {
         xml::write(Self::ROOT, &self)
     }
 }

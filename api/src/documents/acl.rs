@@ -82,6 +82,16 @@ fn grantee(id: Option<&str>, uri: Option<&str>) -> Result<Grantee, Invalid> {
     }
 }
 
+/// A grantee as in a grant header, without quotes. `None` for the bucket's owner.
+pub(crate) fn grantee_text(grantee: &Grantee) -> Option<String> {
+    match grantee {
+        Grantee::Owner => None,
+        Grantee::User(name) => Some(format!("id={name}")),
+        Grantee::AllUsers => Some(format!("uri={ALL_USERS}")),
+        Grantee::AuthenticatedUsers => Some(format!("uri={AUTHENTICATED_USERS}")),
+    }
+}
+
 /// Parses an `AccessControlPolicy`.
 ///
 /// # Errors

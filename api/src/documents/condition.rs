@@ -1,93 +1,45 @@
 //! The conditions of policy statements.
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use raft_types::records::MetadataPair;
+use percent_encoding::percent_decode_str;
+use raft_types::records::{AclPermission, VersionName};
 
-use super::{parse_time, wildcard};
-use crate::port::RequestContext;
+use super::condition_key::{ConditionKey as Key, Domain};
+use super::pattern::{Cost, Pattern, check_variables, has_variable, substitute};
+use super::{Effect, Facts, Permission, grant_header, grantee_text, parse_time};
 
-/// Headers of a write that are the condition key `s3:` and their name.
-pub(crate) const HEADER_KEYS: &[&str] = &[
-    "x-amz-acl",
-    "x-amz-copy-source",
-    "x-amz-grant-full-control",
-    "x-amz-grant-read",
-    "x-amz-grant-read-acp",
-    "x-amz-grant-write",
-    "x-amz-grant-write-acp",
-    "x-amz-metadata-directive",
-    "x-amz-server-side-encryption",
-    "x-amz-server-side-encryption-aws-kms-key-id",
-    "x-amz-server-side-encryption-customer-algorithm",
-    "x-amz-storage-class",
-];
-
-/// The other keys, in lower case. [`Facts::values`] has their meaning.
-const KEYS: &[&str] = &[
-    "aws:currenttime",
-    "aws:epochtime",
-    "aws:referer",
-    "aws:securetransport",
-    "aws:sourceip",
-    "aws:useragent",
-    "aws:userid",
-    "aws:username",
-    "s3:delimiter",
-    "s3:if-match",
-    "s3:if-none-match",
-    "s3:max-keys",
-    "s3:object-lock-legal-hold",
-    "s3:object-lock-mode",
-    "s3:objectcreationoperation",
-    "s3:prefix",
-    "s3:requestobjecttagkeys",
-    "s3:versionid",
-];
-const EXISTING_TAG: &str = "s3:existingobjecttag";
-const REQUEST_TAG: &str = "s3:requestobjecttag";
-const USER_VARIABLES: [&str; 2] = ["${aws:username}", "${aws:userid}"];
-
-/// What conditions can test of a request.
-#[derive(Debug, Clone, Copy)]
-pub struct Facts<'a> {
-    /// `None` for an anonymous request.
-    pub user: Option<&'a str>,
-    /// The request.
-    pub request: &'a RequestContext,
-    /// The prefix of a listing.
-    pub prefix: Option<&'a str>,
-    /// The tags of the object that exists.
-    pub existing_tags: &'a [MetadataPair],
-}
+/// A longer value is not parsed as a number, time or address.
+const LONGEST_SCALAR: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Condition {
+    pub(super) key: Key,
+    /// What follows the slash of a tag key.
+    tag: String,
     test: Test,
     is_negated: bool,
     if_exists: bool,
     /// `Some(true)` for `ForAllValues`, `Some(false)` for `ForAnyValue`.
     for_all: Option<bool>,
-    key: String,
-    /// What follows the slash of a tag key.
-    tag: String,
+    /// Normalized like the request's.
     values: Vec<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// An operator with its compiled values.
+#[derive(Debug)]
 enum Test {
-    Equals,
+    Equals(Vec<Pattern>),
     EqualsIgnoreCase,
-    Like,
+    Like(Vec<Pattern>),
     /// Holds if the request's value compares to the policy's in one of these ways.
-    Numeric(&'static [Ordering]),
-    Date(&'static [Ordering]),
-    Bool,
-    Ip,
-    Null,
+    Numeric(&'static [Ordering], Vec<f64>),
+    Date(&'static [Ordering], Vec<u64>),
+    Ip(Vec<IpNet>),
+    Bool(Vec<bool>),
+    Null(Vec<bool>),
 }
 
 fn network(text: &str) -> Option<IpNet> {
@@ -100,87 +52,51 @@ fn time(text: &str) -> Option<u64> {
     parse_time(text).or_else(|| text.parse::<u64>().ok()?.checked_mul(1000))
 }
 
-/// Refuses policy variables other than the user's name.
-pub(super) fn check_variables(text: &str) -> Result<(), String> {
-    if USER_VARIABLES
-        .iter()
-        .fold(text.to_owned(), |text, known| text.replace(known, ""))
-        .contains("${")
-    {
-        return Err(format!(
-            "{text} has an unknown variable; only {} are supported",
-            USER_VARIABLES.join(" and ")
-        ));
-    }
-    Ok(())
+fn number(text: &str) -> Option<f64> {
+    text.parse().ok().filter(|number: &f64| number.is_finite())
 }
 
-impl Facts<'_> {
-    /// Replaces the variables. `None` if they have no value, or one that would act as a wildcard.
-    pub(super) fn substitute<'t>(&self, text: &'t str) -> Option<Cow<'t, str>> {
-        if !text.contains("${") {
-            return Some(text.into());
+fn boolean(text: &str) -> Option<bool> {
+    text.to_ascii_lowercase().parse().ok()
+}
+
+fn parse_all<T>(operator: &str, values: &[String], parse: fn(&str) -> Option<T>) -> Result<Vec<T>, String> {
+    let parse =
+        |value: &String| parse(value).ok_or_else(|| format!("{value} is not a valid value for {operator}"));
+    values.iter().map(parse).collect()
+}
+
+/// Turns a value that is written like a header into the form of the facts.
+fn normalize(key: Key, value: String) -> Vec<String> {
+    match key.domain() {
+        Domain::Path => {
+            let path = value.strip_prefix('/').unwrap_or(&value);
+            let decoded = percent_decode_str(path).decode_utf8_lossy();
+            // An escaped character must not turn into a wildcard or a variable.
+            let specials = |text: &str| text.matches(['*', '?', '$']).count();
+            let is_other_form = decoded != path && specials(&decoded) == specials(path);
+            [path.to_owned()]
+                .into_iter()
+                .chain(is_other_form.then(|| decoded.into_owned()))
+                .collect()
         }
-        let user = self.user.filter(|user| !user.contains(['*', '?', '$']))?;
-        Some(
-            USER_VARIABLES
+        Domain::Grantee => match grant_header(&value, AclPermission::Read) {
+            Ok(grants) => grants
                 .iter()
-                .fold(text.to_owned(), |text, variable| text.replace(variable, user))
-                .into(),
-        )
-    }
-
-    fn values(&self, key: &str, tag: &str) -> Vec<String> {
-        let (request, now) = (self.request, jiff::Timestamp::now());
-        let tagged = |tags: &[MetadataPair]| {
-            tags.iter()
-                .find(|pair| pair.name == tag)
-                .map(|pair| pair.value.clone())
-        };
-        let value = match key {
-            "aws:currenttime" => Some(now.to_string()),
-            "aws:epochtime" => Some(now.as_second().to_string()),
-            "aws:securetransport" => Some(request.connection.is_https.to_string()),
-            "aws:sourceip" => request.connection.address.map(|address| address.to_string()),
-            "aws:userid" | "aws:username" => self.user.map(str::to_owned),
-            "s3:prefix" => self.prefix.map(str::to_owned),
-            "s3:object-lock-legal-hold" => request.attributes.legal_hold.then(|| "ON".to_owned()),
-            "s3:object-lock-mode" => request
-                .attributes
-                .retention
-                .map(|retention| super::mode_name(retention.mode).to_owned()),
-            "s3:objectcreationoperation" => Some(request.creates_object.to_string()),
-            "s3:requestobjecttagkeys" => {
-                return request
-                    .attributes
-                    .tags
-                    .iter()
-                    .map(|pair| pair.name.clone())
-                    .collect();
-            }
-            EXISTING_TAG => tagged(self.existing_tags),
-            REQUEST_TAG => tagged(&request.attributes.tags),
-            _ => key
-                .split_once(':')
-                .and_then(|(_, name)| request.value(name))
-                .map(str::to_owned),
-        };
-        value.into_iter().collect()
+                .filter_map(|grant| grantee_text(&grant.grantee))
+                .collect(),
+            Err(_) => vec![value.replace('"', "")],
+        },
+        _ if key == Key::IfMatch => vec![value.replace('"', "")],
+        _ => vec![value],
     }
 }
 
-impl Condition {
-    pub(super) fn parse(operator: &str, full_key: &str, values: Vec<String>) -> Result<Self, String> {
+impl Test {
+    /// `name` is `operator` without its prefix and suffix.
+    fn parse(operator: &str, name: &str, values: &[String]) -> Result<Self, String> {
         use Ordering::{Equal, Greater, Less};
         let unknown = || format!("the condition operator {operator} is not supported");
-        let (for_all, name) = match operator.split_once(':') {
-            Some(("ForAllValues", name)) => (Some(true), name),
-            Some(("ForAnyValue", name)) => (Some(false), name),
-            _ => (None, operator),
-        };
-        let (if_exists, name) = name
-            .strip_suffix("IfExists")
-            .map_or((false, name), |name| (true, name));
         let order = |name: &str| match name {
             "Equals" | "NotEquals" => Ok(&[Equal][..]),
             "LessThan" => Ok(&[Less][..]),
@@ -189,101 +105,180 @@ impl Condition {
             "GreaterThanEquals" => Ok(&[Greater, Equal][..]),
             _ => Err(unknown()),
         };
-        let test = match name {
-            "StringEquals" | "StringNotEquals" => Test::Equals,
-            "StringEqualsIgnoreCase" | "StringNotEqualsIgnoreCase" => Test::EqualsIgnoreCase,
-            "StringLike" | "StringNotLike" => Test::Like,
-            "IpAddress" | "NotIpAddress" => Test::Ip,
-            "Bool" => Test::Bool,
-            "Null" => Test::Null,
-            _ if let Some(rest) = name.strip_prefix("Numeric") => Test::Numeric(order(rest)?),
-            _ => Test::Date(order(name.strip_prefix("Date").ok_or_else(unknown)?)?),
-        };
-        let (key, tag) = full_key.split_once('/').unwrap_or((full_key, ""));
-        let key = key.to_ascii_lowercase();
-        let is_known = match tag {
-            "" => {
-                KEYS.contains(&&*key)
-                    || key
-                        .strip_prefix("s3:")
-                        .is_some_and(|name| HEADER_KEYS.contains(&name))
+        let texts = values.iter().map(String::as_str);
+        Ok(match name {
+            "StringEquals" | "StringNotEquals" => Self::Equals(texts.map(Pattern::literal).collect()),
+            "StringEqualsIgnoreCase" | "StringNotEqualsIgnoreCase" => Self::EqualsIgnoreCase,
+            "StringLike" | "StringNotLike" => Self::Like(texts.map(Pattern::new).collect()),
+            "IpAddress" | "NotIpAddress" => Self::Ip(parse_all(operator, values, network)?),
+            "Bool" => Self::Bool(parse_all(operator, values, boolean)?),
+            "Null" => Self::Null(parse_all(operator, values, boolean)?),
+            _ if let Some(rest) = name.strip_prefix("Numeric") => {
+                Self::Numeric(order(rest)?, parse_all(operator, values, number)?)
             }
-            _ => [EXISTING_TAG, REQUEST_TAG].contains(&&*key),
-        };
-        if !is_known {
-            return Err(format!("the condition key {full_key} is not supported"));
-        }
-        for value in &values {
-            check_variables(value)?;
-            let is_valid = match test {
-                Test::Numeric(_) => value.parse::<i64>().is_ok(),
-                Test::Date(_) => time(value).is_some(),
-                Test::Ip => network(value).is_some(),
-                Test::Bool | Test::Null => ["true", "false"]
-                    .iter()
-                    .any(|word| value.eq_ignore_ascii_case(word)),
-                Test::Equals | Test::EqualsIgnoreCase | Test::Like => true,
-            };
-            if !is_valid {
-                return Err(format!("{value} is not a valid value for {operator}"));
+            _ if let Some(rest) = name.strip_prefix("Date") => {
+                Self::Date(order(rest)?, parse_all(operator, values, time)?)
             }
-        }
+            _ => return Err(unknown()),
+        })
+    }
+}
+
+impl Condition {
+    pub(super) fn parse(operator: &str, full_key: &str, values: Vec<String>) -> Result<Self, String> {
+        let (for_all, name) = match operator.split_once(':') {
+            Some(("ForAllValues", name)) => (Some(true), name),
+            Some(("ForAnyValue", name)) => (Some(false), name),
+            _ => (None, operator),
+        };
+        let plain_name = name.strip_suffix("IfExists").unwrap_or(name);
+        let (key, tag) =
+            Key::parse(full_key).ok_or_else(|| format!("the condition key {full_key} is not supported"))?;
+        values.iter().try_for_each(|value| check_variables(value))?;
+        let values: Vec<_> = values
+            .into_iter()
+            .flat_map(|value| normalize(key, value))
+            .collect();
         Ok(Self {
-            test,
-            is_negated: name.contains("Not"),
-            if_exists,
-            for_all,
             key,
             tag: tag.to_owned(),
+            test: Test::parse(operator, plain_name, &values)?,
+            is_negated: name.contains("Not"),
+            if_exists: plain_name != name,
+            for_all,
             values,
         })
     }
 
-    fn accepts(&self, wanted: &str, found: &str) -> Option<bool> {
-        Some(match self.test {
-            Test::Equals => wanted == found,
-            Test::EqualsIgnoreCase | Test::Bool | Test::Null => wanted.eq_ignore_ascii_case(found),
-            Test::Like => wildcard(wanted, found),
-            Test::Numeric(order) => order.contains(&found.parse::<i64>().ok()?.cmp(&wanted.parse().ok()?)),
-            Test::Date(order) => order.contains(&time(found)?.cmp(&time(wanted)?)),
-            Test::Ip => network(wanted)?.contains(&found.parse::<IpAddr>().ok()?),
-        })
-    }
-
-    pub(super) fn holds(&self, facts: &Facts<'_>) -> bool {
-        let passes = |found: &String| {
-            let mut wanted = self.values.iter().filter_map(|value| facts.substitute(value));
-            wanted.any(|wanted| self.accepts(&wanted, found) == Some(true)) != self.is_negated
-        };
-        let found = facts.values(&self.key, &self.tag);
-        match self.for_all {
-            _ if self.test == Test::Null => passes(&found.is_empty().to_string()),
-            _ if found.is_empty() => self.if_exists || self.for_all.unwrap_or(self.is_negated),
-            Some(true) => found.iter().all(passes),
-            None if self.is_negated => found.iter().all(passes),
-            _ => found.iter().any(passes),
+    /// Whether a value of the request passes the test for one of the policy's, before any negation.
+    fn matches(&self, found: &str, user: Option<&str>) -> bool {
+        match &self.test {
+            Test::Equals(patterns) | Test::Like(patterns) => {
+                patterns.iter().any(|pattern| pattern.matches(found, user))
+            }
+            Test::EqualsIgnoreCase => self.values.iter().any(|wanted| match has_variable(wanted) {
+                true => user.is_some_and(|user| substitute(wanted, user).eq_ignore_ascii_case(found)),
+                false => wanted.eq_ignore_ascii_case(found),
+            }),
+            _ if found.len() > LONGEST_SCALAR => false,
+            Test::Numeric(order, wanted) => number(found).is_some_and(|found| {
+                wanted
+                    .iter()
+                    .filter_map(|wanted| found.partial_cmp(wanted))
+                    .any(|result| order.contains(&result))
+            }),
+            Test::Date(order, wanted) => time(found)
+                .is_some_and(|found| wanted.iter().any(|wanted| order.contains(&found.cmp(wanted)))),
+            Test::Ip(networks) => found
+                .parse::<IpAddr>()
+                .is_ok_and(|found| networks.iter().any(|network| network.contains(&found))),
+            Test::Bool(wanted) | Test::Null(wanted) => {
+                boolean(found).is_some_and(|found| wanted.contains(&found))
+            }
         }
     }
 
-    /// Whether it tests what only the first request of a multipart upload carries.
-    pub(super) fn is_about_new_object(&self) -> bool {
-        ["s3:x-amz-", "s3:object-lock-", REQUEST_TAG]
-            .iter()
-            .any(|prefix| self.key.starts_with(prefix))
+    fn holds_if_absent(&self) -> bool {
+        match &self.test {
+            Test::Null(wanted) => wanted.contains(&true),
+            _ => self.if_exists || self.for_all.unwrap_or(self.is_negated),
+        }
+    }
+
+    /// `effect` is that of its statement.
+    pub(super) fn holds(&self, facts: &Facts<'_>, effect: Effect) -> bool {
+        let found = facts.values(self.key, &self.tag);
+        if let Test::Null(wanted) = &self.test {
+            return wanted.contains(&found.is_empty());
+        }
+        let denies = effect == Effect::Deny;
+        let matches = |value: &str| self.matches(value, facts.user);
+        // The values that a condition forbids are also forbidden under another spelling.
+        let forbids_values = denies != self.is_negated;
+        if forbids_values && facts.implied_values(self.key).into_iter().any(matches) {
+            return denies;
+        }
+        if found.is_empty() {
+            return self.holds_if_absent();
+        }
+        // One grantee is enough for a Deny, and an Allow must cover all of them.
+        let needs_all = self.for_all.unwrap_or(match self.key.domain() {
+            Domain::Grantee => !denies,
+            _ => self.is_negated,
+        });
+        let mut results = found.iter().map(|value| matches(value) != self.is_negated);
+        if needs_all {
+            results.all(|passes| passes)
+        } else {
+            results.any(|passes| passes)
+        }
+    }
+
+    /// Whether it can hold for a permission, given that the key may have no value for it.
+    pub(super) fn may_hold_for(&self, permission: Permission) -> bool {
+        self.key.is_known_for(permission) || self.holds_if_absent()
+    }
+
+    /// Whether it holds for some value that its key can have, or for none.
+    pub(super) fn is_satisfiable(&self) -> bool {
+        if self.is_negated || self.holds_if_absent() && !self.key.is_always_set() {
+            return true;
+        }
+        let any_value = |is_possible: fn(&str) -> bool| self.values.iter().any(|value| is_possible(value));
+        match (self.key.domain(), &self.test) {
+            (_, Test::Null(wanted)) => wanted.contains(&false),
+            (Domain::OneOf(possible), _) => possible.iter().any(|value| self.matches(value, None)),
+            (Domain::Text, _)
+            | (Domain::Number, Test::Numeric(..) | Test::Date(..))
+            | (Domain::Time, Test::Date(..))
+            | (Domain::Address, Test::Ip(_)) => true,
+            (_, Test::Numeric(..) | Test::Date(..) | Test::Ip(_) | Test::Bool(_)) => false,
+            (Domain::Address, _) => any_value(|value| !value.contains('/')),
+            (Domain::Path, _) => any_value(|value| {
+                value.contains(['/', '*']) && !value.starts_with("arn:") && !value.contains("versionId=")
+            }),
+            (_, Test::Like(_)) if any_value(|value| value.contains(['*', '?'])) => true,
+            (Domain::Number, _) => any_value(|value| number(value).is_some()),
+            (Domain::Time, _) => false,
+            (Domain::Version, Test::EqualsIgnoreCase) => true,
+            (Domain::Version, _) => any_value(|value| value.parse::<VersionName>().is_ok()),
+            (Domain::Grantee, _) => any_value(|value| value.starts_with("id=") || value.starts_with("uri=")),
+        }
+    }
+
+    pub(super) fn cost(&self) -> Cost {
+        match &self.test {
+            Test::Equals(patterns) | Test::Like(patterns) => patterns.iter().map(Pattern::cost).sum(),
+            _ => Cost {
+                comparisons: self.values.len(),
+                searches: self.values.iter().map(|value| value.matches("${").count()).sum(),
+            },
+        }
+    }
+
+    /// Whether a node at feature level 5 could not parse it.
+    pub(super) fn needs_level_6(&self) -> bool {
+        let has_fraction = matches!(self.test, Test::Numeric(..))
+            && self.values.iter().any(|value| value.parse::<i64>().is_err());
+        self.key.needs_level_6() || has_fraction
+    }
+
+    /// Whether its result can depend on the caller having this name.
+    pub(super) fn depends_on_user(&self, name: &str) -> bool {
+        let names_user = matches!(self.key, Key::UserId | Key::UserName) && self.matches(name, None);
+        names_user || self.values.iter().any(|value| has_variable(value))
     }
 
     /// Whether it confines a statement to known users or networks.
     pub(super) fn confines(&self) -> bool {
-        let is_narrow = |value: &String| {
-            network(value).is_some_and(|net| net.prefix_len() >= if net.addr().is_ipv4() { 8 } else { 32 })
-        };
-        !self.is_negated
-            && !self.if_exists
-            && self.for_all != Some(true)
-            && match (self.test, &*self.key) {
-                (Test::Ip, "aws:sourceip") => self.values.iter().all(is_narrow),
-                (Test::Equals, "aws:userid" | "aws:username") => {
-                    self.values.iter().all(|value| !value.contains("${"))
+        let is_narrow =
+            |network: &IpNet| network.prefix_len() >= if network.addr().is_ipv4() { 8 } else { 32 };
+        let is_required = !self.is_negated && !self.if_exists && self.for_all != Some(true);
+        is_required
+            && match (&self.test, self.key) {
+                (Test::Ip(networks), Key::SourceIp) => networks.iter().all(is_narrow),
+                (Test::Equals(_), Key::UserId | Key::UserName) => {
+                    !self.values.iter().any(|value| has_variable(value))
                 }
                 _ => false,
             }

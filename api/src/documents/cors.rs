@@ -11,6 +11,8 @@ use super::{Invalid, invalid, xml};
 use crate::s3::ErrorCode;
 
 const MAX_RULES: usize = 100;
+/// Headers that a preflight may ask for. No request may have more.
+const MAX_REQUESTED: usize = 100;
 
 /// The CORS rules of a bucket.
 #[derive(Debug, Serialize, Deserialize)]
@@ -33,6 +35,9 @@ struct Rule {
     expose_header: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     max_age_seconds: Option<u32>,
+    /// `allowed_header` in lower case, split at its `*`.
+    #[serde(skip)]
+    header_patterns: Vec<(String, Option<String>)>,
 }
 
 /// A pattern has at most one `*`.
@@ -44,7 +49,7 @@ fn matches(pattern: &str, text: &str) -> bool {
 
 impl Cors {
     pub(crate) fn parse(text: &str) -> Result<Self, Invalid> {
-        let cors: Self = xml::parse(text, "CORSConfiguration")?;
+        let mut cors: Self = xml::parse(text, "CORSConfiguration")?;
         for rule in &cors.rules {
             let problem = if cors.rules.len() > MAX_RULES {
                 "There may be at most 100 CORS rules."
@@ -72,6 +77,13 @@ impl Cors {
             };
             return invalid(ErrorCode::InvalidRequest, problem);
         }
+        for rule in &mut cors.rules {
+            for pattern in &rule.allowed_header {
+                let mut halves = pattern.split('*').map(str::to_ascii_lowercase);
+                rule.header_patterns
+                    .push((halves.next().unwrap_or_default(), halves.next()));
+            }
+        }
         Ok(cors)
     }
 
@@ -82,23 +94,26 @@ impl Cors {
     /// The response headers of the first rule that allows the request. `requested` is a comma-separated list of headers.
     pub(crate) fn allow(&self, origin: &str, method: &str, requested: &str) -> Option<HeaderMap> {
         let requested = requested.to_ascii_lowercase();
-        let names = || {
-            requested
-                .split(',')
-                .map(str::trim)
-                .filter(|name| !name.is_empty())
-        };
+        let names: Vec<_> = requested
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty())
+            .collect();
+        if names.len() > MAX_REQUESTED {
+            return None;
+        }
         let (rule, pattern) = self.rules.iter().find_map(|rule| {
-            let allows = |name| {
-                rule.allowed_header
-                    .iter()
-                    .any(|pattern| matches(&pattern.to_ascii_lowercase(), name))
+            let allows = |name: &&str| {
+                rule.header_patterns.iter().any(|(start, end)| match end {
+                    None => name == start,
+                    Some(end) => name.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
+                })
             };
             let pattern = rule
                 .allowed_origin
                 .iter()
                 .find(|pattern| matches(pattern, origin))?;
-            (rule.allowed_method.iter().any(|allowed| allowed == method) && names().all(allows))
+            (rule.allowed_method.iter().any(|allowed| allowed == method) && names.iter().all(allows))
                 .then_some((rule, pattern))
         })?;
         let (origin, credentials) = if pattern == "*" {
@@ -110,10 +125,7 @@ impl Cors {
             (ACCESS_CONTROL_ALLOW_ORIGIN, origin.to_owned()),
             (ACCESS_CONTROL_ALLOW_CREDENTIALS, credentials.to_owned()),
             (ACCESS_CONTROL_ALLOW_METHODS, rule.allowed_method.join(", ")),
-            (
-                ACCESS_CONTROL_ALLOW_HEADERS,
-                names().collect::<Vec<_>>().join(", "),
-            ),
+            (ACCESS_CONTROL_ALLOW_HEADERS, names.join(", ")),
             (ACCESS_CONTROL_EXPOSE_HEADERS, rule.expose_header.join(", ")),
             (
                 ACCESS_CONTROL_MAX_AGE,

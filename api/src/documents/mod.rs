@@ -6,10 +6,13 @@
 mod access;
 mod acl;
 mod condition;
+mod condition_key;
 mod cors;
 mod encryption;
+mod facts;
 mod lifecycle;
 mod lock;
+mod pattern;
 mod permission;
 mod policy;
 mod tagging;
@@ -20,11 +23,12 @@ mod xml;
 use raft_types::records::{AclGrant, BucketDocument, DocumentKind, MetadataPair};
 
 pub use access::{Ownership, PublicAccessBlock};
+pub(crate) use acl::grantee_text;
 pub use acl::{acl_document, canned_acl, grant_header, parse_acl};
-pub use condition::Facts;
-pub(crate) use condition::HEADER_KEYS;
+pub use condition_key::ConditionKey;
 pub use cors::Cors;
 pub(crate) use encryption::check_encryption;
+pub use facts::Facts;
 pub use lifecycle::{DAY_MILLIS, Lifecycle, Rule};
 pub use lock::{
     legal_hold_document, lock_document, mode_name, parse_legal_hold, parse_lock, parse_retention,
@@ -32,7 +36,7 @@ pub use lock::{
 };
 pub(crate) use lock::{legal_hold_status, retention_of};
 pub use permission::{Audience, Permission};
-pub use policy::{Effect, Policy};
+pub use policy::{ClientStatements, Effect, Policy};
 pub use tagging::{MAX_BUCKET_TAGS, MAX_OBJECT_TAGS, parse_tag_header, parse_tags, tags_document};
 
 use crate::s3::ErrorCode;
@@ -113,29 +117,6 @@ impl BucketDocuments {
     /// Whether the policy or the bucket's ACL grants access to everyone.
     pub fn is_public(&self) -> bool {
         self.policy.as_ref().is_some_and(Policy::is_public) || self.grants.iter().any(AclGrant::is_public)
-    }
-}
-
-/// Matches `text` against a pattern in which `*` is any run of characters and `?` is one, in O(n·m) at worst.
-fn wildcard(pattern: &str, text: &str) -> bool {
-    let (mut pattern, mut text, mut resume) = (pattern.chars(), text.chars(), None);
-    loop {
-        let before = text.clone();
-        match (pattern.next(), text.next()) {
-            (Some('*'), _) if pattern.as_str().is_empty() => return true,
-            (Some('*'), _) => (text, resume) = (before.clone(), Some((pattern.clone(), before))),
-            (None, None) => return true,
-            (Some(wanted), Some(found)) if wanted == found || wanted == '?' => {}
-            _ => {
-                let Some((after_star, rest)) = &mut resume else {
-                    return false;
-                };
-                if rest.next().is_none() {
-                    return false;
-                }
-                (pattern, text) = (after_star.clone(), rest.clone());
-            }
-        }
     }
 }
 

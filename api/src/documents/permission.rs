@@ -23,7 +23,8 @@ macro_rules! permissions {
         }
 
         impl Permission {
-            pub(super) const ALL: &[Self] = &[$(Self::$name),+];
+            /// Every permission.
+            pub const ALL: &[Self] = &[$(Self::$name),+];
 
             /// Its name in a policy.
             pub const fn name(self) -> &'static str {
@@ -106,12 +107,56 @@ permissions! {
     GetBucketRequestPayment Users [] - -;
     GetBucketWebsite Users [] - -;
     GetReplicationConfiguration Users [] - -;
+    GetObjectAttributes Anyone [Read] - Read;
+    GetObjectVersionAttributes Anyone [Read] - Read;
 }
 
 impl Permission {
     /// Whether its resource is an object. Otherwise it is the bucket, and a listing's prefix is only a condition key.
     pub fn is_on_object(self) -> bool {
-        (self as u8) < Self::ListBucket as u8
+        (self as u8) < Self::ListBucket as u8 || self.granted_by() != self
+    }
+
+    /// Whether it lists what a bucket holds.
+    #[must_use]
+    pub fn is_listing(self) -> bool {
+        matches!(
+            self,
+            Self::ListBucket | Self::ListBucketVersions | Self::ListBucketMultipartUploads
+        )
+    }
+
+    /// Whether it reads or changes the configuration of a bucket.
+    #[must_use]
+    pub fn is_on_configuration(self) -> bool {
+        !self.is_on_object() && !self.is_listing() && self != Self::DeleteBucket
+    }
+
+    /// The permission that an Allow must name for it. A Deny of either one holds.
+    #[must_use]
+    pub fn granted_by(self) -> Self {
+        match self {
+            Self::GetObjectAttributes => Self::GetObject,
+            Self::GetObjectVersionAttributes => Self::GetObjectVersion,
+            _ => self,
+        }
+    }
+
+    /// Whether it replaces or deletes whatever a key holds at the commit, which the decision cannot see.
+    pub(super) fn can_destroy(self) -> bool {
+        matches!(
+            self,
+            Self::PutObject
+                | Self::DeleteObject
+                | Self::DeleteObjectVersion
+                | Self::BypassGovernanceRetention
+        )
+    }
+
+    /// The inverse of [`of_version`](Self::of_version).
+    pub(super) fn without_version(self) -> Self {
+        let mut all = Self::ALL.iter().copied();
+        all.find(|plain| plain.of_version(true) == self).unwrap_or(self)
     }
 
     /// The permission for a request that may name a version.
@@ -119,6 +164,7 @@ impl Permission {
         match self {
             _ if !names_version => self,
             Self::GetObject => Self::GetObjectVersion,
+            Self::GetObjectAttributes => Self::GetObjectVersionAttributes,
             Self::GetObjectTagging => Self::GetObjectVersionTagging,
             Self::GetObjectAcl => Self::GetObjectVersionAcl,
             Self::PutObjectTagging => Self::PutObjectVersionTagging,

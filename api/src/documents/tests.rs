@@ -109,17 +109,6 @@ fn what_cannot_be_enforced_is_refused() {
             "{condition}"
         );
     }
-    for rest in [
-        r#""Action":"s3:DeletObject","Resource":"*""#,
-        r#""Action":"s3:GetObject","Resource":"arn:aws:s3:::b""#,
-        r#""Action":"s3:ListBucket","Resource":"arn:aws:s3:::b/*""#,
-        r#""Action":"s3:DeleteObject","Resource":"*","Condition":{"StringEquals":{"s3:ExistingObjectTag/keep":"1"}}"#,
-    ] {
-        assert!(
-            policy(&format!(r#"{{"Effect":"Deny","Principal":"*",{rest}}}"#)).is_err(),
-            "{rest}"
-        );
-    }
     assert!(
         policy(r#"{"Effect":"Deny","Principal":"*","Action":"*","Resource":"arn:aws:s3:::other/*"}"#)
             .is_err()
@@ -131,6 +120,108 @@ fn what_cannot_be_enforced_is_refused() {
         ))
         .is_err()
     );
+}
+
+fn deny(action: &str, path: &str, condition: &str) -> Policy {
+    let statement = format!(
+        r#"{{"Effect":"Deny","Principal":"*","Action":"s3:{action}","Resource":"arn:aws:s3:::b{path}","Condition":{{{condition}}}}}"#
+    );
+    policy(&statement).unwrap()
+}
+
+#[test]
+fn dead_denies_load_and_fail_the_review() {
+    #[rustfmt::skip]
+    let dead = [
+        ("GetObject", "", "", "none of its resources"),
+        ("GetObject", "/", "", "none of its resources"),
+        ("ListBucket", "/*", "", "none of its resources"),
+        ("CreateBucket", "", "", "no action"),
+        ("DeleteObject*", "/*", r#""StringEquals":{"s3:ExistingObjectTag/keep":"1"}"#, "s3:DeleteObject"),
+        ("GetObject", "/*", r#""StringLike":{"s3:prefix":"k*"}"#, "s3:prefix"),
+        ("GetObject", "/*", r#""StringEquals":{"s3:VersionId":"null"}"#, "s3:VersionId"),
+        ("GetObjectVersion", "/*", r#""StringEquals":{"s3:VersionId":"v1"}"#, "s3:VersionId"),
+        ("*", "*", r#""StringEquals":{"aws:SourceIp":"10.0.0.0/8"}"#, "aws:SourceIp"),
+        ("*", "*", r#""Null":{"aws:SecureTransport":true}"#, "aws:SecureTransport"),
+        ("*", "*", r#""NumericLessThan":{"aws:CurrentTime":5}"#, "aws:CurrentTime"),
+        ("PutObject", "/*", r#""StringEquals":{"s3:object-lock-mode":"governance"}"#, "object-lock-mode"),
+        ("PutObject", "/*", r#""StringLike":{"s3:x-amz-copy-source":"arn:aws:s3:::a/*"}"#, "copy-source"),
+    ];
+    for (action, path, condition, named) in dead {
+        let message = deny(action, path, condition)
+            .review(|_| true)
+            .unwrap_err()
+            .message;
+        assert!(
+            message.contains("statement 1") && message.contains(named),
+            "{message}"
+        );
+    }
+    assert!(policy(r#"{"Effect":"Deny","Principal":"*","Action":"s3:DeletObject","Resource":"*"}"#).is_err());
+}
+
+#[test]
+fn published_denies_pass_the_review() {
+    #[rustfmt::skip]
+    let published = [
+        ("*", r#""Bool":{"aws:SecureTransport":"false"}"#, false),
+        ("PutObject", r#""Null":{"s3:x-amz-server-side-encryption":true}"#, false),
+        ("PutBucketWebsite", "", false),
+        ("*", r#""NumericLessThan":{"s3:TlsVersion":1.2}"#, true),
+        ("*", r#""NumericGreaterThan":{"s3:signatureAge":600000}"#, true),
+        ("*", r#""StringNotEquals":{"s3:authType":"REST-HEADER"}"#, true),
+        ("PutObjectRetention", r#""NumericGreaterThan":{"s3:object-lock-remaining-retention-days":10}"#, true),
+    ];
+    for (action, condition, needs_level_6) in published {
+        let policy = deny(action, "*", condition);
+        assert_eq!(policy.review(|_| false), Ok(()));
+        assert_eq!(policy.needs_level_6(), needs_level_6);
+    }
+}
+
+#[test]
+fn costly_patterns_load_and_fail_the_review() {
+    for (path, is_accepted) in [
+        ("/*a".repeat(21), true),
+        ("/*a".repeat(22), false),
+        ("/*/20??/*".to_owned(), true),
+        (format!("/*{}*", "a?".repeat(6)), false),
+        (format!("/{}", "?".repeat(1000)), false),
+    ] {
+        assert_eq!(
+            deny("GetObject", &path, "").review(|_| true).is_ok(),
+            is_accepted,
+            "{path}"
+        );
+    }
+}
+
+#[test]
+fn user_name_is_never_a_wildcard() {
+    for text in [
+        "${aws:username}",
+        "*${aws:userid}",
+        "*${aws:username}*",
+        "*?${aws:username}*",
+    ] {
+        let pattern = pattern::Pattern::new(&text.replace('$', "/$"));
+        let start = if text.starts_with('*') { "x" } else { "" };
+        assert!(pattern.matches(&format!("{start}/a?"), Some("a?")), "{text}");
+        assert!(!pattern.matches(&format!("{start}/ab"), Some("a?")), "{text}");
+        assert!(!pattern.matches(&format!("{start}/"), None), "{text}");
+    }
+}
+
+#[test]
+fn preflight_headers_are_bounded() {
+    let rule =
+        "<AllowedOrigin>*</AllowedOrigin><AllowedMethod>PUT</AllowedMethod><AllowedHeader>A*</AllowedHeader>";
+    let cors = Cors::parse(&format!(
+        "<CORSConfiguration><CORSRule>{rule}</CORSRule></CORSConfiguration>"
+    ))
+    .unwrap();
+    assert!(cors.allow("o", "PUT", &"a,".repeat(100)).is_some());
+    assert!(cors.allow("o", "PUT", &"a,".repeat(101)).is_none());
 }
 
 #[test]
@@ -187,7 +278,7 @@ fn lifecycle_rules_survive_rewriting_and_round_to_midnight() {
 
 proptest! {
     #[test]
-    fn wildcards_agree_with_their_definition(pattern in "[ab*?]{0,6}", text in "[abé]{0,6}") {
+    fn wildcards_agree_with_their_definition(pattern in "[abé*?]{0,7}", text in "[abé]{0,6}") {
         fn reference(pattern: &[char], text: &[char]) -> bool {
             match (pattern, text) {
                 ([], _) => text.is_empty(),
@@ -196,7 +287,7 @@ proptest! {
                 _ => false,
             }
         }
-        prop_assert_eq!(wildcard(&pattern, &text), reference(&Vec::from_iter(pattern.chars()), &Vec::from_iter(text.chars())));
+        prop_assert_eq!(pattern::Pattern::new(&pattern).matches(&text, None), reference(&Vec::from_iter(pattern.chars()), &Vec::from_iter(text.chars())));
     }
 
     #[test]

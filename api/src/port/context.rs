@@ -6,7 +6,9 @@ use std::net::IpAddr;
 use raft_types::records::ObjectAttributes;
 use zeroize::Zeroizing;
 
+use super::client::Client;
 use super::configuration::BucketChange;
+use super::intent::OperationFacts;
 
 /// How a client has connected, as far as trusted proxies report it. The listener adds it to a request's extensions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -33,8 +35,11 @@ impl fmt::Debug for CustomerKey {
 pub struct RequestContext {
     /// The connection.
     pub connection: Connection,
-    /// Values of condition keys, by their names without `s3:` or `aws:`.
-    pub(crate) values: Vec<(&'static str, String)>,
+    /// The sender.
+    pub client: Client,
+    /// Set by [`set_intent`](Self::set_intent).
+    pub(crate) operation: OperationFacts,
+    pub(crate) stated: Stated,
     /// Whether the request commits an object.
     pub creates_object: bool,
     /// Whether it works on an upload whose headers were authorized when it was created.
@@ -65,11 +70,14 @@ impl RequestContext {
             ..Self::default()
         }
     }
+}
 
-    pub(crate) fn value(&self, name: &str) -> Option<&str> {
-        self.values
-            .iter()
-            .find(|(known, _)| *known == name)
-            .map(|(_, value)| &**value)
-    }
+/// What a write states beyond its effect. Conditions tell a default that is spelled out from one that is omitted.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Stated {
+    pub(crate) canned_acl: Option<String>,
+    pub(crate) encryption: bool,
+    pub(crate) legal_hold: bool,
+    pub(crate) metadata_directive: bool,
+    pub(crate) storage_class: bool,
 }

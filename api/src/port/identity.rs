@@ -120,6 +120,13 @@ impl Caller {
         }
     }
 
+    /// The same caller in one call of the gateway.
+    #[must_use]
+    pub fn intending(mut self, intent: super::Intent<'_>) -> Self {
+        Arc::make_mut(&mut self.context).set_intent(intent);
+        self
+    }
+
     /// The context of its request.
     #[must_use]
     pub fn context(&self) -> &RequestContext {

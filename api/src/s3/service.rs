@@ -33,7 +33,7 @@ use super::request::{
     request_context, route,
 };
 use super::xml::{DECLARATION, ErrorContext, error as error_document};
-use crate::port::{BucketName, Caller, Connection, ObjectGateway, Operation, RequestId, RequestInfo};
+use crate::port::{BucketName, Caller, Client, Connection, ObjectGateway, Operation, RequestId, RequestInfo};
 
 /// The S3 front end of one node. Cheap to clone; every connection has one.
 ///
@@ -220,11 +220,15 @@ impl<G: ObjectGateway> Inner<G> {
             }
             _ => {}
         }
+        let mut client = Client::of(&parts.headers, &parts.extensions);
         let (view, caller, mode) = if let Some(Authenticated(caller)) = parts.extensions.get() {
             let (view, _) = self
                 .gateway
                 .identify(self.gateway.begin(&info), caller.access_key())
                 .await?;
+            if caller.context().client.auth_type.is_some() {
+                client.clone_from(&caller.context().client);
+            }
             (view, caller.clone(), PayloadMode::Unsigned)
         } else {
             let auth = parse_auth(
@@ -240,6 +244,7 @@ impl<G: ObjectGateway> Inner<G> {
                 .authenticate(&auth, &info, record)
                 .instrument(raft_trace::span!("authenticate"))
                 .await?;
+            auth.describe(&mut client);
             (view, caller, verified.payload)
         };
         let is_anonymous = caller.is_anonymous();
@@ -261,7 +266,7 @@ impl<G: ObjectGateway> Inner<G> {
 
         let headers = Headers::new(&parts.headers, &query)?;
         check_amz_headers(&headers, &parts.method, operation, self.config.encryption)?;
-        let caller = caller.with_context(request_context(operation, &headers, &query, connection(parts))?);
+        let caller = caller.with_context(request_context(operation, &headers, connection(parts), client)?);
         let call = Call {
             service: self,
             parts,

@@ -71,6 +71,13 @@ impl AmzDate {
     pub(super) fn seconds(&self) -> i64 {
         self.seconds
     }
+
+    /// The time since then. `None` for a date further ahead than a clock may be, which would never age.
+    pub(super) fn age(&self) -> Option<std::time::Duration> {
+        let seconds = unix_seconds(SystemTime::now()) - self.seconds();
+        (seconds >= -super::request::ALLOWED_SKEW)
+            .then(|| std::time::Duration::from_secs(seconds.max(0).unsigned_abs()))
+    }
 }
 
 /// Seconds since 1970, before which everything is 0.

@@ -5,6 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::chunk::parse_signature;
+use super::date::AmzDate;
 use super::error::{AuthError, Mechanism, SignatureMismatch};
 use super::keys::SigningKey;
 use super::request::{AuthConfig, check_region};
@@ -15,6 +16,8 @@ pub(in crate::s3) struct FormSignature<'r> {
     pub(in crate::s3) policy: &'r str,
     signature: &'r str,
     signer: Signer<'r>,
+    /// `None` if the form does not tell when it was signed.
+    pub(in crate::s3) age: Option<std::time::Duration>,
 }
 
 enum Signer<'r> {
@@ -54,7 +57,9 @@ impl<'r> FormSignature<'r> {
             ),
             _ => return Err(INCOMPLETE),
         };
+        let date = field("x-amz-date").filter(|_| matches!(signer, Signer::VersionFour(..)));
         Ok(Some(Self {
+            age: date.and_then(|date| AmzDate::parse(date.as_bytes())?.age()),
             policy: field("policy").ok_or(INCOMPLETE)?,
             signature,
             signer,

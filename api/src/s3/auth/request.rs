@@ -20,7 +20,7 @@ use super::presigned::Presigned;
 use super::query::{Query, SignedQuery};
 use super::scope::CredentialScope;
 use super::version_two::PresignedV2;
-use crate::port::SecretKey;
+use crate::port::{AuthType, Client, SecretKey};
 use crate::s3::request::{self, Target};
 
 /// What a server demands of signatures.
@@ -145,6 +145,18 @@ impl AuthRequest<'_> {
             Scheme::Header(..) => AuthScheme::Header,
             Scheme::Presigned(..) | Scheme::PresignedV2(..) => AuthScheme::Presigned,
             Scheme::Anonymous(_) | Scheme::AnonymousChunks => AuthScheme::Anonymous,
+        }
+    }
+
+    /// Adds the type and age of the signature to what policies know of the client.
+    pub(in crate::s3) fn describe(&self, client: &mut Client) {
+        client.auth_type = match self.scheme() {
+            AuthScheme::Header => Some(AuthType::Header),
+            AuthScheme::Presigned => Some(AuthType::Query),
+            AuthScheme::Anonymous => None,
+        };
+        if let Scheme::Header(signed, _) | Scheme::Presigned(signed, _) = &self.0 {
+            client.signature_age = signed.date.age();
         }
     }
 

@@ -26,7 +26,7 @@ pub(super) async fn get<G: ObjectGateway>(
         Op::GetObjectLegalHold => Permission::GetObjectLegalHold,
         Op::GetObjectRetention => Permission::GetObjectRetention,
         Op::GetObjectTagging => Permission::GetObjectTagging,
-        _ => Permission::GetObject,
+        _ => Permission::GetObjectAttributes,
     })?;
     let object = call
         .service
@@ -127,18 +127,11 @@ pub(super) async fn change<G: ObjectGateway>(
         ),
         _ => (May::DeleteObjectTagging, To::Tags(TagSet { tags: Vec::new() })),
     };
-    let (resource, mut context) = (call.resource(permission)?, call.caller.context().clone());
-    // Policy conditions test the new values.
-    match &change {
-        To::Tags(set) => context.attributes.tags.clone_from(&set.tags),
-        To::Retention(retention) => context.attributes.retention = Some(*retention),
-        To::LegalHold(is_on) => context.attributes.legal_hold = *is_on,
-        To::Acl(_) | To::NoRetention => {}
-    }
+    let resource = call.resource(permission)?;
     let version = call
         .service
         .gateway
-        .change_object(call.view, call.caller.with_context(context), resource, change)
+        .change_object(call.view, call.caller, resource, change)
         .await?;
     let mut reply = Reply::empty(if operation == Op::DeleteObjectTagging {
         StatusCode::NO_CONTENT

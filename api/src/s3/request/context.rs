@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::header::{IF_MATCH, IF_NONE_MATCH, REFERER, USER_AGENT};
+
 use http::{HeaderMap, HeaderName, HeaderValue};
 use md5::{Digest as _, Md5};
 use raft_types::records::{
@@ -10,14 +10,15 @@ use raft_types::records::{
 };
 use zeroize::Zeroizing;
 
-use super::{Headers, Query};
-use crate::documents::{self, HEADER_KEYS, Ownership};
-use crate::port::{BucketChange, Connection, CustomerKey, Operation, RequestContext};
+use super::Headers;
+use crate::documents::{self, Ownership};
+use crate::port::{BucketChange, Client, Connection, CustomerKey, Operation, RequestContext, Stated};
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 
-/// The storage classes of AWS besides `STANDARD`.
-const STORAGE_CLASSES: [&str; 11] = [
+/// The storage classes of AWS.
+pub(crate) const STORAGE_CLASSES: &[&str] = &[
+    "STANDARD",
     "REDUCED_REDUNDANCY",
     "STANDARD_IA",
     "ONEZONE_IA",
@@ -55,34 +56,12 @@ fn is_true(headers: &Headers<'_>, name: &'static str) -> Result<bool, S3Error> {
 pub(crate) fn request_context(
     operation: Operation,
     headers: &Headers<'_>,
-    query: &Query<'_>,
     connection: Connection,
+    client: Client,
 ) -> Result<RequestContext, S3Error> {
     use Operation as Op;
     let mut context = RequestContext::of(connection);
-    for (key, header) in [
-        ("referer", REFERER),
-        ("useragent", USER_AGENT),
-        ("if-match", IF_MATCH),
-        ("if-none-match", IF_NONE_MATCH),
-    ] {
-        context.values.extend(
-            headers
-                .get(&header)
-                .ok()
-                .flatten()
-                .map(|value| (key, value.to_owned())),
-        );
-    }
-    for (key, parameter) in [
-        ("delimiter", "delimiter"),
-        ("max-keys", "max-keys"),
-        ("versionid", "versionId"),
-    ] {
-        context
-            .values
-            .extend(query.get(parameter).map(|value| (key, value.to_owned())));
-    }
+    context.client = client;
     if matches!(operation, Op::CopyObject | Op::UploadPartCopy) {
         context.source = Some(Box::new(RequestContext {
             expected_owner: given(headers, "x-amz-source-expected-bucket-owner")?.map(str::to_owned),
@@ -108,16 +87,12 @@ pub(crate) fn request_context(
         operation,
         Op::UploadPart | Op::UploadPartCopy | Op::CompleteMultipartUpload
     );
-    for header in headers.all_amz() {
-        let (name, value) = header?;
-        let key = HEADER_KEYS
-            .iter()
-            .find(|key| **key == name.as_str() && !value.is_empty());
-        context.values.extend(key.map(|key| (*key, value.to_owned())));
-    }
     match operation {
         Op::PutObject | Op::PostObject | Op::CopyObject | Op::CreateMultipartUpload => {
             new_object(headers, &mut context)?;
+        }
+        Op::PutObjectAcl | Op::PutBucketAcl => {
+            context.stated.canned_acl = given(headers, "x-amz-acl")?.map(str::to_owned);
         }
         Op::CreateBucket => {
             let ownership = given(headers, "x-amz-object-ownership")?
@@ -166,6 +141,13 @@ fn new_object(headers: &Headers<'_>, context: &mut RequestContext) -> Result<(),
         )?,
         grants: acl_headers(headers)?.unwrap_or_default(),
         customer_key: None,
+    };
+    context.stated = Stated {
+        canned_acl: given(headers, "x-amz-acl")?.map(str::to_owned),
+        encryption: given(headers, SSE)?.is_some(),
+        legal_hold: given(headers, "x-amz-object-lock-legal-hold")?.is_some(),
+        metadata_directive: given(headers, "x-amz-metadata-directive")?.is_some(),
+        storage_class: given(headers, "x-amz-storage-class")?.is_some(),
     };
     context.storage_class = match given(headers, "x-amz-storage-class")? {
         None | Some("STANDARD") => None,

@@ -1,12 +1,13 @@
 //! Serves one connection.
 
 use std::future::{Future, poll_fn};
-use std::net::IpAddr;
+
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use api::port::TlsVersion;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -15,11 +16,12 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ProtocolVersion;
 
 use super::activity::{Activity, Multiplexing, Overdue};
 use super::client_address::read_proxy_header;
 use super::phase::{CROWDED_WAIT, NEWCOMER_WAIT, Phase, after};
-use super::request::{Shared, answer};
+use super::request::{Peer, Shared, answer};
 use super::server::ServerOptions;
 use super::stalls::Watched;
 use super::tls::ReloadableTls;
@@ -70,6 +72,10 @@ pub(super) async fn serve<S: S3Surface>(
             Ok(Err(_)) | Err(_) => return,
         }
     }
+    let mut peer = Peer {
+        address: peer,
+        tls_version: None,
+    };
     let Some(tls) = tls else {
         return http1(shared, stream, peer, phases, &options).await;
     };
@@ -81,10 +87,17 @@ pub(super) async fn serve<S: S3Surface>(
         () = in_the_way(&mut phases, begun) => return,
     };
     match handshake {
-        Ok(Ok(stream)) => match stream.get_ref().1.alpn_protocol() {
-            Some(b"h2") => http2(shared, stream, peer, phases, &options).await,
-            _ => http1(shared, stream, peer, phases, &options).await,
-        },
+        Ok(Ok(stream)) => {
+            let session = stream.get_ref().1;
+            peer.tls_version = Some(match session.protocol_version() {
+                Some(ProtocolVersion::TLSv1_3) => TlsVersion::V1_3,
+                _ => TlsVersion::V1_2,
+            });
+            match session.alpn_protocol() {
+                Some(b"h2") => http2(shared, stream, peer, phases, &options).await,
+                _ => http1(shared, stream, peer, phases, &options).await,
+            }
+        }
         Ok(Err(error)) => {
             shared.counters.tls_failures.increment(1);
             tracing::debug!(%error, "TLS handshake failed");
@@ -114,7 +127,7 @@ async fn in_the_way(phases: &mut watch::Receiver<Phase>, begun: Instant) {
 async fn http1<S, IO>(
     shared: Arc<Shared<S>>,
     socket: IO,
-    peer: IpAddr,
+    peer: Peer,
     phases: watch::Receiver<Phase>,
     options: &ServerOptions,
 ) where
@@ -149,7 +162,7 @@ async fn http1<S, IO>(
 async fn http2<S, IO>(
     shared: Arc<Shared<S>>,
     socket: IO,
-    peer: IpAddr,
+    peer: Peer,
     phases: watch::Receiver<Phase>,
     options: &ServerOptions,
 ) where

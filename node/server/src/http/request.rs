@@ -6,6 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::port::TlsVersion;
 use api::s3::RequestIds;
 use futures_util::FutureExt;
 use http::header::{CONNECTION, CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS};
@@ -34,6 +35,13 @@ pub(super) struct Shared<S> {
     pub(super) ids: RequestIds,
     pub(super) start_wait: Duration,
     pub(super) has_tls: bool,
+}
+
+/// The other end of a connection.
+#[derive(Clone, Copy)]
+pub(super) struct Peer {
+    pub(super) address: IpAddr,
+    pub(super) tls_version: Option<TlsVersion>,
 }
 
 /// Counts a request as running until it is dropped.
@@ -73,7 +81,10 @@ enum Answered {
 pub(super) async fn answer<S: S3Surface>(
     shared: Arc<Shared<S>>,
     activity: Arc<Activity>,
-    peer: IpAddr,
+    Peer {
+        address: peer,
+        tls_version,
+    }: Peer,
     mut request: Request<Incoming>,
 ) -> Result<Response<AnswerBody<S::Body>>, Infallible> {
     let in_flight = activity.begin();
@@ -85,6 +96,12 @@ pub(super) async fn answer<S: S3Surface>(
             activity.leave_unread();
         }
         return Ok(response.map(|body| AnswerBody::own(body, in_flight)));
+    }
+    // A proxy's own connection says nothing of the client's.
+    if let Some(tls_version) = tls_version
+        && !shared.routes.limits().is_forwarded_https(peer, request.headers())
+    {
+        request.extensions_mut().insert(tls_version);
     }
     let mut answered = Answered::ByListener;
     let client = shared.routes.limits().client(peer, request.headers());

@@ -21,9 +21,9 @@ use self::parser::{Fields, Form, MAX_FIELDS};
 use super::{write_etag, write_stored};
 use crate::documents::{self, MAX_OBJECT_TAGS, Permission};
 use crate::port::{
-    BodyError, BucketName, Caller, Checksum, ChecksumAlgorithm, CompleteUpload, CompletedPart, CreateUpload,
-    Error, ObjectGateway, ObjectKey, PartNumber, PutObject, RequestInfo, Resource, StoredObject, UploadPart,
-    UploadRef, VerifiedBody, WriteConditions,
+    AuthType, BodyError, BucketName, Caller, Checksum, ChecksumAlgorithm, Client, CompleteUpload,
+    CompletedPart, CreateUpload, Error, Intent, ObjectGateway, ObjectKey, PartNumber, PutObject, RequestInfo,
+    Resource, StoredObject, UploadPart, UploadRef, VerifiedBody, WriteConditions,
 };
 use crate::s3::auth::{AuthError, FormSignature, PayloadMode};
 use crate::s3::body::{BodyKind, BodySpec, Checksummer};
@@ -88,28 +88,22 @@ where
     })?;
     let key = ObjectKey::new(key).map_err(|_| ErrorCode::KeyTooLong)?;
     record.key = Some(key.clone());
-    let (caller, sizes) = authenticate(service, &info, &fields, record).await?;
+    let mut client = Client::of(&parts.headers, &parts.extensions);
+    let (caller, sizes) = authenticate(service, &info, &fields, &mut client, record).await?;
 
     let (map, query) = (as_headers(&fields)?, Query::parse(None)?);
     let headers = Headers::new(&map, &query)?;
     check_amz_headers(&headers, &parts.method, info.operation, service.config.encryption)?;
-    let mut context = request_context(info.operation, &headers, &query, connection(parts))?;
-    context.values.extend(
-        request_context(
-            info.operation,
-            &Headers::new(&browser_headers(parts), &query)?,
-            &query,
-            context.connection,
-        )?
-        .values,
-    );
+    let mut context = request_context(info.operation, &headers, connection(parts), client)?;
     if let Some(tagging) = fields.get("tagging") {
         context.attributes.tags = documents::parse_tags(tagging, MAX_OBJECT_TAGS)?;
     }
     let mut upload = Upload {
         service: Arc::clone(service),
         info,
-        caller: caller.with_context(context),
+        caller: caller
+            .with_context(context)
+            .intending(Intent::Put(&WriteConditions::default())),
         open: None,
     };
     // Authorize before taking memory.
@@ -163,6 +157,7 @@ async fn authenticate<G: ObjectGateway>(
     service: &Inner<G>,
     info: &RequestInfo,
     fields: &Fields,
+    client: &mut Client,
     record: &mut RequestRecord,
 ) -> Result<(Caller, RangeInclusive<u64>), S3Error> {
     let field = |name: &str| fields.get(name).map(|value| &**value);
@@ -188,6 +183,8 @@ async fn authenticate<G: ObjectGateway>(
         Some(Arc::clone(&credential.access_key)),
         Some(Arc::clone(&credential.user)),
     );
+    client.auth_type = Some(AuthType::Form);
+    client.signature_age = signature.age;
     let caller = Caller::verified(credential);
     service.gateway.admit(&caller)?;
     Ok((caller, policy::check(signature.policy, fields)?))
@@ -207,14 +204,6 @@ fn as_headers(fields: &Fields) -> Result<HeaderMap, S3Error> {
             .ok_or_else(|| S3Error::invalid_argument(name, "", "The field cannot be stored as a header."))
     };
     fields.keys().filter(is_header).map(header).collect()
-}
-
-/// The request's own headers that bucket policies may test. Its `x-amz-*` headers are unsigned and are ignored.
-fn browser_headers(parts: &Parts) -> HeaderMap {
-    [http::header::REFERER, http::header::USER_AGENT]
-        .into_iter()
-        .filter_map(|name| Some((name.clone(), parts.headers.get(name)?.clone())))
-        .collect()
 }
 
 fn declared_checksum(fields: &Fields) -> Result<Option<Checksum>, S3Error> {

@@ -15,6 +15,9 @@ use crate::s3::error::S3Error;
 /// Fields that need no condition, besides those that start with `x-ignore-`.
 const EXEMPT: [&str; 4] = ["awsaccesskeyid", "policy", "signature", "x-amz-signature"];
 
+/// Entries of a `Content-Type` list, each of which every condition tests.
+const MAX_CONTENT_TYPES: usize = 10;
+
 #[derive(Deserialize)]
 struct Policy {
     expiration: String,
@@ -84,7 +87,12 @@ pub(super) fn check(encoded: &str, fields: &Fields) -> Result<RangeInclusive<u64
             "eq" => found == wanted,
             // Browsers use the last type of a list.
             "starts-with" if name == "content-type" => {
-                found.split(',').all(|kind| kind.trim().starts_with(wanted))
+                let mut kinds = found.split(',');
+                kinds
+                    .by_ref()
+                    .take(MAX_CONTENT_TYPES)
+                    .all(|kind| kind.trim().starts_with(wanted))
+                    && kinds.next().is_none()
             }
             "starts-with" => found.starts_with(wanted),
             _ => return Err(unknown()),

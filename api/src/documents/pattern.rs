@@ -1,0 +1,202 @@
+//! The patterns of policies: `*` is any run of characters, `?` is one character, and a variable is the user's name.
+//!
+//! A pattern is compiled into the segments between its `*`s. The first and last are anchored, and the leftmost match of
+//! each other one is always the best, so nothing is tried twice. `memchr` finds a segment in linear time.
+
+use memchr::memmem::{self, Finder};
+
+const USER_VARIABLES: [&str; 2] = ["${aws:username}", "${aws:userid}"];
+
+#[derive(Debug)]
+pub(super) struct Pattern {
+    first: Segment,
+    /// The segments with a `*` on both sides.
+    middle: Vec<Search>,
+    /// `None` without any `*`.
+    last: Option<Segment>,
+}
+
+#[derive(Debug)]
+struct Segment(Vec<Piece>);
+
+#[derive(Debug, PartialEq, Eq)]
+enum Piece {
+    Text(String),
+    AnyCharacter,
+    User,
+}
+
+#[derive(Debug)]
+enum Search {
+    Literal(Box<Finder<'static>>),
+    /// A literal once the user is known.
+    Template(String),
+    /// Has a `?`, and is tried at every position.
+    Scan(Segment),
+}
+
+/// What matching costs. New policies have a limit on each figure.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Cost {
+    /// Comparisons at a fixed position.
+    pub(super) comparisons: usize,
+    /// Passes over the whole text.
+    pub(super) searches: usize,
+}
+
+impl std::iter::Sum for Cost {
+    fn sum<I: Iterator<Item = Self>>(costs: I) -> Self {
+        costs.fold(Self::default(), |sum, cost| Self {
+            comparisons: sum.comparisons + cost.comparisons,
+            searches: sum.searches + cost.searches,
+        })
+    }
+}
+
+pub(super) fn has_variable(text: &str) -> bool {
+    text.contains("${")
+}
+
+pub(super) fn substitute(text: &str, user: &str) -> String {
+    let [name, id] = USER_VARIABLES;
+    text.replace(id, name).replace(name, user)
+}
+
+/// Refuses policy variables other than the user's name.
+pub(super) fn check_variables(text: &str) -> Result<(), String> {
+    if has_variable(&substitute(text, "")) {
+        return Err(format!(
+            "{text} has an unknown variable; only {} are supported",
+            USER_VARIABLES.join(" and ")
+        ));
+    }
+    Ok(())
+}
+
+impl Pattern {
+    pub(super) fn new(text: &str) -> Self {
+        let mut segments = text.split('*');
+        let first = Segment::new(segments.next().unwrap_or_default(), true);
+        let last = segments.next_back().map(|text| Segment::new(text, true));
+        let middle = segments
+            .filter(|text| !text.is_empty())
+            .map(Search::new)
+            .collect();
+        Self { first, middle, last }
+    }
+
+    /// A pattern in which `*` and `?` are ordinary characters.
+    pub(super) fn literal(text: &str) -> Self {
+        Self {
+            first: Segment::new(text, false),
+            middle: Vec::new(),
+            last: None,
+        }
+    }
+
+    /// Without a user, a pattern with a variable matches nothing.
+    pub(super) fn matches(&self, text: &str, user: Option<&str>) -> bool {
+        let Some(rest) = self.first.strip_start(text, user) else {
+            return false;
+        };
+        let Some(last) = &self.last else {
+            return rest.is_empty();
+        };
+        let Some(rest) = last.strip_end(rest, user) else {
+            return false;
+        };
+        self.middle
+            .iter()
+            .try_fold(rest, |rest, search| search.skip_past(rest, user))
+            .is_some()
+    }
+
+    pub(super) fn cost(&self) -> Cost {
+        let anchored = self
+            .last
+            .iter()
+            .chain([&self.first])
+            .flat_map(|segment| &segment.0);
+        Cost {
+            comparisons: 1 + anchored.filter(|piece| !matches!(piece, Piece::Text(_))).count(),
+            searches: self.middle.iter().map(Search::cost).sum(),
+        }
+    }
+}
+
+impl Segment {
+    fn new(mut text: &str, has_wildcards: bool) -> Self {
+        let mut pieces = Vec::new();
+        while let Some(character) = text.chars().next() {
+            if let Some(rest) = USER_VARIABLES
+                .iter()
+                .find_map(|variable| text.strip_prefix(variable))
+            {
+                pieces.push(Piece::User);
+                text = rest;
+                continue;
+            }
+            match pieces.last_mut() {
+                _ if has_wildcards && character == '?' => pieces.push(Piece::AnyCharacter),
+                Some(Piece::Text(run)) => run.push(character),
+                _ => pieces.push(Piece::Text(character.into())),
+            }
+            text = &text[character.len_utf8()..];
+        }
+        Self(pieces)
+    }
+
+    fn strip_start<'t>(&self, text: &'t str, user: Option<&str>) -> Option<&'t str> {
+        self.0.iter().try_fold(text, |text, piece| match piece {
+            Piece::Text(run) => text.strip_prefix(run),
+            Piece::AnyCharacter => text.strip_prefix(|_| true),
+            Piece::User => text.strip_prefix(user?),
+        })
+    }
+
+    fn strip_end<'t>(&self, text: &'t str, user: Option<&str>) -> Option<&'t str> {
+        self.0.iter().try_rfold(text, |text, piece| match piece {
+            Piece::Text(run) => text.strip_suffix(run),
+            Piece::AnyCharacter => text.strip_suffix(|_| true),
+            Piece::User => text.strip_suffix(user?),
+        })
+    }
+}
+
+impl Search {
+    fn new(text: &str) -> Self {
+        if text.contains('?') {
+            Self::Scan(Segment::new(text, true))
+        } else if has_variable(text) {
+            Self::Template(text.to_owned())
+        } else {
+            Self::Literal(Box::new(Finder::new(text).into_owned()))
+        }
+    }
+
+    /// The text after the leftmost match.
+    fn skip_past<'t>(&self, text: &'t str, user: Option<&str>) -> Option<&'t str> {
+        match self {
+            Self::Literal(finder) => text.get(finder.find(text.as_bytes())? + finder.needle().len()..),
+            Self::Template(template) => {
+                let needle = substitute(template, user?);
+                text.get(memmem::find(text.as_bytes(), needle.as_bytes())? + needle.len()..)
+            }
+            Self::Scan(segment) => text
+                .char_indices()
+                .find_map(|(start, _)| segment.strip_start(&text[start..], user)),
+        }
+    }
+
+    fn cost(&self) -> usize {
+        let length = |piece: &Piece| match piece {
+            Piece::Text(run) => run.len(),
+            Piece::AnyCharacter | Piece::User => 1,
+        };
+        match self {
+            Self::Literal(_) => 1,
+            Self::Template(template) => 1 + template.matches("${").count(),
+            Self::Scan(segment) => 2 * segment.0.iter().map(length).sum::<usize>(),
+        }
+    }
+}

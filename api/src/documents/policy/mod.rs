@@ -1,0 +1,176 @@
+//! Bucket policies and their evaluation.
+
+mod parse;
+mod review;
+
+use serde::Deserialize;
+
+use super::condition::Condition;
+use super::condition_key::Scope;
+use super::pattern::Pattern;
+use super::{ConditionKey, Facts, Invalid, Permission, invalid};
+use crate::s3::ErrorCode;
+
+const ARN: &str = "arn:aws:s3:::";
+
+/// A parsed policy.
+#[derive(Debug)]
+pub struct Policy {
+    statements: Vec<Statement>,
+}
+
+/// The effect of a statement. Deny is the greater one, and wins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+pub enum Effect {
+    /// Allows.
+    Allow,
+    /// Denies.
+    Deny,
+}
+
+/// The statements of a policy whose principals and conditions admit one client. A request finds them once, however
+/// many keys and permissions it needs.
+#[derive(Debug)]
+pub struct ClientStatements(Vec<usize>);
+
+#[derive(Debug)]
+struct Statement {
+    sid: Option<String>,
+    effect: Effect,
+    /// User names, or `*`.
+    principals: Selector,
+    permissions: Vec<Permission>,
+    has_unimplemented_action: bool,
+    /// Without the `arn:aws:s3:::`.
+    resources: Selector,
+    /// The compiled resources.
+    patterns: Vec<Pattern>,
+    conditions: Vec<Condition>,
+}
+
+/// An element such as `Resource`, or its negation `NotResource`.
+#[derive(Debug)]
+struct Selector {
+    items: Vec<String>,
+    is_negated: bool,
+}
+
+impl Selector {
+    fn selects(&self, matches: impl Fn(&str) -> bool) -> bool {
+        self.items.iter().any(|item| matches(item)) != self.is_negated
+    }
+}
+
+impl Statement {
+    fn applies_to_client(&self, facts: &Facts<'_>) -> bool {
+        let mut conditions = self
+            .conditions
+            .iter()
+            .filter(|condition| condition.key.scope() == Scope::Client);
+        self.principals
+            .selects(|name| name == "*" || Some(name) == facts.user)
+            && conditions.all(|condition| condition.holds(facts, self.effect))
+    }
+
+    fn applies_to_operation(&self, permission: Permission, resource: &str, facts: &Facts<'_>) -> bool {
+        let names_permission = self.permissions.contains(&permission.granted_by())
+            || self.effect == Effect::Deny && self.permissions.contains(&permission);
+        let mut conditions = self
+            .conditions
+            .iter()
+            .filter(|condition| condition.key.scope() != Scope::Client);
+        names_permission
+            && self
+                .patterns
+                .iter()
+                .any(|pattern| pattern.matches(resource, facts.user))
+                != self.resources.is_negated
+            && conditions.all(|condition| self.holds(condition, facts))
+    }
+
+    /// The conditions on the object of a multipart upload are decided when the upload is created.
+    fn holds(&self, condition: &Condition, facts: &Facts<'_>) -> bool {
+        let operation = &facts.request.operation;
+        let is_source_of_part = condition.key == ConditionKey::CopySource && operation.copy_source.is_some();
+        if facts.request.continues_upload && condition.key.is_about_new_object() && !is_source_of_part {
+            return self.effect == Effect::Allow;
+        }
+        // A Deny that waited for the completion would miss them.
+        let is_last_chance = operation.creates_upload
+            && condition.key == ConditionKey::CreatesObject
+            && self.effect == Effect::Deny
+            && self
+                .conditions
+                .iter()
+                .any(|other| other.key.is_about_new_object());
+        is_last_chance || condition.holds(facts, self.effect)
+    }
+}
+
+fn malformed<T>(why: &str) -> Result<T, Invalid> {
+    invalid(ErrorCode::MalformedPolicy, format!("Invalid policy: {why:.400}."))
+}
+
+impl Policy {
+    /// Parses the policy of a bucket. A new policy must pass [`review`](Self::review) too.
+    ///
+    /// # Errors
+    ///
+    /// It is malformed or uses something that is not supported.
+    pub fn parse(text: &str, bucket: &str) -> Result<Self, Invalid> {
+        match parse::statements(text, bucket) {
+            Ok(statements) => Ok(Self { statements }),
+            Err(why) => malformed(&why),
+        }
+    }
+
+    /// The effect on a request for `resource`, which is `bucket` or `bucket/key`; `None` if no statement applies.
+    #[must_use]
+    pub fn evaluate(&self, permission: Permission, resource: &str, facts: &Facts<'_>) -> Option<Effect> {
+        self.evaluate_for(&self.for_client(facts), permission, resource, facts)
+    }
+
+    /// The first half of [`evaluate`](Self::evaluate), which depends only on the user, the client and the time.
+    #[must_use]
+    pub fn for_client(&self, facts: &Facts<'_>) -> ClientStatements {
+        let numbered = self.statements.iter().enumerate();
+        ClientStatements(
+            numbered
+                .filter(|(_, statement)| statement.applies_to_client(facts))
+                .map(|(index, _)| index)
+                .collect(),
+        )
+    }
+
+    /// The second half of [`evaluate`](Self::evaluate). `client` must come from this policy.
+    #[must_use]
+    pub fn evaluate_for(
+        &self,
+        client: &ClientStatements,
+        permission: Permission,
+        resource: &str,
+        facts: &Facts<'_>,
+    ) -> Option<Effect> {
+        let statements = client.0.iter().filter_map(|index| self.statements.get(*index));
+        statements
+            .filter(|statement| statement.applies_to_operation(permission, resource, facts))
+            .map(|statement| statement.effect)
+            .max()
+    }
+
+    /// Whether any Deny names a permission, whatever its principals and conditions.
+    pub fn may_deny(&self, permission: Permission) -> bool {
+        self.statements
+            .iter()
+            .any(|statement| statement.effect == Effect::Deny && statement.permissions.contains(&permission))
+    }
+
+    /// Whether it allows something to everyone, from anywhere.
+    pub fn is_public(&self) -> bool {
+        self.statements.iter().any(|statement| {
+            statement.effect == Effect::Allow
+                && statement.principals.selects(|name| name == "*")
+                && !statement.conditions.iter().any(Condition::confines)
+        })
+    }
+}

@@ -1,0 +1,237 @@
+//! Parses a policy. It accepts every policy that an earlier release has stored; `review` is stricter with new ones.
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+
+use serde::de::{Error as _, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+
+use super::{ARN, Effect, Selector, Statement};
+use crate::documents::Permission;
+use crate::documents::condition::Condition;
+use crate::documents::pattern::{Pattern, check_variables};
+
+/// Actions whose operations are refused for everyone, so a Deny of them holds.
+const UNIMPLEMENTED_ACTIONS: &[&str] = &[
+    "s3:DeleteBucketWebsite",
+    "s3:PutAccelerateConfiguration",
+    "s3:PutBucketLogging",
+    "s3:PutBucketNotification",
+    "s3:PutBucketRequestPayment",
+    "s3:PutBucketWebsite",
+    "s3:PutReplicationConfiguration",
+    "s3:RestoreObject",
+];
+/// Actions that policies often name, although no bucket's policy decides them.
+const SERVICE_ACTIONS: &[&str] = &["s3:CreateBucket", "s3:ListAllMyBuckets"];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+struct Document<'a> {
+    version: Option<String>,
+    #[serde(rename = "Id")]
+    _id: Option<String>,
+    #[serde(borrow)]
+    statement: &'a serde_json::value::RawValue,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+struct RawStatement {
+    sid: Option<String>,
+    effect: Effect,
+    principal: Option<Value>,
+    not_principal: Option<Value>,
+    action: Option<Value>,
+    not_action: Option<Value>,
+    resource: Option<Value>,
+    not_resource: Option<Value>,
+    condition: Option<UniqueMap<UniqueMap<Value>>>,
+}
+
+/// A JSON object that refuses a repeated name. Keeping only the last one would drop a condition.
+struct UniqueMap<T>(BTreeMap<String, T>);
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for UniqueMap<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Entries<T>(PhantomData<T>);
+        impl<'de, T: Deserialize<'de>> Visitor<'de> for Entries<T> {
+            type Value = UniqueMap<T>;
+
+            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str("an object")
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Self::Value, A::Error> {
+                let mut map = BTreeMap::new();
+                while let Some((name, value)) = entries.next_entry::<String, T>()? {
+                    if map.insert(name.clone(), value).is_some() {
+                        return Err(A::Error::custom(format_args!("{name} is given twice")));
+                    }
+                }
+                Ok(UniqueMap(map))
+            }
+        }
+        deserializer.deserialize_map(Entries(PhantomData))
+    }
+}
+
+/// One scalar or a non-empty list of them.
+fn texts(value: Value) -> Result<Vec<String>, String> {
+    let text = |value| match value {
+        Value::String(text) => Ok(text),
+        Value::Bool(_) | Value::Number(_) => Ok(value.to_string()),
+        _ => Err("expected a string or a non-empty list of strings".to_owned()),
+    };
+    match value {
+        Value::Array(values) if !values.is_empty() => values.into_iter().map(text).collect(),
+        value => Ok(vec![text(value)?]),
+    }
+}
+
+fn principals(value: Value) -> Result<Vec<String>, String> {
+    let by_type = match value {
+        Value::String(all) if all == "*" => return Ok(vec![all]),
+        Value::Object(by_type)
+            if !by_type.is_empty()
+                && by_type
+                    .keys()
+                    .all(|kind| kind == "AWS" || kind == "CanonicalUser") =>
+        {
+            by_type
+        }
+        _ => return Err(r#"a principal must be "*" or {"AWS": USER}"#.to_owned()),
+    };
+    let user = |text: String| {
+        let name = match text
+            .strip_prefix("arn:aws:iam::")
+            .and_then(|rest| rest.split_once(':'))
+        {
+            Some((account, "root")) => account,
+            Some((_, resource)) => resource.strip_prefix("user/").unwrap_or_default(),
+            None => &text,
+        };
+        if text != "*" && (name.is_empty() || name.starts_with("arn:") || name.contains('*')) {
+            return Err(format!("{text} is not a user's name or arn:aws:iam:::user/NAME"));
+        }
+        Ok(name.to_owned())
+    };
+    let lists = by_type
+        .into_iter()
+        .map(|(_, names)| texts(names))
+        .collect::<Result<Vec<_>, _>>()?;
+    lists.into_iter().flatten().map(user).collect()
+}
+
+impl Selector {
+    fn parse(
+        name: &str,
+        pair: (Option<Value>, Option<Value>),
+        items: fn(Value) -> Result<Vec<String>, String>,
+    ) -> Result<Self, String> {
+        match pair {
+            (Some(value), None) => Ok(Self {
+                items: items(value)?,
+                is_negated: false,
+            }),
+            (None, Some(value)) => Ok(Self {
+                items: items(value)?,
+                is_negated: true,
+            }),
+            _ => Err(format!("a statement needs either {name} or Not{name}")),
+        }
+    }
+}
+
+/// The permissions that an `Action` or `NotAction` selects, and whether it selects an unimplemented action.
+fn permissions(actions: &Selector) -> Result<(Vec<Permission>, bool), String> {
+    let implemented = Permission::ALL.iter().map(|permission| permission.name());
+    let names = implemented.chain(UNIMPLEMENTED_ACTIONS.iter().chain(SERVICE_ACTIONS).copied());
+    let mut is_named: BTreeMap<_, _> = names.map(|name| (name.to_ascii_lowercase(), false)).collect();
+    for action in &actions.items {
+        let pattern = Pattern::new(&action.to_ascii_lowercase());
+        let mut matching = is_named
+            .iter_mut()
+            .filter(|(name, _)| pattern.matches(name, None))
+            .peekable();
+        if matching.peek().is_none() {
+            return Err(format!("the action {action} is not supported"));
+        }
+        matching.for_each(|(_, is_named)| *is_named = true);
+    }
+    let selects = |name: &str| is_named[&name.to_ascii_lowercase()] != actions.is_negated;
+    let permissions = Permission::ALL
+        .iter()
+        .copied()
+        .filter(|permission| selects(permission.name()));
+    Ok((
+        permissions.collect(),
+        UNIMPLEMENTED_ACTIONS.iter().copied().any(selects),
+    ))
+}
+
+/// A resource without its ARN prefix.
+fn path<'r>(resource: &'r str, bucket: &str) -> Result<&'r str, String> {
+    check_variables(resource)?;
+    let path = if resource == "*" {
+        Some("*")
+    } else {
+        resource.strip_prefix(ARN)
+    };
+    let is_within =
+        |path: &&str| Pattern::new(path.split('/').next().unwrap_or_default()).matches(bucket, None);
+    path.filter(is_within)
+        .ok_or_else(|| format!("the resource {resource} is not {ARN}{bucket} or within it"))
+}
+
+fn statement(raw: RawStatement, bucket: &str) -> Result<Statement, String> {
+    let principals = Selector::parse("Principal", (raw.principal, raw.not_principal), principals)?;
+    if principals.is_negated && raw.effect == Effect::Allow {
+        return Err("NotPrincipal is allowed only with Deny".to_owned());
+    }
+    let actions = Selector::parse("Action", (raw.action, raw.not_action), texts)?;
+    let (permissions, has_unimplemented_action) = permissions(&actions)?;
+    let mut resources = Selector::parse("Resource", (raw.resource, raw.not_resource), texts)?;
+    for resource in &mut resources.items {
+        *resource = path(resource, bucket)?.to_owned();
+    }
+    let mut conditions = Vec::new();
+    for (operator, keys) in raw.condition.into_iter().flat_map(|operators| operators.0) {
+        for (key, values) in keys.0 {
+            conditions.push(Condition::parse(&operator, &key, texts(values)?)?);
+        }
+    }
+    Ok(Statement {
+        sid: raw.sid,
+        effect: raw.effect,
+        principals,
+        permissions,
+        has_unimplemented_action,
+        patterns: resources
+            .items
+            .iter()
+            .map(|resource| Pattern::new(resource))
+            .collect(),
+        resources,
+        conditions,
+    })
+}
+
+pub(super) fn statements(text: &str, bucket: &str) -> Result<Vec<Statement>, String> {
+    let document: Document<'_> = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    if document
+        .version
+        .is_some_and(|version| version != "2012-10-17" && version != "2008-10-17")
+    {
+        return Err("Version must be 2012-10-17".to_owned());
+    }
+    let list = document.statement.get();
+    let raw = if list.starts_with('[') {
+        serde_json::from_str(list)
+    } else {
+        serde_json::from_str(list).map(|one| vec![one])
+    };
+    let raw = raw.map_err(|error| format!("in Statement: {error}"))?;
+    raw.into_iter().map(|raw| statement(raw, bucket)).collect()
+}

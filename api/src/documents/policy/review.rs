@@ -1,0 +1,177 @@
+//! What a policy means apart from any request: its dead statements, its cost, and the users that it depends on.
+
+use super::{ARN, Effect, Policy, Statement, malformed};
+use crate::documents::condition::Condition;
+use crate::documents::pattern::{Cost, Pattern, has_variable};
+use crate::documents::{ConditionKey, Invalid, Permission};
+
+const MAX_COMPARISONS: usize = 1000;
+const MAX_SEARCHES: usize = 20;
+
+impl Policy {
+    /// Checks a new policy.
+    ///
+    /// # Errors
+    ///
+    /// It names an unknown user, or has a [`defect`](Self::defect).
+    pub fn review(&self, has_user: impl Fn(&str) -> bool) -> Result<(), Invalid> {
+        let unknown = self.find(|statement| statement.unknown_user(&has_user));
+        unknown
+            .or_else(|| self.defect(has_user))
+            .map_or(Ok(()), |why| malformed(&why))
+    }
+
+    /// Describes a Deny that does not protect what it names, or a cost above the limits.
+    pub fn defect(&self, has_user: impl Fn(&str) -> bool) -> Option<String> {
+        let dead = self.find(|statement| match statement.effect {
+            Effect::Allow => None,
+            Effect::Deny => statement.why_dead(&has_user),
+        });
+        dead.or_else(|| self.excess_cost())
+    }
+
+    /// Whether a node at feature level 5 could not parse it.
+    #[must_use]
+    pub fn needs_level_6(&self) -> bool {
+        self.conditions().any(Condition::needs_level_6)
+    }
+
+    /// Whether it names this user in an Allow, or as an exception from a Deny.
+    #[must_use]
+    pub fn favors_user(&self, name: &str) -> bool {
+        self.statements.iter().any(
+            |Statement {
+                 effect, principals, ..
+             }| {
+                (*effect == Effect::Allow || principals.is_negated)
+                    && principals.items.iter().any(|item| item == name)
+            },
+        )
+    }
+
+    /// Whether a variable or a condition treats a user of this name in its own way.
+    #[must_use]
+    pub fn depends_on_user(&self, name: &str) -> bool {
+        let mut resources = self
+            .statements
+            .iter()
+            .flat_map(|statement| &statement.resources.items);
+        resources.any(|resource| has_variable(resource))
+            || self.conditions().any(|condition| condition.depends_on_user(name))
+    }
+
+    fn conditions(&self) -> impl Iterator<Item = &Condition> {
+        self.statements.iter().flat_map(|statement| &statement.conditions)
+    }
+
+    /// The first problem, with the number and `Sid` of its statement.
+    fn find(&self, problem: impl Fn(&Statement) -> Option<String>) -> Option<String> {
+        (1..).zip(&self.statements).find_map(|(number, statement)| {
+            let problem = problem(statement)?;
+            let sid = statement.sid.as_ref().map(|sid| format!(" ({})", shown(sid)));
+            Some(format!("statement {number}{} {problem}", sid.unwrap_or_default()))
+        })
+    }
+
+    fn excess_cost(&self) -> Option<String> {
+        let resources = self.statements.iter().flat_map(|statement| &statement.patterns);
+        let Cost {
+            comparisons,
+            searches,
+        } = resources
+            .map(Pattern::cost)
+            .chain(self.conditions().map(Condition::cost))
+            .sum();
+        if comparisons > MAX_COMPARISONS {
+            return Some(format!(
+                "it has {comparisons} resources, condition values, `?`s and variables, and the limit is {MAX_COMPARISONS}"
+            ));
+        }
+        (searches > MAX_SEARCHES).then(|| format!(
+            "its patterns need {searches} searches, and the limit is {MAX_SEARCHES}. Text between two `*`s is one \
+             search, or two per character if it has a `?`; match by prefix or suffix instead"
+        ))
+    }
+}
+
+/// A tenant's text, short and safe for a terminal.
+fn shown(text: &str) -> String {
+    format!("{text:.64}").escape_debug().to_string()
+}
+
+impl Statement {
+    fn unknown_user(&self, has_user: impl Fn(&str) -> bool) -> Option<String> {
+        let unknown = self
+            .principals
+            .items
+            .iter()
+            .find(|name| *name != "*" && !has_user(name))?;
+        Some(format!(
+            "names the principal {}, which is not a user. Give the exact name of a user, without a path",
+            shown(unknown)
+        ))
+    }
+
+    fn why_dead(&self, has_user: impl Fn(&str) -> bool) -> Option<String> {
+        if !self.principals.is_negated
+            && let Some(unknown) = self.unknown_user(has_user)
+        {
+            return Some(unknown);
+        }
+        if self.principals.is_negated && self.principals.items.iter().any(|name| name == "*") {
+            return Some("excludes every principal".to_owned());
+        }
+        if self.permissions.is_empty() {
+            return (!self.has_unimplemented_action)
+                .then(|| "names no action that a bucket policy decides".to_owned());
+        }
+        let mut permissions = self.permissions.clone();
+        permissions.retain(|permission| self.has_resource_for(*permission));
+        if permissions.is_empty() {
+            return Some(format!(
+                "applies to none of its resources; objects are {ARN}BUCKET/*, and the bucket is {ARN}BUCKET"
+            ));
+        }
+        for condition in &self.conditions {
+            let key = condition.key.name().trim_end_matches('/');
+            if !condition.is_satisfiable() {
+                return Some(format!(
+                    "can never apply: no value of {key} passes its condition. Check the operator and the spelling"
+                ));
+            }
+            if condition.key == ConditionKey::ExistingTag
+                && let Some(permission) = permissions.iter().find(|permission| permission.can_destroy())
+            {
+                return Some(format!(
+                    "tests {key}, which is not known for {}; protect objects by prefix or with Object Lock",
+                    permission.name()
+                ));
+            }
+            let example = permissions.first()?.name();
+            permissions.retain(|permission| condition.may_hold_for(*permission));
+            if permissions.is_empty() {
+                return Some(format!(
+                    "can never apply: {key} has no value for its actions, such as {example}"
+                ));
+            }
+        }
+        None
+    }
+
+    fn has_resource_for(&self, permission: Permission) -> bool {
+        let mut resources = self.resources.items.iter();
+        match (self.resources.is_negated, permission.is_on_object()) {
+            (false, true) => resources.any(|path| {
+                path.split_once('/').map_or(path.contains('*'), |(bucket, key)| {
+                    !key.is_empty() || bucket.contains('*')
+                })
+            }),
+            (false, false) => resources.any(|path| !path.contains('/')),
+            (true, true) => !resources.any(|path| {
+                path.split_once('/')
+                    .map_or(path.ends_with('*'), |(_, key)| key == "*")
+            }),
+            (true, false) => resources.all(|path| path.contains('/')),
+        }
+    }
+}
