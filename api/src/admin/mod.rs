@@ -36,6 +36,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("keys.proto", include_str!("../../proto/keys.proto")),
     ("logging.proto", include_str!("../../proto/logging.proto")),
     ("placement.proto", include_str!("../../proto/placement.proto")),
+    ("tenants.proto", include_str!("../../proto/tenants.proto")),
     ("transfers.proto", include_str!("../../proto/transfers.proto")),
     ("usage.proto", include_str!("../../proto/usage.proto")),
     ("users.proto", include_str!("../../proto/users.proto")),

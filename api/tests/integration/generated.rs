@@ -24,7 +24,7 @@ const SECRET: [&str; 5] = [
 ];
 
 /// The files whose messages are `#[non_exhaustive]`, so that they can get more fields. List every new file here.
-const EXTENSIBLE: [&str; 1] = ["proto/cluster.proto"];
+const EXTENSIBLE: [&str; 2] = ["proto/cluster.proto", "proto/tenants.proto"];
 
 fn in_crate(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)

@@ -46,6 +46,7 @@ mod servers;
 mod service;
 mod settings;
 mod status;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod transfers;

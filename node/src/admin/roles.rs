@@ -26,6 +26,7 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "FinalizeUpgrade", "ForgetRebuild", "IssueToken", "RemoveNode", "ReplaceNode", "RevokeToken",
         "RotateAccessKey", "SetVote", "StartTransfer", "UpdateAccessKey", "UpdateUser",
         "ConfirmRecoveryKit", "GetRecoveryKit", "InviteMachine", "RenewAdminCertificate", "RetireMachine",
+        "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner",
     ]),
 ];
 

@@ -111,10 +111,21 @@ pub(super) fn require(tables: &impl ReadTables, feature: Feature) -> Result<(), 
     if queries::has_feature(tables, feature).map_err(fault)? {
         return Ok(());
     }
-    Err(Error::Refused(format!(
-        "this requires feature level {}: `holdfast admin upgrade` shows whether the cluster can be raised to it",
-        feature.since()
-    )))
+    Err(level_needed(feature.since()))
+}
+
+/// Like [`require`], for level 6 and later.
+pub(super) fn require_v2(tables: &impl ReadTables, feature: raft_types::FeatureV2) -> Result<(), Error> {
+    if queries::has_feature_v2(tables, feature).map_err(fault)? {
+        return Ok(());
+    }
+    Err(level_needed(feature.since()))
+}
+
+fn level_needed(level: raft_types::FeatureLevel) -> Error {
+    Error::Refused(format!(
+        "this requires feature level {level}: `holdfast admin upgrade` shows whether the cluster can be raised to it"
+    ))
 }
 
 /// The backend that bears a name now.

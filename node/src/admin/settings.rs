@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::service::{AdminService, fault, name_of, no_outcome};
 use super::status::is_recent;
+use super::tenants::name_refused;
 use super::{LONGEST_WAIT, LOOK_EVERY};
 use crate::config::SettingChange;
 use crate::lifecycle::chain;
@@ -66,11 +67,11 @@ impl AdminService {
             waiting_for: Vec::new(),
         };
         if request.mode == ApplyMode::Preview {
+            self.agreement.check_names(&new).await.map_err(refused)?;
             return Ok(applied);
         }
         // Create the buckets first, so that a failure leaves the settings unchanged.
-        let made = self.agreement.make_buckets(&new).await;
-        made.map_err(|error| Error::Unavailable(chain(&error)))?;
+        Box::pin(self.agreement.prepare(&new)).await.map_err(refused)?;
         self.agreement.replace(&present, &new).await.map_err(refused)?;
         applied.revision = self.agreement.revision().map_err(fault)?;
         audit!(INFO, "admin.settings.apply", %admin, revision = applied.revision, "admin replaced the cluster settings");
@@ -135,6 +136,8 @@ pub(super) fn refused(error: SettingsError) -> Error {
             Error::Refused(error.to_string())
         }
         SettingsError::Problems(problems) => Error::Refused(problems.to_string()),
+        SettingsError::Names(error) => name_refused(error),
+        SettingsError::Buckets(_) => Error::Unavailable(chain(&error)),
         SettingsError::Changed => Error::Changed(error.to_string()),
         SettingsError::Execute(error) => no_outcome(&error),
         error => unreadable(error),

@@ -8,11 +8,12 @@ use governor::clock::Clock as _;
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use node_crypto::{ClusterSecret, Purpose};
 use raft::{Clock, SystemClock};
+use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::{AccessKeyRecord, Action, AdminRole, UserRecord};
 use raft_types::{BucketName, MillisUtc, PrincipalName};
 
 use super::{Grant, Grants};
-use crate::config::{AllowedBuckets, BucketCreation};
+use crate::config::{AllowedBuckets, BucketCreation, ClusterSettings};
 
 #[derive(Debug)]
 pub(super) struct KeyLimits {
@@ -47,6 +48,19 @@ pub(crate) fn key_status(user: &UserRecord, key: &AccessKeyRecord) -> &'static s
 }
 
 impl Grants {
+    /// The grants of these settings and of the managed users in `tables`.
+    pub(crate) fn with_users(
+        settings: &ClusterSettings,
+        tables: &impl ReadTables,
+        secret: &ClusterSecret,
+    ) -> Result<Self, Fault> {
+        let mut grants = Self::of(settings);
+        for (name, user) in queries::users(tables)? {
+            grants.add_user(&name, user, secret);
+        }
+        Ok(grants)
+    }
+
     /// Adds the enabled keys of a managed user.
     pub(crate) fn add_user(&mut self, name: &PrincipalName, user: UserRecord, secret: &ClusterSecret) {
         if user.quota_bytes > 0 {
@@ -57,6 +71,7 @@ impl Grants {
         } else {
             AllowedBuckets::Named(user.buckets.into_iter().flat_map(BucketName::new).collect())
         };
+        self.by_user.insert(name.to_string(), buckets.clone());
         let rate = NonZeroU32::new(user.request_rate)
             .map(|rate| Arc::new(RateLimiter::direct(Quota::per_second(rate))));
         for key in user

@@ -1,8 +1,9 @@
-//! Maps access keys to their users and permissions, for the configured and the managed users. No IO.
+//! Maps access keys to their users and permissions, for the configured and the managed users.
 
 #[cfg(test)]
 mod bucket_tests;
 mod managed;
+pub(crate) mod names;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -23,6 +24,8 @@ pub(crate) const CONSOLE_ADMIN: &str = "/console";
 #[derive(Debug)]
 pub struct Grants {
     by_key: HashMap<String, Grant>,
+    /// The buckets of every user, also of one without an active key.
+    by_user: HashMap<String, AllowedBuckets>,
     /// The names of the buckets that the configuration has.
     configured: HashSet<String>,
     /// Byte quotas by user name.
@@ -69,6 +72,10 @@ impl Grants {
             .iter()
             .map(|bucket| bucket.name.as_str().to_owned());
         Self {
+            by_user: by_key
+                .values()
+                .map(|grant| (grant.credential.user.to_string(), grant.buckets.clone()))
+                .collect(),
             by_key,
             configured: configured.collect(),
             quotas: HashMap::new(),
@@ -78,6 +85,15 @@ impl Grants {
 
     fn limits(&self, access_key: &str) -> Option<&KeyLimits> {
         self.by_key.get(access_key)?.limits.as_ref()
+    }
+}
+
+fn includes(allowed: &AllowedBuckets, bucket: &str) -> bool {
+    match allowed {
+        AllowedBuckets::All => true,
+        AllowedBuckets::Named(names) => names
+            .iter()
+            .any(|name| name.as_str().eq_ignore_ascii_case(bucket)),
     }
 }
 
@@ -102,12 +118,7 @@ impl AccessPolicy for Grants {
             || self
                 .by_key
                 .get(access_key)
-                .is_some_and(|grant| match &grant.buckets {
-                    AllowedBuckets::All => true,
-                    AllowedBuckets::Named(names) => names
-                        .iter()
-                        .any(|name| name.as_str().eq_ignore_ascii_case(bucket)),
-                })
+                .is_some_and(|grant| includes(&grant.buckets, bucket))
     }
 
     fn create_buckets(&self, access_key: &str) -> CreateBuckets {
@@ -155,7 +166,15 @@ impl AccessPolicy for Grants {
     }
 
     fn has_user(&self, name: &str) -> bool {
-        self.by_key.values().any(|grant| &*grant.credential.user == name)
+        self.by_user.contains_key(name)
+    }
+
+    fn grantees(&self, bucket: &str) -> Vec<String> {
+        let granted = self
+            .by_user
+            .iter()
+            .filter(|(_, allowed)| matches!(allowed, AllowedBuckets::Named(_)) && includes(allowed, bucket));
+        granted.map(|(user, _)| user.clone()).collect()
     }
 
     fn blocks_public_access(&self) -> bool {

@@ -18,6 +18,7 @@ use raft_types::{BackendName, Command, Digest, NodeId, Outcome, Rejection, Setti
 
 use crate::config::{ClusterSettings, Problems};
 use crate::identity_access::Grants;
+use crate::identity_access::names::{self, NameError};
 use crate::metadata::Metadata;
 use crate::objects::{Granted, ReadGranted};
 use crate::settings::buckets::{self, BucketsError};
@@ -66,6 +67,9 @@ pub(crate) enum SettingsError {
     /// A bucket that they name could not be made.
     #[error(transparent)]
     Buckets(#[from] BucketsError),
+    /// A new user or bucket would inherit rights.
+    #[error(transparent)]
+    Names(#[from] NameError),
     /// They were replaced after they were read.
     #[error("the settings were changed concurrently; review them and retry")]
     Changed,
@@ -108,7 +112,7 @@ impl Agreement {
             // Before the cluster hears of them: what is refused here must not hold for the others.
             if self.would_be_taken()? {
                 self.validate(own)?;
-                self.make_buckets(own).await?;
+                Box::pin(self.prepare(own)).await?;
             }
             self.offer(own, fingerprint).await?;
         }
@@ -181,13 +185,22 @@ impl Agreement {
         Ok(())
     }
 
-    /// Makes the buckets that new settings name, before they are offered: whoever sees the settings sees the buckets,
-    /// on any node, and a new key is never told that its bucket does not exist. Where the offer is refused in the
-    /// end, since somebody else was faster, they stay, empty.
-    ///
-    /// # Errors
-    /// One of them could not be made.
-    pub(crate) async fn make_buckets(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
+    /// Refuses new users and buckets that would inherit rights.
+    pub(crate) async fn check_names(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
+        // The first settings, also those after a rebuild, define what the names mean.
+        if let Ok((_, present)) = self.present() {
+            Box::pin(names::check_settings(&self.metadata, &self.secret, &present, new)).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs before settings are proposed: checks their names, records the users that they remove, and creates their
+    /// buckets, so that a new key never finds its bucket missing. If the proposal is refused, the buckets stay empty.
+    pub(crate) async fn prepare(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
+        self.check_names(new).await?;
+        if let Ok((_, present)) = self.present() {
+            Box::pin(names::record_removed_users(&self.metadata, &present, new)).await?;
+        }
         Ok(buckets::ensure(&self.metadata, new).await?)
     }
 
@@ -261,7 +274,7 @@ impl Agreement {
             let present = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
             let new = self.open(&present)?.edited(&edit)?;
             self.validate(&new)?;
-            self.make_buckets(&new).await?;
+            Box::pin(self.prepare(&new)).await?;
             match self.replace(&present, &new).await {
                 Err(SettingsError::Changed) => {}
                 result => return result,
@@ -296,10 +309,7 @@ impl Agreement {
         revision: u64,
         settings: &ClusterSettings,
     ) -> Result<Granted, Fault> {
-        let mut grants = Grants::of(settings);
-        for (name, user) in queries::users(tables)? {
-            grants.add_user(&name, user, &self.secret);
-        }
+        let grants = Grants::with_users(settings, tables, &self.secret)?;
         Ok(Granted {
             revision: revision.max(queries::revision(tables, Table::Principals)?),
             policy: Arc::new(grants),

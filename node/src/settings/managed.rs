@@ -29,7 +29,7 @@ impl Agreement {
         self.check_secret()?;
         if self.revision()? == 0 && !own.backends.is_empty() {
             self.validate(own)?;
-            self.make_buckets(own).await?;
+            Box::pin(self.prepare(own)).await?;
             self.offer(own, self.fingerprint(own)).await?;
         }
         let (_, present) = self.present()?;

@@ -12,7 +12,7 @@
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
 //! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`], [`Feature::NodeDisks`], [`Feature::Users`], [`Feature::BucketConfiguration`] |
-//! | 6 | [`FeatureV2::ManagedSettings`] |
+//! | 6 | [`FeatureV2::ManagedSettings`], [`FeatureV2::Tenants`] |
 //!
 //! To add a level, add a [`FeatureV2`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
 //! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
@@ -67,17 +67,19 @@ pub enum Feature {
 pub enum FeatureV2 {
     /// The settings may hold provider credentials, replaced disks, the disk reserve and the pace of background work.
     ManagedSettings,
+    /// Former names are recorded, buckets can change their owner, and policies can use more condition keys.
+    Tenants,
 }
 
 impl FeatureV2 {
     /// All of these features, ordered by level.
-    pub const ALL: &'static [Self] = &[Self::ManagedSettings];
+    pub const ALL: &'static [Self] = &[Self::ManagedSettings, Self::Tenants];
 
     /// The first level that enables the feature.
     #[must_use]
     pub const fn since(self) -> FeatureLevel {
         match self {
-            Self::ManagedSettings => FeatureLevel(6),
+            Self::ManagedSettings | Self::Tenants => FeatureLevel(6),
         }
     }
 
@@ -87,6 +89,9 @@ impl FeatureV2 {
         match self {
             Self::ManagedSettings => {
                 "invitations, stored provider credentials, `disk_reserve`, `background` and `integrity.scrubber_period`"
+            }
+            Self::Tenants => {
+                "`holdfast admin buckets set-owner` and `users release`, and more condition keys"
             }
         }
     }

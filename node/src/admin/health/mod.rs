@@ -4,6 +4,7 @@ mod census;
 mod holders;
 mod monitor;
 mod overdue;
+mod policies;
 mod restorable;
 
 use std::collections::BTreeMap;
@@ -58,6 +59,7 @@ impl<'a> Findings<'a> {
             findings.space().map_err(fault)?;
         }
         findings.overdue()?;
+        findings.policies().map_err(fault)?;
         findings.restorable().map_err(fault)?;
         findings.recovery_kit(changed_since_kit);
         Ok(findings)

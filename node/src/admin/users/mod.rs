@@ -17,12 +17,14 @@ use node_crypto::Purpose;
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
 use raft_types::commands::PutUser;
-use raft_types::records::{AccessKeyRecord, UserRecord};
+use raft_types::records::{AccessKeyRecord, FormerNameRecord, NameKind, UserRecord};
 use raft_types::{Command, Feature, Outcome, PrincipalName, Rejection};
 use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;
 use super::service::{AdminService, fault, no_outcome, require};
+use super::tenants::name_refused;
+use crate::identity_access::names;
 use list::{describe, describe_key};
 
 /// Every node reads all users again after each change.
@@ -97,11 +99,11 @@ impl Users for Administrator {
     async fn delete_user(&self, request: Request<DeleteUserRequest>) -> Result<Response<User>, Status> {
         let (admin, service) = (authenticated_admin(&request)?, self.service()?);
         let name = service.managed_user(&request.get_ref().name).await?;
-        // A later user of the same name would own the buckets.
+
         let buckets = service.query(|tables| queries::buckets_after(tables, None, usize::MAX).map_err(fault));
         if let Some((_, bucket)) = buckets.await?.iter().find(|(_, bucket)| bucket.owner == name) {
             let why = format!(
-                "user {name} owns the bucket {}; delete its buckets first, or disable the user",
+                "user {name} owns the bucket {}; delete its buckets, give them away with `holdfast admin buckets set-owner`, or disable the user",
                 bucket.name
             );
             return Err(Error::Refused(why).into());
@@ -237,7 +239,22 @@ impl AdminService {
         for _ in 0..ATTEMPTS {
             let mut user = self.user(name).await?;
             let revision = user.as_ref().map_or(0, |user| user.revision);
+            let existed = user.is_some();
             let result = change(&mut user)?;
+            match (existed, user.is_some()) {
+                (false, true) => names::check_managed_user(&self.metadata, name.as_str()).await,
+                (true, false) => {
+                    names::record(
+                        &self.metadata,
+                        NameKind::User,
+                        name.as_str(),
+                        FormerNameRecord::default(),
+                    )
+                    .await
+                }
+                _ => Ok(()),
+            }
+            .map_err(name_refused)?;
             let command = Command::PutUser(Box::new(PutUser {
                 name: name.clone(),
                 revision,

@@ -2,7 +2,10 @@
 
 use api::admin::AdminClient;
 use api::admin::proto::buckets_client::BucketsClient;
-use api::admin::proto::{Bucket, LifecyclePreview, ListBucketsRequest, PreviewLifecycleRequest};
+use api::admin::proto::tenants_client::TenantsClient;
+use api::admin::proto::{
+    BlockedBucket, Bucket, BucketOwner, LifecyclePreview, ListBucketsRequest, PreviewLifecycleRequest,
+};
 use clap::Subcommand;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -22,6 +25,18 @@ pub(super) enum BucketsCommand {
         #[arg(long, value_name = "DAYS", default_value_t = 0)]
         in_days: u16,
     },
+    /// Give a bucket to another user. Its policy and its grants to others stay.
+    SetOwner {
+        /// Name of the bucket.
+        bucket: String,
+        /// Name of the user, or `operator` for none.
+        owner: String,
+    },
+    /// Turn on all four flags of a bucket's public access block.
+    BlockPublicAccess {
+        /// Name of the bucket.
+        bucket: String,
+    },
 }
 
 impl BucketsCommand {
@@ -29,6 +44,27 @@ impl BucketsCommand {
         let mut client = BucketsClient::new(node.channel());
         match self {
             Self::List => form.write(&list(&mut client).await?, |buckets| show(buckets)),
+            Self::SetOwner { bucket, owner } => {
+                let mut request = BucketOwner::default();
+                request.bucket = bucket;
+                request.owner = owner;
+                let done = TenantsClient::new(node.channel())
+                    .set_bucket_owner(request)
+                    .await?;
+                form.write(done.get_ref(), |done| {
+                    format!("bucket {} belongs to {}", done.bucket, done.owner)
+                })
+            }
+            Self::BlockPublicAccess { bucket } => {
+                let mut request = BlockedBucket::default();
+                request.bucket = bucket;
+                let done = TenantsClient::new(node.channel())
+                    .block_public_access(request)
+                    .await?;
+                form.write(done.get_ref(), |done| {
+                    format!("public access to bucket {} is blocked", done.bucket)
+                })
+            }
             Self::Expiring { bucket, in_days } => {
                 let request = PreviewLifecycleRequest {
                     bucket,

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use api::admin::AdminClient;
+use api::admin::proto::tenants_client::TenantsClient;
 use api::admin::proto::users_client::UsersClient;
 use api::admin::proto::{
     BucketNames, CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest, ListUsersRequest,
-    NewAccessKey, RotateAccessKeyRequest, UpdateAccessKeyRequest, User, UserAccessKey, UserChange,
+    NewAccessKey, ReleasedName, RotateAccessKeyRequest, UpdateAccessKeyRequest, User, UserAccessKey,
+    UserChange,
 };
 use clap::{Args, Subcommand};
 use tonic::Status;
@@ -25,6 +27,11 @@ pub(super) enum UsersCommand {
     Create(UserArgs),
     /// Change a user. Options that are omitted keep their value.
     Update(UserArgs),
+    /// Let the next user of this name inherit the buckets and grants of the deleted one.
+    Release {
+        /// Name of the deleted user.
+        name: String,
+    },
     /// Reject all access keys of a user.
     Disable {
         /// Name of the user.
@@ -148,6 +155,19 @@ impl UsersCommand {
             Self::List => return form.write(&list(&mut client).await?, |users| show_users(users)),
             Self::Create(arguments) => (client.create_user(UserChange::from(arguments)).await?, "created"),
             Self::Update(arguments) => (client.update_user(UserChange::from(arguments)).await?, "updated"),
+            Self::Release { name } => {
+                let mut request = ReleasedName::default();
+                request.name = name;
+                let done = TenantsClient::new(node.channel())
+                    .release_user_name(request)
+                    .await?;
+                return form.write(done.get_ref(), |done| {
+                    format!(
+                        "the next user named {} inherits the rights of that name",
+                        done.name
+                    )
+                });
+            }
             Self::Disable { name } => (client.update_user(switch(name, true)).await?, "disabled"),
             Self::Enable { name } => (client.update_user(switch(name, false)).await?, "enabled"),
             Self::Delete { name, yes } => {

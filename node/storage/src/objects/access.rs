@@ -55,7 +55,12 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
         false
     }
 
-    /// Whether a user of this name has an active access key.
+    /// The users that are granted a bucket by its name, whether or not they have an active key.
+    fn grantees(&self, _bucket: &str) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Whether a user of this name exists.
     fn has_user(&self, _name: &str) -> bool {
         true
     }

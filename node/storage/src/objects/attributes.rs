@@ -2,8 +2,8 @@
 
 use api::documents::Permission;
 use api::port::{
-    Caller, ChecksumAlgorithm, Error, FindObject, ObjectDescription, ObjectDetails, PartInfo, PartNumber,
-    Resource, UnixMillis, VersionId,
+    Caller, ChecksumAlgorithm, Error, FindObject, Intent, ObjectDescription, ObjectDetails, PartInfo,
+    PartNumber, Resource, UnixMillis, VersionId,
 };
 use raft_machine::ReadTables;
 use raft_types::commands::{ChangeObject, ObjectChange};
@@ -154,6 +154,7 @@ impl Gateway {
         caller: Caller,
         resource: Resource,
     ) -> Result<ObjectDescription, Error> {
+        let caller = caller.intending(Intent::Read(resource.version.as_ref()));
         let (
             view,
             Seen {
@@ -166,7 +167,7 @@ impl Gateway {
         ) = self.seek_resource(view, &caller, &resource).await?;
         let mut bodies = Vec::new();
         if matches!(
-            resource.permission,
+            resource.permission.granted_by(),
             Permission::GetObject | Permission::GetObjectVersion
         ) {
             customer_key::unlock(record.attributes(), &caller)?;
@@ -206,6 +207,7 @@ impl Gateway {
             .as_ref()
             .and_then(translate::object_key)
             .ok_or(Error::Internal)?;
+        let caller = caller.intending(Intent::Change(resource.version.as_ref(), &change));
         for _ in 0..ATTEMPTS {
             let (
                 seen_on,

@@ -2,7 +2,8 @@
 
 use api::documents::{BucketDocuments, Permission};
 use api::port::{
-    BucketInfo, BucketList, BucketName, Caller, CreateBucket, Error, ListBuckets, Owner, WriteConditions,
+    BucketInfo, BucketList, BucketName, Caller, CreateBucket, Error, ListBuckets, Operation, Owner,
+    WriteConditions,
 };
 use raft_machine::queries;
 use raft_types::commands::{self, BucketTarget, DeleteBucket};
@@ -125,6 +126,7 @@ impl Gateway {
         if denied {
             return Err(Error::AccessDenied);
         }
+        self.check_bucket_name(&view, &caller, &name).await?;
         let create = commands::CreateBucket {
             name,
             owner: principal(&caller)?,
@@ -178,7 +180,8 @@ impl Gateway {
             .authorized(&view, &caller, &bucket, Permission::DeleteBucket, "")
             .await?
             .bucket;
-        let UsableBucket { id, .. } = owned_bucket(&*self.policy(), &caller, usable)?;
+        let UsableBucket { id, record } = owned_bucket(&*self.policy(), &caller, usable)?;
+        self.remember_bucket_name(&view, &record).await?;
         drop(view);
         self.execute(Command::DeleteBucket(DeleteBucket { bucket: id }))
             .await
@@ -189,8 +192,14 @@ impl Gateway {
         view: RequestView,
         caller: Caller,
         bucket: BucketName,
+        operation: Operation,
     ) -> Result<BucketInfo, Error> {
         let guarded = self.open_guarded(&view, &caller, &bucket).await?;
+        if operation == Operation::GetBucketLocation
+            && self.is_denied(&caller, &guarded, Permission::GetBucketLocation, "")
+        {
+            return Err(Error::AccessDenied);
+        }
         let decide = |permission| self.decide(&caller, &guarded, permission, "", None);
         decide(Permission::GetBucketLocation).or_else(|_| decide(Permission::ListBucket))?;
         Ok(BucketInfo {

@@ -3,18 +3,20 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use api::documents::{BucketDocuments, Policy, acl_document};
+use api::documents::{BucketDocuments, Permission, Policy, acl_document};
 use api::port::{BucketChange, BucketName, BucketSettings, Caller, Error, Resource, Versioning};
 use api::s3::ErrorCode;
+use node_common::audit;
 use parking_lot::RwLock;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::records::{
     self, AclGrant, AclPermission, BucketDocument, BucketRecord, DocumentKind, Grantee,
 };
-use raft_types::{BucketId, Command, Feature, Outcome};
+use raft_types::{BucketId, Command, Feature, FeatureV2, Outcome};
 
 use super::authorize::Guarded;
+use super::decision::is_admin;
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
 use super::translate;
@@ -68,10 +70,14 @@ pub(super) fn require_level(tables: &impl ReadTables) -> Result<(), Error> {
     if queries::has_feature(tables, Feature::BucketConfiguration).map_err(state_fault)? {
         return Ok(());
     }
-    Err(Error::refused(
+    Err(not_finalized())
+}
+
+fn not_finalized() -> Error {
+    Error::refused(
         ErrorCode::NotImplemented,
         "This feature is available once the operator runs `holdfast admin upgrade finalize`.",
-    ))
+    )
 }
 
 fn blocked() -> Error {
@@ -128,7 +134,9 @@ impl Gateway {
         resource: Resource,
         change: BucketChange,
     ) -> Result<(), Error> {
-        let Guarded { bucket, documents } = self
+        let Guarded {
+            bucket, documents, ..
+        } = self
             .authorized(&view, &caller, &resource.bucket, resource.permission, "")
             .await?;
         let (name, owner) = (resource.bucket.as_str(), bucket.record.owner.as_str());
@@ -142,9 +150,30 @@ impl Gateway {
             )
             .await?
         {
-            Some(command) => self.execute(command).await,
-            None => Ok(()),
+            Some(command) => self.execute(command).await?,
+            None => return Ok(()),
         }
+        self.audit_admin_change(&caller, &bucket.record, resource.permission);
+        Ok(())
+    }
+
+    /// Logs a change of a bucket's configuration if an admin has made it.
+    pub(super) fn audit_admin_change(&self, caller: &Caller, bucket: &BucketRecord, permission: Permission) {
+        if is_admin(&*self.policy(), caller) {
+            audit!(INFO, "admin.bucket_configure", admin = %caller.user(), bucket = %bucket.name, owner = %bucket.owner, action = permission.name(), "admin changed the configuration of a bucket");
+        }
+    }
+
+    async fn check_new_policy(&self, view: &RequestView, policy: &Policy) -> Result<(), Error> {
+        let users = self.policy();
+        policy.review(|name| users.has_user(name))?;
+        let has_level = view.decide((), |view, ()| {
+            queries::has_feature_v2(view.tables(), FeatureV2::Tenants).map_err(state_fault)
+        });
+        if policy.needs_level_6() && !has_level.await?.1 {
+            return Err(not_finalized());
+        }
+        Ok(())
     }
 
     /// The command that makes a change; `None` if the change leaves a bucket without documents as it is.
@@ -164,6 +193,9 @@ impl Gateway {
         let new = BucketDocuments::parse(name, documents.clone())?;
         if new.policy.as_ref().is_some_and(Policy::is_public) && self.block(old).block_public_policy {
             return Err(blocked());
+        }
+        if let Some(policy) = &new.policy {
+            self.check_new_policy(view, policy).await?;
         }
         let grants = grants
             .map(|grants| self.checked_acl(grants, owner, old))
@@ -200,12 +232,18 @@ impl Gateway {
     /// The ACL as it is stored, if the bucket allows it. The private ACL is empty.
     pub(super) fn checked_acl(
         &self,
-        grants: Vec<AclGrant>,
+        mut grants: Vec<AclGrant>,
         owner: &str,
         documents: &BucketDocuments,
     ) -> Result<Vec<AclGrant>, Error> {
+        // A grant to the owner passes to the bucket's next owner.
+        for grant in &mut grants {
+            if matches!(&grant.grantee, Grantee::User(name) if name == owner) {
+                grant.grantee = Grantee::Owner;
+            }
+        }
         let other_user = |grant: &AclGrant| match &grant.grantee {
-            Grantee::User(name) if name != owner => Some(name.clone()),
+            Grantee::User(name) => Some(name.clone()),
             _ => None,
         };
         if grants.iter().all(|grant| {

@@ -13,10 +13,11 @@ use api::port::{
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use raft_types::commands::{CopyReference, NewObject};
-use raft_types::records::{MetadataPair, ObjectAttributes, ObjectRecord};
+use raft_types::records::{ObjectAttributes, ObjectRecord};
 use raft_types::{Command, Outcome, Rejection};
 
 use super::access::UsableBucket;
+use super::authorize::Guarded;
 use super::body::source_memory;
 use super::buckets::writer;
 use super::errors::{execute_failed, rejected, unavailable, unexpected};
@@ -32,6 +33,18 @@ const ATTEMPTS: usize = 5;
 /// Why the source of a streamed copy broke off. The write only sees a short body.
 type ReadFailure = Arc<OnceLock<Error>>;
 
+/// Tags that a copy takes from its source are authorized like tags that the request names.
+fn with_copied_tags(caller: &Caller, source: Option<&Found<ObjectHandle>>) -> Caller {
+    let mut context = caller.context().clone();
+    if let Some(source) = source.filter(|_| !context.replaces_tags) {
+        context
+            .attributes
+            .tags
+            .clone_from(&source.handle.details.attributes.tags);
+    }
+    caller.clone().with_context(context)
+}
+
 impl Gateway {
     pub(super) async fn do_copy_object(
         &self,
@@ -46,21 +59,15 @@ impl Gateway {
             && request.conditions.is_empty();
         for _ in 0..ATTEMPTS {
             let mut request = request.clone();
-            let context = (
-                self.clone(),
-                caller.clone(),
-                request.bucket.clone(),
-                request.key.clone(),
-            );
-            let accepted = view.decide(context, |view, (gateway, caller, bucket, key)| {
-                let guarded = gateway.guarded(view.tables(), caller, bucket)?;
-                Ok((
-                    gateway.authorize_write(view.tables(), caller, &guarded, key.as_str())?,
-                    guarded.bucket,
-                ))
+            let guarded = self.open_guarded(&view, &caller, &request.bucket).await?;
+            let source = self.find_source(&view, &caller, &request.source).await;
+            let caller = with_copied_tags(&caller, source.as_ref().ok());
+            let context = (self.clone(), caller, guarded, request.key.clone());
+            let accepted = view.decide(context, |view, (gateway, caller, guarded, key)| {
+                gateway.authorize_write(view.tables(), caller, guarded, key.as_str())
             });
-            let (_, (mut attributes, bucket)) = accepted.await?;
-            let source = self.find_source(&view, &caller, &request.source).await?;
+            let ((_, caller, Guarded { bucket, .. }, _), attributes) = accepted.await?;
+            let source = source?;
             let algorithm = source.info.checksum.map(|stored| stored.checksum.algorithm());
             let needs_encrypting =
                 source.info.encryption == Encryption::None && self.parts.keys.encrypts(&bucket.record);
@@ -73,21 +80,16 @@ impl Gateway {
             let can_share = request.source.bucket == request.bucket
                 && source.handle.is_shareable()
                 && attributes.customer_key.is_none();
-            let tags = if caller.context().replaces_tags {
-                Vec::new()
-            } else {
-                source.handle.details.attributes.tags.clone()
-            };
             let copied = if !can_share || needs_encrypting || needs_checksum {
                 let checksum = request.checksum.or(algorithm);
-                Box::pin(self.copy_bytes(view, caller.clone(), request, source, checksum, tags))
+                Box::pin(self.copy_bytes(view, caller.clone(), request, source, checksum))
                     .await
                     .map(Some)
             } else {
                 let key = translate::object_key(&request.key);
                 self.check_bucket_quota(view.tables(), &bucket, key.as_ref(), source.info.size)?;
                 drop(view);
-                attributes.tags.extend(tags);
+
                 self.copy_reference(&caller, &bucket, &request, source, attributes)
                     .await
             };
@@ -245,7 +247,6 @@ impl Gateway {
         request: CopyObject,
         Found { info, handle }: Found<ObjectHandle>,
         checksum: Option<ChecksumAlgorithm>,
-        tags: Vec<MetadataPair>,
     ) -> Result<Copied<StoredObject>, Error> {
         let put = PutObject {
             bucket: request.bucket,
@@ -261,7 +262,9 @@ impl Gateway {
             },
             checksum,
         );
-        let written = self.do_put_object(view, caller, put, body, Some(tags)).await;
+        let written = self
+            .do_put_object(view, caller, put, body, source_memory(info.size))
+            .await;
         let (stored, last_modified) = written.map_err(|error| cause(error, &failure))?;
         Ok(Copied {
             stored,

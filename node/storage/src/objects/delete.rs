@@ -1,6 +1,8 @@
 //! DELETE of one object or many.
 
-use api::port::{BucketName, Caller, DeleteObject, DeleteVersion, DeletedObject, Error, WriteConditions};
+use api::port::{
+    BucketName, Caller, DeleteObject, DeleteVersion, DeletedObject, Error, Intent, WriteConditions,
+};
 use raft_types::commands::{DeleteObjects, DeleteTarget};
 use raft_types::limits::DELETE_KEYS;
 use raft_types::{BucketId, Command, DeleteResult, Outcome, PrincipalName};
@@ -14,6 +16,12 @@ use super::translate;
 use crate::metadata::RequestView;
 use api::documents::Permission;
 
+/// A deletion that is allowed.
+struct Allowed {
+    target: DeleteVersion,
+    bypasses_governance: bool,
+}
+
 impl Gateway {
     /// Authorizes each key for itself.
     pub(super) async fn do_delete_objects(
@@ -24,20 +32,24 @@ impl Gateway {
         objects: Vec<DeleteVersion>,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
         let guarded = self.open_guarded(&view, &caller, &bucket).await?;
-        let decide = |target: &DeleteVersion| {
-            self.decide(
-                &caller,
-                &guarded,
-                Permission::DeleteObject.of_version(target.version.is_some()),
-                target.object.key.as_str(),
-                None,
-            )
+        let is_costly = objects.len() > 1 && guarded.documents.policy.is_some();
+        let gateway = self.clone();
+        let requester = caller.clone();
+        let check = move || {
+            let checks = gateway.check_deletions(&requester, &guarded, objects);
+            (checks, guarded)
         };
-        let checks: Vec<_> = objects.iter().map(decide).collect();
-        let allowed: Vec<_> = objects
+        let (results, guarded) = if is_costly {
+            tokio::task::spawn_blocking(check)
+                .await
+                .map_err(|_| Error::Internal)?
+        } else {
+            check()
+        };
+        let mut allowed = Vec::new();
+        let checks: Vec<_> = results
             .into_iter()
-            .zip(&checks)
-            .filter_map(|(target, check)| check.is_ok().then_some(target))
+            .map(|result| result.map(|deletion| allowed.push(deletion)))
             .collect();
         if allowed.is_empty()
             && self.decide(&caller, &guarded, Permission::GetBucketLocation, "", None)
@@ -51,8 +63,27 @@ impl Gateway {
             .into_iter();
         Ok(checks
             .into_iter()
-            .map(|check| check.and_then(|_| results.next().unwrap_or(Err(Error::Internal))))
+            .map(|check| check.and_then(|()| results.next().unwrap_or(Err(Error::Internal))))
             .collect())
+    }
+
+    fn check_deletions(
+        &self,
+        caller: &Caller,
+        guarded: &Guarded,
+        targets: Vec<DeleteVersion>,
+    ) -> Vec<Result<Allowed, Error>> {
+        let check = |target: DeleteVersion| {
+            let caller = caller.clone().intending(Intent::Delete(&target));
+            let key = target.object.key.as_str();
+            let permission = Permission::DeleteObject.of_version(target.version.is_some());
+            self.decide(&caller, guarded, permission, key, None)?;
+            Ok(Allowed {
+                bypasses_governance: self.bypasses_governance(&caller, guarded, key),
+                target,
+            })
+        };
+        targets.into_iter().map(check).collect()
     }
 
     /// One command for each hundred keys. When one of them does not get through, the outcomes of those
@@ -62,15 +93,15 @@ impl Gateway {
         view: RequestView,
         caller: &Caller,
         guarded: Guarded,
-        objects: Vec<DeleteVersion>,
+        objects: Vec<Allowed>,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
-        if objects.iter().any(|target| target.version.is_some()) {
+        if objects.iter().any(|allowed| allowed.target.version.is_some()) {
             self.update_lock_clock(&view, &guarded).await?;
         }
-        let bypasses =
-            |target: &DeleteVersion| self.bypasses_governance(caller, &guarded, target.object.key.as_str());
+        let bypasses = |allowed: &Allowed| allowed.bypasses_governance;
         let bucket = &guarded.bucket;
-        for DeleteVersion { object, .. } in &objects {
+        for allowed in &objects {
+            let object = &allowed.target.object;
             self.prepare_write(&view, bucket, &object.key, &object.conditions)
                 .await?;
         }
@@ -113,10 +144,10 @@ impl Gateway {
         &self,
         bucket: BucketId,
         owner: Option<PrincipalName>,
-        batch: &[DeleteVersion],
+        batch: &[Allowed],
         bypasses_governance: bool,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
-        let parsed: Vec<_> = batch.iter().map(target).collect();
+        let parsed: Vec<_> = batch.iter().map(|allowed| target(&allowed.target)).collect();
         let targets: Vec<_> = parsed.iter().flatten().cloned().collect();
         if targets.is_empty() {
             return Ok(parsed.into_iter().filter_map(Result::err).map(Err).collect());
@@ -151,7 +182,7 @@ impl Gateway {
         let mut results = deletions.results.into_iter();
         let outcomes = parsed.into_iter().zip(batch).map(|(target, request)| {
             target?;
-            deleted(results.next().ok_or(Error::Internal)?, &request.object)
+            deleted(results.next().ok_or(Error::Internal)?, &request.target.object)
         });
         Ok(outcomes.collect())
     }

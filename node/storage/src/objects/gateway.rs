@@ -8,10 +8,10 @@ use api::documents::BucketDocuments;
 use api::port::{
     BucketChange, BucketInfo, BucketList, BucketName, BucketSettings, ByteRange, Caller, CompleteUpload,
     CompletedObject, Copied, CopyObject, CopyPart, CreateBucket, CreateUpload, CreatedUpload, Credential,
-    DeleteObject, DeleteVersion, DeletedObject, Error, FindObject, Found, ListBuckets, ListObjects, ListPage,
-    ListParts, ListUploads, ListVersions, ObjectDescription, ObjectDetails, ObjectGateway, Operation,
-    PartPage, PutObject, RequestInfo, Resource, StorageClasses, StoredObject, StoredPart, UploadPage,
-    UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage, Versioning,
+    DeleteObject, DeleteVersion, DeletedObject, Error, FindObject, Found, Intent, ListBuckets, ListObjects,
+    ListPage, ListParts, ListUploads, ListVersions, ObjectDescription, ObjectDetails, ObjectGateway,
+    Operation, PartPage, PutObject, RequestInfo, Resource, StorageClasses, StoredObject, StoredPart,
+    UploadPage, UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage, Versioning,
 };
 use api::s3::body::BodyResources;
 use raft_types::IncarnationCounter;
@@ -190,7 +190,8 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         bucket: BucketName,
     ) -> Result<BucketInfo, Error> {
-        self.do_head_bucket(view, caller, bucket).await
+        self.do_head_bucket(view, caller, bucket, Operation::HeadBucket)
+            .await
     }
 
     async fn bucket_location(
@@ -199,7 +200,8 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         bucket: BucketName,
     ) -> Result<BucketInfo, Error> {
-        self.do_head_bucket(view, caller, bucket).await
+        self.do_head_bucket(view, caller, bucket, Operation::GetBucketLocation)
+            .await
     }
 
     async fn put_object<B: VerifiedBody>(
@@ -210,7 +212,8 @@ impl ObjectGateway for Gateway {
         body: B,
     ) -> Result<StoredObject, Error> {
         self.check_writable(&view).await?;
-        Ok(self.do_put_object(view, caller, request, body, None).await?.0)
+        let caller = caller.intending(Intent::Put(&request.conditions));
+        Ok(self.do_put_object(view, caller, request, body, 0).await?.0)
     }
 
     async fn find_object(
@@ -278,6 +281,7 @@ impl ObjectGateway for Gateway {
         request: CreateUpload,
     ) -> Result<CreatedUpload, Error> {
         self.check_writable(&view).await?;
+        let caller = caller.intending(Intent::CreateUpload);
         self.do_create_upload(view, caller, request).await
     }
 
@@ -289,6 +293,7 @@ impl ObjectGateway for Gateway {
         body: B,
     ) -> Result<StoredPart, Error> {
         self.check_writable(&view).await?;
+        let caller = caller.intending(Intent::UploadPart(None));
         self.do_upload_part(view, caller, request, body, 0).await
     }
 
@@ -311,6 +316,7 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListUploads,
     ) -> Result<UploadPage, Error> {
+        let caller = caller.intending(Intent::List(request.delimiter.as_deref(), request.limit));
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListUploads)| {
             gateway.do_list_uploads(view, caller, request)
@@ -325,6 +331,7 @@ impl ObjectGateway for Gateway {
         request: CompleteUpload,
     ) -> Result<CompletedObject, Error> {
         self.check_writable(&view).await?;
+        let caller = caller.intending(Intent::CompleteUpload(&request.conditions));
         self.do_complete_upload(view, caller, request).await
     }
 
@@ -340,6 +347,7 @@ impl ObjectGateway for Gateway {
         request: CopyObject,
     ) -> Result<Copied<StoredObject>, Error> {
         self.check_writable(&view).await?;
+        let caller = caller.intending(Intent::Copy(&request));
         self.do_copy_object(view, caller, request).await
     }
 
@@ -350,6 +358,7 @@ impl ObjectGateway for Gateway {
         request: CopyPart,
     ) -> Result<Copied<StoredPart>, Error> {
         self.check_writable(&view).await?;
+        let caller = caller.intending(Intent::UploadPart(Some(&request.source)));
         self.do_copy_part(view, caller, request).await
     }
 
@@ -383,6 +392,10 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListVersions,
     ) -> Result<VersionPage, Error> {
+        let caller = caller.intending(Intent::List(
+            request.keys.delimiter.as_deref(),
+            request.keys.limit,
+        ));
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListVersions)| {
             gateway.do_list_versions(view, caller, request)
@@ -398,6 +411,7 @@ impl ObjectGateway for Gateway {
         change: BucketChange,
     ) -> Result<(), Error> {
         self.check_writable(&view).await?;
+        let caller = caller.intending(Intent::Configure(&change));
         self.do_configure_bucket(view, caller, resource, change).await
     }
 

@@ -1,6 +1,6 @@
 //! LIST: one page from one view.
 
-use api::port::{Caller, Error, ListCursor, ListEntry, ListObjects, ListPage, StorageClasses};
+use api::port::{Caller, Error, Intent, ListCursor, ListEntry, ListObjects, ListPage, StorageClasses};
 use bytes::Bytes;
 use raft_machine::queries::{self, ListQuery, ListStart};
 use raft_types::ObjectKey;
@@ -20,6 +20,7 @@ impl Gateway {
         caller: Caller,
         request: ListObjects,
     ) -> Result<(ListPage, StorageClasses), Error> {
+        let caller = caller.intending(Intent::List(request.delimiter.as_deref(), request.limit));
         let mut context = (self.clone(), caller, request);
         loop {
             let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListObjects)| {

@@ -10,12 +10,12 @@ use node_crypto::footer::{FooterFacts, Order, Place, UploadPart};
 use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{CommitObject, NewObject, OrderStamp};
-use raft_types::records::{BucketRecord, MetadataPair, ObjectAttributes};
+use raft_types::records::{BucketRecord, ObjectAttributes};
 use raft_types::{BucketId, Command, ETag as StateETag, ObjectKey, Outcome};
 
 use super::access::UsableBucket;
 use super::attributes::check_algorithm;
-use super::body::source_memory;
+
 use super::buckets::writer;
 use super::customer_key::{self, Layered};
 use super::errors::{
@@ -51,14 +51,14 @@ struct AcceptedPut {
 }
 
 impl Gateway {
-    /// A copy passes the tags that it takes from its source.
+    /// A copy passes the memory that reading its source needs.
     pub(super) async fn do_put_object<B: VerifiedBody>(
         &self,
         mut view: RequestView,
         caller: Caller,
         request: PutObject,
         body: B,
-        copied_tags: Option<Vec<MetadataPair>>,
+        source_memory: u64,
     ) -> Result<(StoredObject, UnixMillis), Error> {
         self.check_size(body.length())?;
         let ((_, caller, request, ..), accepted) = view
@@ -81,10 +81,8 @@ impl Gateway {
             bucket,
             key,
             route,
-            mut attributes,
+            attributes,
         } = accepted;
-        let source_memory = copied_tags.as_ref().map_or(0, |_| source_memory(body.length()));
-        attributes.tags.extend(copied_tags.into_iter().flatten());
         let body = Layered::new(body, customer_key::unlock(Some(&attributes), &caller)?.as_ref())?;
         if self
             .prepare_write(&view, &bucket, &request.key, &request.conditions)

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use api::port::{
-    ByteRange, Caller, Error, FindObject, Found, ObjectDetails, ObjectInfo, PartNumber, PartSpan, VersionId,
+    ByteRange, Caller, Error, FindObject, Found, Intent, ObjectDetails, ObjectInfo, PartNumber, PartSpan,
+    VersionId,
 };
 use raft_machine::queries::{self, Lookup};
 use raft_types::records::{BlobRecord, Content, ObjectRecord, VersionName};
@@ -106,6 +107,7 @@ impl Gateway {
         request: FindObject,
         version: Option<VersionId>,
     ) -> Result<Found<ObjectHandle>, Error> {
+        let caller = caller.intending(Intent::Read(version.as_ref()));
         let permission = Permission::GetObject.of_version(version.is_some());
         let (
             view,

@@ -24,11 +24,10 @@ impl Gateway {
         bucket: BucketName,
         versioning: Versioning,
     ) -> Result<(), Error> {
-        let id = self
+        let UsableBucket { id, record } = self
             .authorized(&view, &caller, &bucket, Permission::PutBucketVersioning, "")
             .await?
-            .bucket
-            .id;
+            .bucket;
         drop(view);
         let versioning = match versioning {
             Versioning::Enabled => records::Versioning::Enabled,
@@ -38,7 +37,9 @@ impl Gateway {
             bucket: id,
             versioning,
         });
-        self.execute(command).await
+        self.execute(command).await?;
+        self.audit_admin_change(&caller, &record, Permission::PutBucketVersioning);
+        Ok(())
     }
 
     pub(super) fn do_list_versions(

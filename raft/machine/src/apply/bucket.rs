@@ -1,12 +1,12 @@
 //! Buckets.
 
-use raft_types::commands::{CreateBucket, DeleteBucket, SetVersioning};
+use raft_types::commands::{CreateBucket, DeleteBucket, SetBucketOwner, SetVersioning};
 use raft_types::keys::{
     BucketCountersKey, BucketDocumentsKey, BucketKey, BucketNameKey, CountersKey, CurrentKey, KeyRange,
     KeyVersionKey, Table, UploadKey, VersionKey,
 };
 use raft_types::records::{BucketNameRecord, BucketRecord, ReleaseSubject, Versioning};
-use raft_types::{BucketId, Outcome, Rejection};
+use raft_types::{BucketId, FeatureV2, Outcome, Rejection};
 
 use super::context::Context;
 use super::numbered::required;
@@ -133,5 +133,20 @@ pub(super) fn set_versioning<T: ReadTables>(
         );
         context.changed(Table::Buckets);
     }
+    Ok(Outcome::Done)
+}
+
+pub(super) fn set_owner<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    command: SetBucketOwner,
+) -> Result<Outcome, Stop> {
+    context.require_v2(FeatureV2::Tenants)?;
+    let SetBucketOwner { bucket, owner, .. } = command;
+    let record = BucketRecord {
+        owner,
+        ..open(context, bucket)?
+    };
+    context.put(&BucketKey { bucket }, &record);
+    context.changed(Table::Buckets);
     Ok(Outcome::Done)
 }

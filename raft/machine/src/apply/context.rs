@@ -152,6 +152,17 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
         )))
     }
 
+    /// Like [`require`](Self::require), for level 6 and later.
+    pub(super) fn require_v2(&self, feature: raft_types::FeatureV2) -> Result<(), Stop> {
+        if crate::queries::has_feature_v2(&*self.tx, feature)? {
+            return Ok(());
+        }
+        Err(Stop::malformed(format!(
+            "the command needs feature level {}",
+            feature.since()
+        )))
+    }
+
     pub(super) fn counters(&self) -> Result<CountersRecord, Fault> {
         queries::counters(&*self.tx)
     }

@@ -177,6 +177,8 @@ fn dispatch<T: ReadTables>(
         Command::ClearBucketKey(command) => convert::clear_key(context, &command),
         Command::ChangeTransfer(command) => transfer::change(context, *command),
         Command::PutUser(command) => user::put(context, *command),
+        Command::PutFormerName(command) => user::put_former_name(context, command),
+        Command::SetBucketOwner(command) => bucket::set_owner(context, command),
         Command::LogOut(command) => user::log_out(context, &command),
         Command::CreateBucket(command) => bucket::create(context, command),
         Command::DeleteBucket(command) => bucket::delete(context, &command),

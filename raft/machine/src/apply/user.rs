@@ -1,9 +1,9 @@
 //! Managed users, and logouts of the console.
 
-use raft_types::commands::{LogOut, PutUser};
-use raft_types::keys::{KeyRange, LogoutKey, PrincipalKey, Table};
+use raft_types::commands::{LogOut, PutFormerName, PutUser};
+use raft_types::keys::{FormerNameKey, KeyRange, LogoutKey, PrincipalKey, Table};
 use raft_types::records::{LogoutRecord, UserRecord};
-use raft_types::{Feature, Outcome, Record, Rejection, limits};
+use raft_types::{Feature, FeatureV2, Outcome, Record, Rejection, limits};
 
 use super::context::Context;
 use super::stop::Stop;
@@ -49,5 +49,20 @@ pub(super) fn log_out<T: ReadTables>(
     }
     let LogOut { expires, id } = *command;
     context.put(&LogoutKey { expires, id }, &LogoutRecord {});
+    Ok(Outcome::Done)
+}
+
+pub(super) fn put_former_name<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    command: PutFormerName,
+) -> Result<Outcome, Stop> {
+    context.require_v2(FeatureV2::Tenants)?;
+    if command.encoded_len() > limits::USER_RECORD {
+        return Err(Rejection::RecordTooLarge.into());
+    }
+    let PutFormerName {
+        kind, name, record, ..
+    } = command;
+    context.put(&FormerNameKey { kind, name }, &record);
     Ok(Outcome::Done)
 }

@@ -114,3 +114,8 @@ pub fn incidents(
 pub fn has_feature(tables: &impl ReadTables, feature: Feature) -> Result<bool, Fault> {
     Ok(identity(tables)?.is_some_and(|identity| identity.feature_level.has(feature)))
 }
+
+/// Like [`has_feature`], for level 6 and later.
+pub fn has_feature_v2(tables: &impl ReadTables, feature: raft_types::FeatureV2) -> Result<bool, Fault> {
+    Ok(identity(tables)?.is_some_and(|identity| identity.feature_level >= feature.since()))
+}

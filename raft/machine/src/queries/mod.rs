@@ -31,8 +31,8 @@ pub use backends::{backend, backend_by_name, backend_counters, backends};
 pub use blobs::{AttemptState, attempt_state, blob, blobs_after, manifest};
 pub use buckets::{bucket, bucket_by_name, bucket_counters, buckets_after};
 pub use cluster::{
-    backups, clock, counters, has_feature, identity, incarnation, incarnations, incidents, node,
-    node_by_name, nodes, revision, settings, tokens,
+    backups, clock, counters, has_feature, has_feature_v2, identity, incarnation, incarnations, incidents,
+    node, node_by_name, nodes, revision, settings, tokens,
 };
 pub use configuration::{bucket_documents, event_queue, events, lock_clock};
 pub use content::{PieceSpan, resolve};
@@ -56,7 +56,7 @@ pub use uploads::{
 };
 pub(crate) use usage::usage_key;
 pub use usage::{backend_usage, grant, usage_page};
-pub use users::{is_logged_out, user, users};
+pub use users::{former_name, is_logged_out, object_grantees, user, users};
 pub use versions_listing::{VersionListEntry, VersionPage, VersionStart, VersionsQuery, list_versions};
 
 #[cfg(test)]

@@ -1,8 +1,12 @@
 //! Managed users, and logouts of the console.
 
-use raft_types::keys::{KeyRange, LogoutKey, PrincipalKey, Table};
-use raft_types::records::UserRecord;
-use raft_types::{MillisUtc, PrincipalName};
+use std::collections::BTreeMap;
+
+use raft_types::keys::{
+    CurrentKey, FormerNameKey, KeyRange, LogoutKey, PrincipalKey, Table, UploadKey, VersionKey,
+};
+use raft_types::records::{FormerNameRecord, Grantee, NameKind, ObjectAttributes, UserRecord, VersionEntry};
+use raft_types::{BucketId, MillisUtc, ObjectKey, PrincipalName};
 
 use crate::fault::Fault;
 use crate::port::ReadTables;
@@ -22,4 +26,50 @@ pub fn users(tables: &impl ReadTables) -> Result<Vec<(PrincipalName, UserRecord)
 /// Whether a console session was logged out.
 pub fn is_logged_out(tables: &impl ReadTables, expires: MillisUtc, id: u64) -> Result<bool, Fault> {
     Ok(rows::get(tables, &LogoutKey { expires, id })?.is_some())
+}
+
+/// What is recorded of a deleted user's or bucket's name.
+pub fn former_name(
+    tables: &impl ReadTables,
+    kind: NameKind,
+    name: &str,
+) -> Result<Option<FormerNameRecord>, Fault> {
+    rows::get(
+        tables,
+        &FormerNameKey {
+            kind,
+            name: name.to_owned(),
+        },
+    )
+}
+
+/// Each user that the ACL of a version or an upload names, with one such object. Reads every version.
+pub fn object_grantees(tables: &impl ReadTables) -> Result<BTreeMap<String, (BucketId, ObjectKey)>, Fault> {
+    let mut found = BTreeMap::new();
+    let mut note = |bucket, key: ObjectKey, attributes: Option<&ObjectAttributes>| {
+        for grant in attributes.iter().flat_map(|attributes| &attributes.grants) {
+            if let Grantee::User(name) = &grant.grantee {
+                found.entry(name.clone()).or_insert_with(|| (bucket, key.clone()));
+            }
+        }
+    };
+    let mut current = rows::scan::<_, CurrentKey>(tables, &KeyRange::of_table(Table::Current))?;
+    while let Some((row, object)) = current.take()? {
+        note(row.bucket, row.key, object.attributes());
+    }
+    let mut versions = rows::scan::<_, VersionKey>(tables, &KeyRange::of_table(Table::Versions))?;
+    while let Some((row, entry)) = versions.take()? {
+        if let VersionEntry::Object(object) = entry {
+            note(row.bucket, row.key, object.attributes());
+        }
+    }
+    let mut uploads = rows::scan::<_, UploadKey>(tables, &KeyRange::of_table(Table::Uploads))?;
+    while let Some((row, upload)) = uploads.take()? {
+        note(
+            row.bucket,
+            row.key,
+            upload.headers.and_then(|headers| headers.attributes).as_deref(),
+        );
+    }
+    Ok(found)
 }

@@ -30,3 +30,22 @@ record! {
         2 => versioning: Versioning,
     }
 }
+
+record! {
+    /// Gives a bucket another owner.
+    #[non_exhaustive]
+    pub struct SetBucketOwner {
+        /// The bucket.
+        1 => bucket: BucketId,
+        /// The new owner.
+        2 => owner: PrincipalName,
+    }
+}
+
+impl SetBucketOwner {
+    /// The command that gives `bucket` to `owner`.
+    #[must_use]
+    pub fn new(bucket: BucketId, owner: PrincipalName) -> Self {
+        Self { bucket, owner }
+    }
+}

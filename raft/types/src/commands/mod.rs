@@ -32,7 +32,7 @@ pub use blob::{
     AddReplica, ClearSuspect, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts, MarkSuspect, NewBlob,
     NewReplica, Release, RemoveReplica, Written,
 };
-pub use bucket::{CreateBucket, DeleteBucket, SetVersioning};
+pub use bucket::{CreateBucket, DeleteBucket, SetBucketOwner, SetVersioning};
 pub use cluster::{
     BindCluster, BoundNode, DismissIncident, ProposeSettings, RaiseFeatureLevel, RegisterNode, RemoveNode,
     SettingsProposal,
@@ -63,7 +63,7 @@ pub use upload::{
     AbortUpload, CommitPart, CompleteUpload, CreateUpload, ExpireCompletions, PartsDigest, UploadTarget,
 };
 pub use usage::{AddUsage, ReportUsage, UsageEntry};
-pub use user::{LogOut, PutUser};
+pub use user::{LogOut, PutFormerName, PutUser};
 
 use crate::address::BlobAttempt;
 use crate::codec::choice;
@@ -228,6 +228,11 @@ choice! {
         184 => AdvanceLockClock(AdvanceLockClock),
         /// Changes the cursors of the event queue.
         185 => AdvanceEvents(AdvanceEvents),
+
+        /// Records or releases the name of a deleted user or bucket.
+        172 => PutFormerName(PutFormerName),
+        /// Gives a bucket another owner.
+        173 => SetBucketOwner(SetBucketOwner),
     }
 }
 

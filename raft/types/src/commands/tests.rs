@@ -471,6 +471,18 @@ fn the_encoding_of_drains_and_job_controls_is_the_one_that_was_released() {
             }),
             "da0a0408011002",
         ),
+        (
+            Command::PutFormerName(PutFormerName::new(
+                crate::records::NameKind::User,
+                "a",
+                crate::records::FormerNameRecord::held_by("K"),
+            )),
+            "e20a0a08011201611a030a014b",
+        ),
+        (
+            Command::SetBucketOwner(SetBucketOwner::new(BucketId(1), "a".parse().unwrap())),
+            "ea0a050801120161",
+        ),
     ] {
         assert_eq!(hex::encode(command.encode()), encoded);
         assert_eq!(Command::decode(command.encode()).unwrap(), command);

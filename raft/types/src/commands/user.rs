@@ -1,6 +1,6 @@
 use crate::codec::record;
 use crate::names::PrincipalName;
-use crate::records::UserRecord;
+use crate::records::{FormerNameRecord, NameKind, UserRecord};
 use crate::time::MillisUtc;
 
 record! {
@@ -22,5 +22,30 @@ record! {
         1 => expires: MillisUtc,
         /// The session.
         2 => id: u64,
+    }
+}
+
+record! {
+    /// Records the name of a user or bucket before it is deleted, or releases a user's name.
+    #[non_exhaustive]
+    pub struct PutFormerName {
+        /// What it names.
+        1 => kind: NameKind,
+        /// The name.
+        2 => name: String,
+        /// Replaces its row.
+        3 => record: FormerNameRecord,
+    }
+}
+
+impl PutFormerName {
+    /// The command that stores `record`.
+    #[must_use]
+    pub fn new(kind: NameKind, name: &str, record: FormerNameRecord) -> Self {
+        Self {
+            kind,
+            name: name.to_owned(),
+            record,
+        }
     }
 }

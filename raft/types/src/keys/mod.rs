@@ -64,11 +64,11 @@ pub use reader::{KeyError, KeyReader};
 pub use rows::{
     BackendCountersKey, BackendKey, BackendNameKey, BackupsKey, BlobKey, BucketCountersKey,
     BucketDocumentsKey, BucketKey, BucketNameKey, ClockKey, CompletionDueKey, CompletionKey, CountersKey,
-    EpochKey, EventQueueKey, EventsKey, FindingKey, GarbageKey, GrantKey, IdentityKey, IncarnationKey,
-    IncidentKey, JobKey, KeyVersionKey, KeyringKey, LockClockKey, LogoutKey, ManifestKey, MasterKeysKey,
-    NativeKey, NodeKey, NodeNameKey, OriginKey, OutcomeKey, PartKey, PrincipalKey, RebuildKey, ReleaseKey,
-    ReservationKey, RevisionKey, SessionKey, SettingsKey, SkippedKey, TokenKey, TransferKey, UsageKey,
-    WorkKey, WrapKey,
+    EpochKey, EventQueueKey, EventsKey, FindingKey, FormerNameKey, GarbageKey, GrantKey, IdentityKey,
+    IncarnationKey, IncidentKey, JobKey, KeyVersionKey, KeyringKey, LockClockKey, LogoutKey, ManifestKey,
+    MasterKeysKey, NativeKey, NodeKey, NodeNameKey, OriginKey, OutcomeKey, PartKey, PrincipalKey, RebuildKey,
+    ReleaseKey, ReservationKey, RevisionKey, SessionKey, SettingsKey, SkippedKey, TokenKey, TransferKey,
+    UsageKey, WorkKey, WrapKey,
 };
 pub use table::Table;
 

@@ -11,11 +11,11 @@ use crate::records::{
     BackendCounters, BackendNameRecord, BackendRecord, BackupsRecord, BlobRecord, BucketCounters,
     BucketDocumentsRecord, BucketNameRecord, BucketRecord, ClockRecord, CompletionDueRecord,
     CompletionRecord, CountersRecord, EpochRecord, EventQueueRecord, EventsRecord, FindingRecord,
-    GarbageRecord, GrantRecord, Identity, IncarnationRecord, IncidentRecord, JobRecord, KeyRecord,
-    KeyringRecord, LockClockRecord, LogoutRecord, ManifestRecord, MasterKeysRecord, NodeNameRecord,
-    NodeRecord, OriginRecord, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord, RevisionRecord,
-    SessionRecord, SettingsRecord, SkippedRecord, TokenRecord, TransferRecord, UsageRecord, UserRecord,
-    WorkKind, WorkRecord, WrapRecord,
+    FormerNameRecord, GarbageRecord, GrantRecord, Identity, IncarnationRecord, IncidentRecord, JobRecord,
+    KeyRecord, KeyringRecord, LockClockRecord, LogoutRecord, ManifestRecord, MasterKeysRecord, NameKind,
+    NodeNameRecord, NodeRecord, OriginRecord, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord,
+    RevisionRecord, SessionRecord, SettingsRecord, SkippedRecord, TokenRecord, TransferRecord, UsageRecord,
+    UserRecord, WorkKind, WorkRecord, WrapRecord,
 };
 use crate::time::MillisUtc;
 
@@ -388,6 +388,16 @@ row_key! {
     holds LogoutRecord
 }
 row_key! {
+    /// The name of a deleted user or bucket.
+    FormerNameKey in FormerNames {
+        /// What it named.
+        kind: NameKind,
+        /// The name.
+        name: String,
+    }
+    holds FormerNameRecord
+}
+row_key! {
     /// The documents of a bucket.
     BucketDocumentsKey in BucketDocuments {
         /// The bucket.
@@ -468,4 +478,15 @@ row_key! {
         key: String,
     }
     holds OriginRecord
+}
+
+impl KeyPart for NameKind {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.push(self.number());
+    }
+
+    fn read(reader: &mut KeyReader<'_>) -> Result<Self, KeyError> {
+        let number = reader.byte()?;
+        Self::from_number(number).ok_or(KeyError::Range(u64::from(number)))
+    }
 }

@@ -92,6 +92,8 @@ numbered! {
         0x59 => Skipped,
         /// The keys that they have seen.
         0x5a => Origins,
+        /// Names of deleted users and buckets.
+        0x60 => FormerNames,
     }
 }
 
@@ -143,6 +145,7 @@ impl Table {
             Table::Transfers => "transfers",
             Table::Skipped => "skipped",
             Table::Origins => "origins",
+            Table::FormerNames => "former_names",
         }
     }
 }

@@ -499,6 +499,14 @@ fn the_bytes_of_every_layout_are_those_that_were_released() {
             format!("4d{n64}{n64}"),
         ),
         (
+            FormerNameKey {
+                kind: crate::records::NameKind::Bucket,
+                name: "abc".to_owned(),
+            }
+            .to_bytes(),
+            "6002616263".to_owned(),
+        ),
+        (
             JobKey {
                 name: "abc".to_owned(),
             }

@@ -54,4 +54,4 @@ pub use transfer::{
 };
 pub use upload::{CompletionDueRecord, CompletionRecord, PartRecord, UploadRecord};
 pub use usage::{Counts, GrantRecord, Limit, Resource, Subject, UsageRecord, UsageSample};
-pub use user::{AccessKeyRecord, Action, AdminRole, LogoutRecord, UserRecord};
+pub use user::{AccessKeyRecord, Action, AdminRole, FormerNameRecord, LogoutRecord, NameKind, UserRecord};

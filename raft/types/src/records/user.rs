@@ -109,3 +109,39 @@ record! {
     /// A console session that was logged out before it expired.
     pub struct LogoutRecord {}
 }
+
+numbered! {
+    /// What a former name was the name of.
+    #[non_exhaustive]
+    pub enum NameKind {
+        /// A managed user, or one of the settings.
+        1 => User,
+        /// A bucket.
+        2 => Bucket,
+        /// One row with an empty name. It exists once every deleted user that an object's ACL names has a row.
+        3 => AclScan,
+    }
+}
+
+record! {
+    /// The name of a deleted user or bucket, to which rights may still refer.
+    #[derive(Default)]
+    #[non_exhaustive]
+    pub struct FormerNameRecord {
+        /// Who may take the name again: a bucket's last owner, or the access key of a user of the settings.
+        1 => holder: String,
+        /// Whether an admin lets the next user of this name inherit its rights.
+        2 => is_released: bool,
+    }
+}
+
+impl FormerNameRecord {
+    /// A name that is not released.
+    #[must_use]
+    pub fn held_by(holder: &str) -> Self {
+        Self {
+            holder: holder.to_owned(),
+            is_released: false,
+        }
+    }
+}

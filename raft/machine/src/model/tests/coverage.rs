@@ -132,6 +132,7 @@ const UNREACHED: &[Table] = &[
     Table::Grants,
     Table::Principals,
     Table::Logouts,
+    Table::FormerNames,
     Table::BucketDocuments,
     Table::Events,
 ];

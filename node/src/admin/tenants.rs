@@ -1,0 +1,166 @@
+//! The `Tenants` service of `api/proto/tenants.proto`.
+
+use api::admin::authenticated_admin;
+use api::admin::proto::tenants_server::Tenants;
+use api::admin::proto::{BlockedBucket, BucketOwner, ReleasedName};
+use api::documents::{PublicAccessBlock, acl_document};
+use api::port::admin::Error;
+use node_common::audit;
+use raft_machine::queries;
+use raft_types::commands::{BucketTarget, ConfigureBucket, SetBucketOwner};
+use raft_types::records::{BucketDocument, BucketRecord, DocumentKind, FormerNameRecord, Grantee, NameKind};
+use raft_types::{BucketId, BucketName, Command, Feature, FeatureV2, Outcome, PrincipalName, Rejection};
+use tonic::{Request, Response, Status};
+
+use super::gateway::Administrator;
+use super::service::{AdminService, fault, no_outcome, require};
+use crate::config::OPERATOR;
+use crate::identity_access::names::{self, NameError};
+use crate::lifecycle::chain;
+use crate::objects::ReadGranted;
+
+#[tonic::async_trait]
+impl Tenants for Administrator {
+    async fn set_bucket_owner(&self, request: Request<BucketOwner>) -> Result<Response<BucketOwner>, Status> {
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        let request = request.into_inner();
+        let (owner, exists) = service.tenant(&request.owner).await?;
+        if !exists && request.owner != OPERATOR {
+            return Err(Error::NotFound(format!(
+                "there is no user {owner}; name a user, or {OPERATOR} for none"
+            ))
+            .into());
+        }
+        let (id, bucket) = service.tenants_bucket(&request.bucket).await?;
+        service.pass_acl_on(id, &bucket, &owner).await?;
+        service
+            .change_bucket(Command::SetBucketOwner(SetBucketOwner::new(id, owner.clone())))
+            .await?;
+        audit!(WARN, "admin.bucket_owner", %admin, bucket = %bucket.name, previous_owner = %bucket.owner, %owner, "admin changed the owner of a bucket");
+        Ok(Response::new(request))
+    }
+
+    async fn block_public_access(
+        &self,
+        request: Request<BlockedBucket>,
+    ) -> Result<Response<BlockedBucket>, Status> {
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        let (id, bucket) = service.tenants_bucket(&request.get_ref().bucket).await?;
+        service
+            .put_document(
+                id,
+                DocumentKind::PublicAccessBlock,
+                PublicAccessBlock::ALL.document(),
+            )
+            .await?;
+        audit!(INFO, "admin.bucket_configure", %admin, bucket = %bucket.name, owner = %bucket.owner, action = "s3:PutBucketPublicAccessBlock", "admin changed the configuration of a bucket");
+        Ok(Response::new(request.into_inner()))
+    }
+
+    async fn release_user_name(
+        &self,
+        request: Request<ReleasedName>,
+    ) -> Result<Response<ReleasedName>, Status> {
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        let (name, exists) = service.tenant(&request.get_ref().name).await?;
+        if exists {
+            return Err(Error::Refused(format!(
+                "user {name} exists; remove it first, then release its name"
+            ))
+            .into());
+        }
+        let mut row = FormerNameRecord::default();
+        row.is_released = true;
+        names::record(&service.metadata, NameKind::User, name.as_str(), row)
+            .await
+            .map_err(name_refused)?;
+        audit!(WARN, "admin.user_release", %admin, user = %name, "admin released the name of a former user");
+        Ok(Response::new(request.into_inner()))
+    }
+}
+
+impl AdminService {
+    /// A user's name, and whether that user exists. Fails below level 6.
+    async fn tenant(&self, name: &str) -> Result<(PrincipalName, bool), Error> {
+        let name = PrincipalName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
+        let agreement = self.agreement.clone();
+        self.query(move |tables| {
+            super::service::require_v2(tables, FeatureV2::Tenants)?;
+            let granted = agreement
+                .read(tables)
+                .map_err(|error| Error::Internal(error.to_string()))?;
+            let exists = granted.policy.has_user(name.as_str());
+            Ok((name, exists))
+        })
+        .await
+    }
+
+    async fn tenants_bucket(&self, name: &str) -> Result<(BucketId, BucketRecord), Error> {
+        let name = BucketName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
+        self.query(move |tables| {
+            require(tables, Feature::BucketConfiguration)?;
+            let found = queries::bucket_by_name(tables, &name).map_err(fault)?;
+            found.ok_or_else(|| Error::NotFound(format!("there is no bucket {name}")))
+        })
+        .await
+    }
+
+    /// A stored ACL names the owner like any other grantee.
+    async fn pass_acl_on(
+        &self,
+        id: BucketId,
+        bucket: &BucketRecord,
+        owner: &PrincipalName,
+    ) -> Result<(), Error> {
+        let mut grants = names::access_documents(&self.metadata.local(), id, bucket)
+            .map_err(fault)?
+            .grants;
+        if grants.is_empty() {
+            return Ok(());
+        }
+        let previous = Grantee::User(bucket.owner.to_string());
+        for grant in grants.iter_mut().filter(|grant| grant.grantee == previous) {
+            grant.grantee = Grantee::Owner;
+        }
+        self.put_document(id, DocumentKind::Acl, acl_document(owner.as_str(), &grants))
+            .await
+    }
+
+    async fn put_document(&self, id: BucketId, kind: DocumentKind, text: String) -> Result<(), Error> {
+        let command = ConfigureBucket {
+            bucket: BucketTarget::Existing(id),
+            documents: vec![BucketDocument { kind, text }],
+            lock: None,
+        };
+        self.change_bucket(Command::ConfigureBucket(Box::new(command)))
+            .await
+    }
+
+    async fn change_bucket(&self, command: Command) -> Result<(), Error> {
+        match self
+            .metadata
+            .execute(command)
+            .await
+            .map_err(|error| no_outcome(&error))?
+        {
+            Outcome::Done => Ok(()),
+            Outcome::Rejected(Rejection::NoSuchBucket) => {
+                Err(Error::NotFound("the bucket has been deleted".to_owned()))
+            }
+            other => Err(Error::Refused(format!(
+                "the cluster has rejected the change: {other:?}"
+            ))),
+        }
+    }
+}
+
+pub(super) fn name_refused(error: NameError) -> Error {
+    match error {
+        NameError::Taken(why) => Error::Refused(why),
+        NameError::Execute(error) => no_outcome(&error),
+        other => Error::Internal(chain(&other)),
+    }
+}
