@@ -23,7 +23,7 @@ pub struct AutomationSettings {
 /// An endpoint that receives events.
 #[derive(Clone, PartialEq)]
 pub struct Webhook {
-    /// Its URL without the query. Identifies it in the queue, in metrics and in logs.
+    /// Its URL without the query. Identifies its stored cursor. Secret, because the path may hold a token.
     pub name: String,
     /// Where events are posted.
     pub url: Uri,
@@ -42,7 +42,7 @@ pub struct Webhook {
 impl fmt::Debug for Webhook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Webhook")
-            .field("name", &self.name)
+            .field("origin", &crate::url_origin(&self.name))
             .finish_non_exhaustive()
     }
 }

@@ -11,6 +11,7 @@ pub mod names;
 #[cfg(test)]
 mod orchestrator_names;
 mod replication;
+mod url;
 
 pub use automation::{AutomationSettings, Webhook, event_type, selects_event};
 pub use budget::{Billing, Budget, BudgetSettings, Price, UsageFlush};
@@ -20,3 +21,5 @@ pub use maintenance::{
     BackgroundSettings, BucketPolicy, MaintenanceSettings, RebalanceSettings, ScrubMode, ScrubSettings,
 };
 pub use replication::{ReplicationSettings, Shortage};
+#[doc(hidden)]
+pub use url::url_origin;

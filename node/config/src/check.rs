@@ -252,7 +252,7 @@ impl<'a> Check<'a> {
                     self.stands_in_clear(tag, path);
                 }
                 read(form, expanded.as_deref().unwrap_or(text)).map_err(|why| match form {
-                    Form::Secret => why,
+                    Form::Secret | Form::Url => why,
                     // What a variable holds may be secret; the file's own text is shown instead.
                     _ if expanded.is_some() => format!("the value of {} is invalid: {why}", shown(text)),
                     _ => format!("{} is invalid: {why}", shown(text)),

@@ -3,9 +3,10 @@
 //! List items are matched by name, so adding a user is one difference instead of a change to the whole list.
 
 use super::effective::{REDACTED, written};
-use super::schema::{Change, Key, Scope};
+use super::schema::{Change, Form, Key, Scope};
 use super::statement::{matters, works};
 use super::tree::{Section, Value};
+use super::urls;
 
 /// Longest value that is told whole: a line on a screen and a bit.
 const LONGEST_VALUE: usize = 160;
@@ -54,14 +55,12 @@ impl Found {
                 (Some(Value::Sections(old)), None) => self.items(&old, &[], &path, decisive),
                 (None, Some(Value::Sections(new))) => self.items(&[], &new, &path, decisive),
                 (old, new) if old != new => {
-                    let after = match (&old, &new) {
-                        // Both would look the same.
-                        (Some(Value::Secret(_)), Some(Value::Secret(_))) => {
-                            Some("<another secret>".to_owned())
-                        }
-                        (_, new) => new.as_ref().map(told),
-                    };
-                    self.add(path, old.as_ref().map(told), after, decisive);
+                    let before = old.map(|value| told(key, &value));
+                    let mut after = new.map(|value| told(key, &value));
+                    if before == after && matches!(key.form, Form::Secret | Form::Secrets | Form::Url) {
+                        after = Some("<another secret>".to_owned());
+                    }
+                    self.add(path, before, after, decisive);
                 }
                 _ => {}
             }
@@ -124,15 +123,18 @@ fn summary(item: &Section) -> String {
     for key in item.keys {
         match item.values.get(key.name) {
             Some((Value::Sections(items), _)) => keys.push(format!("{}: {} items", key.name, items.len())),
-            Some((value, _)) if matters(key, value) => keys.push(format!("{}: {}", key.name, told(value))),
+            Some((value, _)) if matters(key, value) => {
+                keys.push(format!("{}: {}", key.name, told(key, value)))
+            }
             _ => {}
         }
     }
     shortened(format!("{{{}}}", keys.join(", ")))
 }
 
-fn told(value: &Value) -> String {
+fn told(key: &Key, value: &Value) -> String {
     match value {
+        Value::Text(url) if matches!(key.form, Form::Url) => shortened(urls::redacted(url)),
         Value::Texts(texts) => shortened(format!("[{}]", texts.join(", "))),
         Value::Text(text) => shortened(text.clone()),
         Value::Secret(_) => REDACTED.to_owned(),

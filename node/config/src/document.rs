@@ -17,7 +17,7 @@ use super::schema::{self, RootKeys, Scope};
 use super::source::{Layer, Unfit};
 use super::statement::{matters, works};
 use super::tree::{Section, Value};
-use super::{build, too_long};
+use super::{build, too_long, urls};
 
 /// What the text is called in problems.
 pub(super) const NAME: &str = "the cluster's settings";
@@ -100,7 +100,7 @@ impl ClusterSettings {
     /// This release does not understand them, which whoever has made them would have noticed.
     pub fn shown(&self) -> Result<String, Problems> {
         let mut out = String::new();
-        section(&self.tree()?, 0, Secrets::LeftOut, &mut out);
+        section(&urls::redact_all(self.tree()?), 0, Secrets::LeftOut, &mut out);
         Ok(out)
     }
 

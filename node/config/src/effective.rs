@@ -5,6 +5,7 @@ use std::fmt::{self, Write};
 use super::forms::{format_duration, format_size};
 use super::schema::{Change, Key, KeySupport, Scope};
 use super::tree::{Origin, Section, Value};
+use super::urls;
 
 /// What is written where a secret stands.
 pub const REDACTED: &str = "<secret>";
@@ -102,7 +103,7 @@ fn same(old: Option<&Value>, new: Option<&Value>) -> bool {
 impl fmt::Display for Effective {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = String::new();
-        write_section(&self.0, 0, &mut text)?;
+        write_section(&urls::redact_all(self.0.clone()), 0, &mut text)?;
         f.write_str(&text)
     }
 }

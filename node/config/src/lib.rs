@@ -45,6 +45,7 @@ mod tests;
 mod text;
 pub mod tls;
 mod tree;
+mod urls;
 mod yaml;
 
 use std::path::Path;

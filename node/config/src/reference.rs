@@ -111,6 +111,7 @@ fn names(key: &Key) -> String {
 fn form(form: Form) -> String {
     match form {
         Form::Text => "text".to_owned(),
+        Form::Url => "URL".to_owned(),
         Form::Secret => "secret text".to_owned(),
         Form::Secrets => "list of secrets".to_owned(),
         Form::Flag => "true, false".to_owned(),

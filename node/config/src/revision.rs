@@ -10,7 +10,7 @@ use crate::schema::Scope;
 use crate::schema::storage::BackendKeys;
 use crate::source::Layer;
 use crate::tree::{Origin, Section, Value};
-use crate::{ClusterSettings, Problem, Problems, REDACTED, Secret};
+use crate::{ClusterSettings, Problem, Problems, REDACTED, Secret, urls};
 
 /// The keys that identify an item of a list, in order of preference.
 const ITEM_NAMES: [&str; 3] = ["name", "access_key_id", "url"];
@@ -33,6 +33,7 @@ impl SettingsFile {
             list_node_keys(root, &mut node_keys);
             // Only the cluster knows the redacted secrets, and whether it stores credentials.
             *root = root.without_connections();
+            urls::fill_placeholders(root);
             restore_secrets(root, None, &mut |_| Some(Secret::new("x".repeat(40))));
         })?;
         Ok(Self {
@@ -50,6 +51,13 @@ impl ClusterSettings {
         let (_, settings) = read_adjusted(Layer::text(NAME, yaml), &nothing_set, |root, problems| {
             if !stores_credentials {
                 *root = root.without_connections();
+            }
+            // URLs first, because a webhook's secret is found by its URL.
+            for path in urls::restore(root, &current) {
+                problems.push(Problem::new(
+                    path,
+                    "is redacted, but matches no current URL; leave it as shown, or enter the whole URL",
+                ));
             }
             restore_secrets(root, Some(&current), &mut |path| {
                 problems.push(Problem::new(

@@ -142,13 +142,13 @@ pub(crate) fn read(form: Form, text: &str) -> Result<Value, String> {
         }
     };
     let value = match form {
-        Form::Text | Form::Secret | Form::Path if text.is_empty() => {
+        Form::Text | Form::Url | Form::Secret | Form::Path if text.is_empty() => {
             return Err("must not be empty".to_owned());
         }
-        Form::Text | Form::Path if text.chars().any(char::is_control) => {
+        Form::Text | Form::Url | Form::Path if text.chars().any(char::is_control) => {
             return Err("must not contain control characters".to_owned());
         }
-        Form::Text => Value::Text(text.to_owned()),
+        Form::Text | Form::Url => Value::Text(text.to_owned()),
         Form::Secret => Value::Secret(Secret::new(text.to_owned())),
         Form::Path if !text.starts_with('/') => return Err("expected an absolute path".to_owned()),
         Form::Path => Value::Text(text.to_owned()),
@@ -200,7 +200,7 @@ pub(crate) fn read(form: Form, text: &str) -> Result<Value, String> {
 /// What a value of this form looks like, for messages.
 pub(crate) fn expected(form: Form) -> &'static str {
     match form {
-        Form::Text | Form::Secret => "expected a string; quote numbers and words such as `true`",
+        Form::Text | Form::Url | Form::Secret => "expected a string; quote numbers and words such as `true`",
         Form::Path => "expected an absolute path",
         Form::Flag => "expected true or false",
         Form::Count(..) => "expected a whole number",

@@ -98,9 +98,12 @@ impl Vault {
 
     async fn call(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, String> {
         let url = format!("{}/v1/{path}", self.config.address);
+        let shown = format!("{}/v1/{path}", node_common::url_origin(&self.config.address));
         match tokio::time::timeout(TIMEOUT, self.send(method, &url, body)).await {
-            Ok(result) => result.map_err(|error| format!("Vault request {url} failed: {}", chain(&*error))),
-            Err(_) => Err(format!("Vault request {url} got no response within {TIMEOUT:?}")),
+            Ok(result) => result.map_err(|error| format!("Vault request {shown} failed: {}", chain(&*error))),
+            Err(_) => Err(format!(
+                "Vault request {shown} got no response within {TIMEOUT:?}"
+            )),
         }
     }
 
@@ -150,7 +153,7 @@ impl Vault {
     fn unexpected(&self, field: &str) -> String {
         format!(
             "the response of {} has no valid {field}; check address and mount_path",
-            self.config.address
+            node_common::url_origin(&self.config.address)
         )
     }
 }

@@ -37,8 +37,8 @@ section! {
 
 section! {
     struct EndpointKeys {
-        /// An `http` or `https` URL of at most 1,000 bytes. Logs and metrics show it without its query.
-        url: Option<String> = key(Form::Text).required().live();
+        /// An `http` or `https` URL of at most 1,000 bytes. Its path and query are never shown.
+        url: Option<String> = key(Form::Url).required().live();
         /// Event types to send. A trailing `*` matches any suffix.
         events: Option<Vec<String>> = key(Form::Texts).required().live();
         /// Send only the events of keys that start with this.

@@ -80,6 +80,8 @@ pub(crate) struct Key {
 pub(crate) enum Form {
     /// Text.
     Text,
+    /// Text of which only the scheme, host and port are shown.
+    Url,
     /// Text that is never shown.
     Secret,
     /// A list of texts that are never shown, read as one secret with a line for each.
@@ -135,7 +137,7 @@ pub(crate) enum Kind {
 impl Form {
     const fn kind(self) -> Kind {
         match self {
-            Self::Text => Kind::Text,
+            Self::Text | Self::Url => Kind::Text,
             Self::Secret | Self::Secrets => Kind::Secret,
             Self::Flag => Kind::Flag,
             Self::Count(..) | Self::Size(..) => Kind::Number,

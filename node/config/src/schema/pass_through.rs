@@ -8,7 +8,7 @@ use crate::Secret;
 section! {
     struct AccountKeys {
         /// URL of the provider, such as `https://s3.example.com`.
-        endpoint: Option<String> = key(Form::Text).required().local();
+        endpoint: Option<String> = key(Form::Url).required().local();
         /// Region for signing.
         pub region: String = key(Form::Text).default("us-east-1").local();
         /// Access key ID at the provider.

@@ -35,7 +35,7 @@ section! {
         /// Whether `path` is the same shared directory on every node. Must be true in a multi-node cluster.
         shared: Sharing = key(Form::Flag).default("false");
         /// Provider URL, including the scheme. TLS is used unless the scheme is `http://`.
-        endpoint: Option<String> = key(Form::Text).goes_with(S3_ONLY);
+        endpoint: Option<String> = key(Form::Url).goes_with(S3_ONLY);
         /// Signing region; defaults to `us-east-1`.
         region: Option<String> = key(Form::Text).goes_with(S3_ONLY);
         /// Bucket at the provider; must already exist.
@@ -135,7 +135,7 @@ section! {
 section! {
     struct VaultKeys {
         /// URL of the Vault server.
-        address: String = key(Form::Text).required().local().live();
+        address: String = key(Form::Url).required().local().live();
         /// Vault token. It needs `update` on the key's `encrypt` and `decrypt` paths and `read` on the key.
         token: Option<Secret> = key(Form::Secret).local().live();
         /// File containing the token, read before each request. Holdfast does not renew this token.

@@ -60,7 +60,7 @@ section! {
         /// Export spans. If unset, spans are exported if an `OTEL_EXPORTER_OTLP_*ENDPOINT` variable is set.
         pub enabled: Option<bool> = key(Form::Flag).local();
         /// Collector address: `host:port` or a URL.
-        pub endpoint: Option<String> = key(Form::Text).local();
+        pub endpoint: Option<String> = key(Form::Url).local();
         /// Use HTTP with protobuf bodies instead of gRPC.
         pub http: Option<bool> = key(Form::Flag).local();
         /// Connect to a `host:port` endpoint without TLS.

@@ -13,7 +13,7 @@ section! {
         /// A directory, which must exist. In a cluster the leader writes exports; a migration needs it on every node.
         path: Option<PathBuf> = key(Form::Path).local().live();
         /// URL of an S3 endpoint, instead of `path`.
-        endpoint: Option<String> = key(Form::Text).local().live();
+        endpoint: Option<String> = key(Form::Url).local().live();
         /// The bucket there.
         bucket: Option<String> = key(Form::Text).local().live();
         /// Signing region.

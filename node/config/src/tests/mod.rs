@@ -8,6 +8,7 @@ mod files;
 mod peers;
 mod print;
 mod problems;
+mod redacted_urls;
 mod s3;
 mod seeds;
 mod settings;

@@ -3,6 +3,7 @@
 //! Each endpoint has a cursor and a task of its own, so one that is down delays no other. The cursor moves after a
 //! page is delivered, so a new leader may repeat that page.
 
+mod status;
 mod webhook;
 
 use std::collections::HashMap;
@@ -12,13 +13,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use node_common::{Webhook, event_type, names, selects_event};
-use parking_lot::Mutex;
 use raft_machine::{Fault, queries};
 use raft_types::Command;
 use raft_types::commands::AdvanceEvents;
 use raft_types::records::EventCursor;
 use tokio::task::JoinHandle;
 
+use self::status::Failures;
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Shared};
 use crate::jobs::next_tick;
@@ -39,8 +40,9 @@ pub(super) struct Notify {
 struct Task {
     webhook: Webhook,
     handle: JoinHandle<()>,
-    /// The last failure since the cursor has moved.
-    failure: Arc<Mutex<Option<String>>>,
+    /// The index of the webhook in the settings, which is part of its label.
+    index: usize,
+    failures: Arc<Failures>,
 }
 
 impl Drop for Task {
@@ -63,7 +65,7 @@ impl Job for Notify {
         );
         let webhooks = &policy.automation.webhooks;
         self.tasks
-            .retain(|_, task| webhooks.contains(&task.webhook) && !task.handle.is_finished());
+            .retain(|_, task| webhooks.get(task.index) == Some(&task.webhook) && !task.handle.is_finished());
         let cursors = queue.cursors.iter().map(|cursor| cursor.endpoint.clone());
         let remove: Vec<_> = cursors
             .filter(|name| webhooks.iter().all(|webhook| webhook.name != *name))
@@ -84,7 +86,7 @@ impl Job for Notify {
                 }))
                 .await?;
         }
-        let is_failing = self.tasks.values().any(|task| task.failure.lock().is_some());
+        let is_failing = self.tasks.values().any(|task| task.failures.first().is_some());
         let problem = "events cannot be delivered to a webhook; `holdfast admin jobs` shows which and why";
         shared
             .local_status
@@ -102,17 +104,24 @@ impl Job for Notify {
         if queue.dropped > 0 {
             pass.hold("dropped so far because the queue was full", queue.dropped);
         }
-        for webhook in webhooks {
+        for (index, webhook) in webhooks.iter().enumerate() {
+            let label = status::label(webhook, index);
             let task = self.tasks.entry(webhook.name.clone()).or_insert_with(|| {
-                let failure = Arc::default();
+                let failures = Arc::default();
                 Task {
                     webhook: webhook.clone(),
-                    handle: tokio::spawn(serve(shared.clone(), webhook.clone(), Arc::clone(&failure))),
-                    failure,
+                    handle: tokio::spawn(serve(
+                        shared.clone(),
+                        webhook.clone(),
+                        label.clone(),
+                        Arc::clone(&failures),
+                    )),
+                    index,
+                    failures,
                 }
             });
-            if let Some(failure) = &*task.failure.lock() {
-                pass.hold(format_args!("{}: {failure}", webhook.name), 0);
+            if let Some(failure) = task.failures.first() {
+                pass.hold(format_args!("{label}: {failure}"), 0);
             }
         }
         Ok(())
@@ -131,13 +140,13 @@ impl Job for Notify {
 /// The subject of this job's problem in `admin status`.
 const DELIVERY: &str = "event delivery";
 
-async fn serve(shared: Shared, webhook: Webhook, failure: Arc<Mutex<Option<String>>>) {
+async fn serve(shared: Shared, webhook: Webhook, label: String, failures: Arc<Failures>) {
     let client = match webhook::client() {
         Ok(client) => client,
         Err(error) => return tracing::error!(%error, "cannot set up TLS for notifications"),
     };
     loop {
-        match deliver_page(&shared, &client, &webhook, &failure).await {
+        match deliver_page(&shared, &client, &webhook, &label, &failures).await {
             Ok(true) => {}
             Ok(false) => next_tick(POLL).await,
             Err(error) => {
@@ -154,7 +163,8 @@ async fn deliver_page(
     shared: &Shared,
     client: &webhook::Client,
     webhook: &Webhook,
-    failure: &Mutex<Option<String>>,
+    label: &str,
+    failures: &Failures,
 ) -> Result<bool, JobError> {
     let view = shared.metadata.local();
     let queue = queries::event_queue(&view)?;
@@ -194,13 +204,18 @@ async fn deliver_page(
         }
     }
     let mut deliveries = Vec::new();
-    for lane in lanes {
+    let mut idle_lanes = Vec::new();
+    for (slot, lane) in lanes.into_iter().enumerate() {
+        if lane.is_empty() {
+            idle_lanes.push(slot);
+        }
         deliveries.push(async move {
             for (row, event, position) in lane {
-                let failed = |error| *failure.lock() = error;
+                let failed = |error| failures.set(slot, error);
                 webhook::deliver(
                     client,
                     webhook,
+                    label,
                     event_type(row.kind),
                     webhook::body(row, event, position),
                     failed,
@@ -210,6 +225,7 @@ async fn deliver_page(
         });
     }
     join_all(deliveries).await;
+    failures.finish_page(&idle_lanes);
     let advance = vec![EventCursor {
         endpoint: webhook.name.clone(),
         next,

@@ -72,19 +72,17 @@ pub(super) fn body(row: &EventsRecord, event: &Event, position: (u64, usize)) ->
 pub(super) async fn deliver(
     client: &Client,
     webhook: &Webhook,
+    label: &str,
     kind: &'static str,
     body: Bytes,
     report: impl Fn(Option<String>),
 ) {
-    let labels = [
-        ("endpoint", webhook.name.clone()),
-        ("event_type", kind.to_owned()),
-    ];
+    let labels = [("endpoint", label.to_owned()), ("event_type", kind.to_owned())];
     let (mut backoff, mut retries) = (Duration::from_millis(500), 0);
     loop {
         let started = Instant::now();
         let sent = tokio::time::timeout(webhook.timeout, post(client, webhook, body.clone())).await;
-        metrics::histogram!(names::NOTIFICATION_DURATION, "endpoint" => webhook.name.clone())
+        metrics::histogram!(names::NOTIFICATION_DURATION, "endpoint" => label.to_owned())
             .record(started.elapsed());
         let Err(error) = sent.unwrap_or_else(|_| Err("no response within the timeout".to_owned())) else {
             report(None);
@@ -92,12 +90,7 @@ pub(super) async fn deliver(
         };
         metrics::counter!(names::NOTIFICATIONS_FAILED, &labels).increment(1);
         let is_dropped = webhook.max_retries.is_some_and(|max| retries >= max);
-        tracing::warn!(
-            endpoint = webhook.name,
-            error,
-            is_dropped,
-            "cannot deliver an event"
-        );
+        tracing::warn!(endpoint = label, error, is_dropped, "cannot deliver an event");
         report(Some(error));
         if is_dropped {
             return metrics::counter!(names::NOTIFICATIONS_DROPPED).increment(1);
