@@ -64,14 +64,22 @@ impl Admin {
 
     /// The role given to [`with_role`](Self::with_role). Any other caller has the role admin.
     #[must_use]
+    #[deprecated(note = "use `granted_role`, which has no default")]
     pub fn role(&self) -> AdminRole {
-        let Self::Certified(name) = self else {
-            return AdminRole::Admin;
-        };
-        let suffix = name.strip_suffix(')').and_then(|name| name.rsplit_once(" ("));
-        suffix
-            .and_then(|(_, role)| AdminRole::named(role))
-            .unwrap_or(AdminRole::Admin)
+        self.granted_role().unwrap_or(AdminRole::Admin)
+    }
+
+    /// The role given to [`with_role`](Self::with_role), or admin for a user of the local socket. Any other caller has
+    /// none, and must be refused.
+    #[must_use]
+    pub fn granted_role(&self) -> Option<AdminRole> {
+        match self {
+            Self::Local { .. } => Some(AdminRole::Admin),
+            Self::Certified(name) => {
+                let (_, role) = name.strip_suffix(')')?.rsplit_once(" (")?;
+                AdminRole::named(role)
+            }
+        }
     }
 }
 

@@ -42,11 +42,13 @@ pub(super) fn authorize(admin: &Admin, call: &str) -> Result<(), Status> {
 
 /// For calls whose arguments need more than their row in the table.
 pub(super) fn require(admin: &Admin, role: AdminRole, what: &str) -> Result<(), Error> {
-    if admin.role() >= role {
+    let granted = admin.granted_role();
+    if granted.is_some_and(|granted| granted >= role) {
         return Ok(());
     }
     audit!(WARN, "admin.denied", %admin, call = ?what, "admin call refused for its role");
-    let (has, needs) = (admin.role().name(), role.name());
+    let has = granted.map_or("none", AdminRole::name);
+    let needs = role.name();
     Err(Error::Refused(format!(
         "{what} requires the role {needs}, and you have the role {has}"
     )))
@@ -86,6 +88,14 @@ mod tests {
         calls.sort();
         rows.sort_unstable();
         assert_eq!(calls, rows);
+    }
+
+    #[test]
+    fn caller_without_a_role_is_refused() {
+        for name in ["ann", "admin", "ann (root)", "ann (admin) "] {
+            let admin = Admin::Certified(name.to_owned());
+            assert!(authorize(&admin, "GetStatus").is_err(), "{name}");
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::port::admin::Admin;
+use api::port::admin::{Admin, AdminRole};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -288,8 +288,12 @@ match agreed {
     }
 
     fn admin_request(&self, client: IpAddr, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
-        let user = request.extensions().get::<Option<Admin>>().cloned().flatten();
-        let admin = user.unwrap_or_else(|| Admin::Certified(format!("admin token from {client}")));
+        let admin = match request.extensions().get::<Option<Admin>>() {
+            Some(Some(user)) => user.clone(),
+            Some(None) => Admin::with_role(format!("admin token from {client}"), AdminRole::Admin),
+            // Has no role, so every call is refused.
+            None => Admin::Certified(format!("unauthenticated client {client}")),
+        };
         self.admin_api.answer(admin, request).boxed()
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::admin::AdminStream;
-use api::port::admin::{Admin, AdminRole};
+use api::port::admin::Admin;
 use node_config::tls::credentials::Credentials;
 use node_config::tls::identity::{Identity, IdentityError};
 use raft::PeerStream;
@@ -110,10 +110,7 @@ impl CertPolicy for AdminCertPolicy {
 
     fn enter(io: TlsStream<Accepted>) -> Result<Self::Stream, IdentityError> {
         let name = Identity::of_admin(io.get_ref().1.peer_certificates())?;
-        let admin = match name.role() {
-            AdminRole::Admin => Admin::Certified(name.to_string()),
-            role => Admin::with_role(name, role),
-        };
+        let admin = Admin::with_role(&name, name.role());
         Ok(AdminStream { admin, io })
     }
 }

@@ -84,7 +84,7 @@ pub(super) fn frame(visit: &Visit<'_>, status: StatusCode, section: &str, page: 
             div.account {
                 span {
                     strong { @if is_admin_login { "Administrator" } @else { (name(visit.caller.user())) } }
-                    small { (visit.admin.as_ref().map_or("no admin", |admin| admin.role().name())) " role" }
+                    small { (visit.admin.as_ref().and_then(|admin| admin.granted_role()).map_or("no admin", |role| role.name())) " role" }
                 }
                 (action("Log out", "logout"))
             }

@@ -41,7 +41,8 @@ impl Visit<'_> {
     pub(super) fn may(&self, call: &str) -> bool {
         self.admin
             .as_ref()
-            .is_some_and(|admin| admin.role() >= roles::needed(call))
+            .and_then(Admin::granted_role)
+            .is_some_and(|role| role >= roles::needed(call))
     }
 
     /// The admin services and the caller, if its role includes `call`.

@@ -1,7 +1,7 @@
 //! The admin port accepts admin certificates only.
 
 use api::admin::AdminStream;
-use api::port::admin::Admin;
+use api::port::admin::{Admin, AdminRole};
 use tokio_rustls::server;
 
 use super::*;
@@ -31,7 +31,7 @@ impl AdminPort {
             .await
             .unwrap();
         let here = soon(self.streams.recv()).await.unwrap();
-        assert_eq!(here.admin, Admin::Certified(name.to_owned()));
+        assert_eq!(here.admin, Admin::with_role(name, AdminRole::Admin));
         assert_eq!(there.name.as_str(), "node-1");
     }
 }
