@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use cluster_tests::port::Port;
-use cluster_tests::{Client, Node, NodeConfig, node, tools, wait};
+use cluster_tests::{Client, Cluster, Node, NodeConfig, Store, node, tools, wait};
 use cluster_tests_kit::process::Process;
 use cluster_tests_provider::{RealServer, ServerKind};
 use http::Method;
@@ -332,17 +333,21 @@ async fn objects_of_s3proxy_and_plain_objects_are_read() {
     strict.client().get("/store/plain").await.expect(403);
 }
 
+fn passing_store_through(server: &RealServer) -> String {
+    format!(
+        "master_credentials: {{endpoint: 'http://{}', access_key: {}, secret_key: {}}}\npass_through: {{buckets: [store]}}\n",
+        server.address(),
+        RealServer::ACCESS_KEY,
+        RealServer::SECRET_KEY
+    )
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn one_bucket_is_passed_through_beside_managed_ones() {
     let Some(server) = RealServer::start(ServerKind::Minio) else {
         return;
     };
-    let extra = format!(
-        "master_credentials: {{endpoint: 'http://{}', access_key: {}, secret_key: {}}}\npass_through: {{buckets: [store]}}\n",
-        server.address(),
-        RealServer::ACCESS_KEY,
-        RealServer::SECRET_KEY
-    );
+    let extra = passing_store_through(&server);
     let node = Node::start(&NodeConfig {
         extra,
         ..Default::default()
@@ -359,4 +364,33 @@ async fn one_bucket_is_passed_through_beside_managed_ones() {
     assert_eq!(direct(&server).list("store").await, ["key"]);
     direct(&server).head("/managed").await.expect(404);
     node.assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn isolated_node_stops_passing_through() {
+    let Some(server) = RealServer::start(ServerKind::Minio) else {
+        return;
+    };
+    let disk = Store::fs("disk");
+    let cluster = Cluster::start_over(3, &[&disk], &passing_store_through(&server)).await;
+    let alone = (cluster.leader().await + 1) % 3;
+    let client = cluster.client(alone).without_retries();
+    client.put("/store/key", "body").await.expect(200);
+
+    cluster.mesh().isolate(alone);
+    until_status(&client, 503).await;
+    cluster.mesh().heal();
+    until_status(&client, 200).await;
+    cluster.leader().await;
+    cluster.assert_no_orphans().await;
+}
+
+async fn until_status(client: &Client, expected: u16) {
+    wait::until("the expected status", Duration::from_secs(90), || async {
+        let status = client.get("/store/key").await.status;
+        (status == expected)
+            .then_some(())
+            .ok_or(format!("{status} instead of {expected}"))
+    })
+    .await;
 }

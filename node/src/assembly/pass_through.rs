@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::port::{Credential, SecretKey};
 use api::s3::body::{BodyConfig, BodyResources};
@@ -27,6 +28,8 @@ use crate::objects::{AccessPolicy, Gateway};
 
 /// The user name of clients that sign with the provider's key.
 const MASTER: &str = "(master credentials)";
+/// How long a node without a quorum keeps using its permissions. Long enough to cover an election.
+const MAX_PERMISSION_AGE: Duration = Duration::from_secs(15);
 
 pub(crate) struct PassThroughAssembly {
     pub(crate) observer: Arc<dyn RequestObserver>,
@@ -105,6 +108,7 @@ impl Assemble for PassThroughAssembly {
         };
         let users = Clients {
             policy,
+            gateway: managed.as_ref().map(|s3| s3.gateway().clone()),
             master: settings.accept_master_credentials.then(|| Arc::new(master)),
             admins: settings.access_admins.clone().unwrap_or_default(),
         };
@@ -204,6 +208,8 @@ type Policy = Box<dyn Fn() -> Arc<dyn AccessPolicy> + Send + Sync>;
 
 struct Clients {
     policy: Policy,
+    /// `None` in a stateless process, whose permissions come from its own file.
+    gateway: Option<Gateway>,
     master: Option<Arc<Credential>>,
     admins: Vec<String>,
 }
@@ -217,6 +223,16 @@ impl Clients {
 }
 
 impl Users for Clients {
+    fn refresh(&self) -> BoxFuture<'_, Result<(), api::port::Error>> {
+        Box::pin(async move {
+            if let Some(gateway) = &self.gateway {
+                let view = gateway.parts.metadata.recent_view(MAX_PERMISSION_AGE).await?;
+                gateway.parts.access.as_of(&view).await?;
+            }
+            Ok(())
+        })
+    }
+
     fn credential(&self, access_key: &str) -> Option<Arc<Credential>> {
         if self.is_master(access_key) {
             self.master.clone()

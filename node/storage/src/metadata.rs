@@ -185,6 +185,16 @@ impl Metadata {
         })
     }
 
+    /// A view with every write acknowledged more than `max_age` ago. Takes a barrier only if the read probe has not
+    /// succeeded since then.
+    pub async fn recent_view(&self, max_age: Duration) -> Result<RequestView, Error> {
+        let confirmed = self.quorum.lock().confirmed;
+        if confirmed.is_some_and(|confirmed| confirmed.elapsed() <= max_age) {
+            return Ok(self.unconfirmed_view());
+        }
+        self.view(self.barrier()).await
+    }
+
     /// Whether a linearizable read is answered within `limit`.
     pub async fn can_serve_reads(&self, limit: Duration) -> bool {
         let started = Instant::now();

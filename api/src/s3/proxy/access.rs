@@ -81,6 +81,10 @@ const NEEDS_RIGHT: Failure = Failure::new(
     ErrorCode::AccessDenied,
     "This request could give others access. It requires a user listed in pass_through.access_admins.",
 );
+const NEEDS_RIGHT_TO_BYPASS: Failure = Failure::new(
+    ErrorCode::AccessDenied,
+    "Bypassing governance retention requires a user listed in pass_through.access_admins.",
+);
 const UNREACHABLE: Failure = Failure::new(
     ErrorCode::AccessDenied,
     "Keys with a path segment `.`, `..` or `.holdfast` are not passed through.",
@@ -215,11 +219,21 @@ pub(super) fn authorize(
             name => !name.starts_with("x-amz-grant-"),
         });
     let is_read = request.method == Method::GET || request.method == Method::HEAD;
-    if is_read || is_ordinary || is_admin {
-        Ok(())
-    } else {
-        Err(NEEDS_RIGHT)
+    if is_read || is_admin {
+        return Ok(());
     }
+    if bypasses_governance(request) {
+        return Err(NEEDS_RIGHT_TO_BYPASS);
+    }
+    if is_ordinary { Ok(()) } else { Err(NEEDS_RIGHT) }
+}
+
+/// The provider checks this right only for the master credentials. It may take any value but `false` for true.
+fn bypasses_governance(request: &Forward) -> bool {
+    let values = request.headers.get_all("x-amz-bypass-governance-retention");
+    values
+        .iter()
+        .any(|value| !value.as_bytes().eq_ignore_ascii_case(b"false"))
 }
 
 /// Checks the body of a POST to a bucket. Only a DeleteObjects document of plain text is accepted, so that the
@@ -240,7 +254,7 @@ pub(super) fn check_deletions(body: &[u8]) -> Result<(), Failure> {
 mod tests {
     use super::*;
 
-    fn decide(line: &str, header: (&str, &str)) -> Result<(), S3Error> {
+    fn decide(line: &str, header: (&str, &str), is_admin: bool) -> Result<(), S3Error> {
         let (method, uri) = line.split_once(' ').unwrap();
         let request = http::Request::builder()
             .method(method)
@@ -254,7 +268,7 @@ mod tests {
         Ok(authorize(
             &forward(&parts, &target, &query)?,
             |bucket| bucket != "theirs",
-            false,
+            is_admin,
         )?)
     }
 
@@ -297,8 +311,30 @@ mod tests {
             ("PUT /mine/key?x-amz-acl=public-read", none, false),
             ("POST /mine/key?uploads", ("x-amz-grant-read", "id=1"), false),
         ] {
-            assert_eq!(decide(line, header).is_ok(), is_allowed, "{line} {header:?}");
+            assert_eq!(
+                decide(line, header, false).is_ok(),
+                is_allowed,
+                "{line} {header:?}"
+            );
         }
+    }
+
+    #[test]
+    fn only_admins_bypass_governance() {
+        let bypass = |value| ("x-amz-bypass-governance-retention", value);
+        for (line, header) in [
+            ("DELETE /mine/key?versionId=1", bypass("true")),
+            ("POST /mine?delete", bypass("True")),
+            ("PUT /mine/key?retention", bypass("1")),
+            (
+                "DELETE /mine/key?X-Amz-Bypass-Governance-Retention=true",
+                ("accept", "*"),
+            ),
+        ] {
+            assert!(decide(line, header, false).is_err(), "{line}");
+            assert!(decide(line, header, true).is_ok(), "{line}");
+        }
+        assert!(decide("DELETE /mine/key", bypass("false"), false).is_ok());
     }
 
     #[test]

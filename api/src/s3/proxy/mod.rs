@@ -31,13 +31,18 @@ pub const MAX_DOCUMENT: usize = 16 << 20;
 
 /// Who may do what.
 pub trait Users: Send + Sync + 'static {
+    /// Called before each request is authenticated. Fails if the permissions are too old and cannot be updated.
+    fn refresh(&self) -> BoxFuture<'_, Result<(), crate::port::Error>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// The credential of an access key.
     fn credential(&self, access_key: &str) -> Option<Arc<Credential>>;
 
     /// Whether the user may use a bucket.
     fn may_use(&self, credential: &Credential, bucket: &str) -> bool;
 
-    /// Whether the user may change who else has access.
+    /// Whether the user may change who else has access, and bypass governance retention.
     fn is_access_admin(&self, credential: &Credential) -> bool;
 }
 

@@ -144,6 +144,9 @@ impl ProxyService {
             parts.headers.contains_key(COPY_SOURCE),
         )
         .ok();
+        if !self.config.allows_any_client {
+            self.users.refresh().await?;
+        }
         let (credential, mode) =
             span!("authenticate").in_scope(|| self.authenticate(parts, &target, &query, record))?;
         let may_use = |bucket: &str| {

@@ -33,7 +33,7 @@ section! {
         /// The buckets that are passed through. Required beside `backends`; otherwise all by default.
         pub buckets: Option<Vec<String>> = key(Form::Texts).local();
         /// Names of the users who may change policies, ACLs, replication, lifecycle and other settings that could
-        /// expose a bucket.
+        /// expose a bucket, and bypass governance retention.
         pub access_admins: Option<Vec<String>> = key(Form::Texts).local();
         /// Also accept requests that are signed with `master_credentials`, for all buckets.
         pub accept_master_credentials: bool = key(Form::Flag).default("false").local();
