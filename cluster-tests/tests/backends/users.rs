@@ -191,10 +191,9 @@ async fn the_quota_spans_a_users_buckets_and_the_rate_its_keys() {
     ] {
         ann.put(path, body).await.expect(200);
     }
-    assert_eq!(
-        ann.put("/two/b", "1").await.element("Code").as_deref(),
-        Some("QuotaExceeded")
-    );
+    let refused = ann.put("/two/b", "1").await;
+    assert_eq!(refused.element("Code").as_deref(), Some("QuotaExceeded"));
+    assert!(refused.element("Message").unwrap().contains("owner"));
     run(&cluster, "users update ann --request-rate 1").expect(0);
     let (other, mut slowed) = (client(&cluster, 0, &key(&cluster, "create ann")), 0);
     for _ in 0..20 {

@@ -12,10 +12,15 @@ use raft_types::records::Versioning;
 use raft_types::{BucketId, ObjectKey, PrincipalName};
 
 use super::access::UsableBucket;
-use super::errors::state_fault;
+use super::errors::{limit_reached, state_fault};
 use super::gateway::Gateway;
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+const BUCKET_QUOTA: &str =
+    "This write would exceed the bucket's quota. Delete objects, or raise the bucket's quota_bytes.";
+const OWNER_QUOTA: &str =
+    "This write would exceed the quota of the bucket's owner. Delete objects, or raise that user's quota.";
 
 type BucketsByOwner = HashMap<PrincipalName, Vec<BucketId>>;
 
@@ -64,8 +69,14 @@ impl Gateway {
         let of_bucket = policy.buckets.get(&bucket.record.name).and_then(|own| own.quota);
         let of_owner = self.policy().quota(bucket.record.owner.as_str());
         let quotas = [
-            of_bucket.map(|quota| (quota, used_bytes(tables, bucket.id))),
-            of_owner.map(|quota| (quota, self.owners.used_bytes(tables, &bucket.record.owner))),
+            of_bucket.map(|quota| (quota, used_bytes(tables, bucket.id), BUCKET_QUOTA)),
+            of_owner.map(|quota| {
+                (
+                    quota,
+                    self.owners.used_bytes(tables, &bucket.record.owner),
+                    OWNER_QUOTA,
+                )
+            }),
         ];
         if quotas.iter().all(Option::is_none) {
             return Ok(());
@@ -76,9 +87,9 @@ impl Gateway {
                 .map_or(0, |old| old.size),
             None => 0,
         };
-        for (quota, used) in quotas.into_iter().flatten() {
+        for (quota, used, message) in quotas.into_iter().flatten() {
             if (used.map_err(state_fault)? + bytes).saturating_sub(freed) > quota && bytes > freed {
-                return Err(Error::QuotaExceeded);
+                return Err(limit_reached(message));
             }
         }
         Ok(())

@@ -59,10 +59,10 @@ pub(crate) fn keys_failed(bucket: BucketId, error: &KeysError) -> Error {
 pub(crate) fn place_failed(error: PlaceError) -> Error {
     match error {
         PlaceError::Fault(fault) => state_fault(fault),
-        PlaceError::NoCapacity { .. } => no_capacity(&error),
+        PlaceError::NoCapacity { .. } => no_space(&error, BACKEND_QUOTA),
         PlaceError::DisksFull => no_space(&error, BACKENDS_FULL),
         PlaceError::MetadataFull => no_space(&error, METADATA_FULL),
-        PlaceError::OverBudget => over_budget("PutObject", "write", Error::QuotaExceeded),
+        PlaceError::OverBudget => over_budget("PutObject", "write", limit_reached(BUDGET_SPENT)),
         PlaceError::TooFew { .. } => {
             tracing::warn!(%error, "write rejected");
             unavailable()
@@ -76,27 +76,30 @@ fn over_budget(operation: &'static str, limit_type: &'static str, error: Error) 
     error
 }
 
-fn no_capacity(error: &dyn std::error::Error) -> Error {
-    metrics::counter!(names::EARLY_REJECTIONS).increment(1);
-    tracing::info!(%error, "write rejected");
-    Error::QuotaExceeded
-}
-
+const BACKEND_QUOTA: &str = "The backends' quotas are too small for this write. Delete objects, raise their quota_bytes, or add a backend.";
+const BUDGET_SPENT: &str = "The backends' monthly budget does not cover this write. Raise it, add a backend, or wait for the next month.";
 const BACKENDS_FULL: &str = "The disks that store objects are full. Delete objects, or add storage.";
 const METADATA_FULL: &str =
     "The disks that store the metadata are full. Delete objects, or free space on the nodes.";
 
 /// 507 with the cause in its message.
+pub(super) fn limit_reached(message: &str) -> Error {
+    Error::refused(ErrorCode::QuotaExceeded, message)
+}
+
 fn no_space(error: &dyn std::error::Error, message: &str) -> Error {
-    no_capacity(error);
-    Error::refused(api::s3::ErrorCode::QuotaExceeded, message)
+    metrics::counter!(names::EARLY_REJECTIONS).increment(1);
+    tracing::info!(%error, "write rejected");
+    limit_reached(message)
 }
 
 /// A body was not written.
 pub(crate) fn write_failed(error: WriteError) -> Error {
     match error {
         WriteError::Body(error) => Error::Body(error),
-        WriteError::Begin(BeginError::Epoch(EpochsError::NoCapacity { .. })) => no_capacity(&error),
+        WriteError::Begin(BeginError::Epoch(EpochsError::NoCapacity { .. })) => {
+            no_space(&error, BACKEND_QUOTA)
+        }
         WriteError::Begin(error) => {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
@@ -106,7 +109,7 @@ pub(crate) fn write_failed(error: WriteError) -> Error {
         }
         WriteError::Backends {
             source: Some(cause), ..
-        } if cause.is_over_budget() => over_budget("PutObject", "write", Error::QuotaExceeded),
+        } if cause.is_over_budget() => over_budget("PutObject", "write", limit_reached(BUDGET_SPENT)),
         WriteError::Full(cause) => no_space(&cause, BACKENDS_FULL),
         WriteError::Backends { .. } | WriteError::Key(_) => {
             tracing::warn!(

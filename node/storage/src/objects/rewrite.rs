@@ -239,7 +239,7 @@ impl Gateway {
         };
         let written = self.write_body(&USER.into(), facts, body, route).await;
         let (body, _) = written.map_err(|error| match error {
-            Error::QuotaExceeded | Error::Unavailable { .. } => NO_BACKENDS,
+            Error::Unavailable { .. } => NO_BACKENDS,
             Error::Refused(refusal) if refusal.code == api::s3::ErrorCode::QuotaExceeded => NO_BACKENDS,
             Error::SlowDown { .. } => RewriteError::Wait("clients hold all of server.body_memory"),
             error => error.into(),

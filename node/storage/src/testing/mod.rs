@@ -81,3 +81,12 @@ pub fn bytes(seed: u64, length: usize) -> bytes::Bytes {
         .collect::<Vec<u8>>()
         .into()
 }
+
+/// Whether a request got a 507 whose message names `limit`.
+#[cfg(test)]
+pub(crate) fn hit_limit<T>(result: &Result<T, api::port::Error>, limit: &str) -> bool {
+    let Err(api::port::Error::Refused(refusal)) = result else {
+        return false;
+    };
+    refusal.code == api::s3::ErrorCode::QuotaExceeded && refusal.message.contains(limit)
+}

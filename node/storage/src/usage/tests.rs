@@ -6,7 +6,7 @@ use raft_machine::queries;
 use raft_types::BackendName;
 use raft_types::records::{Limit, Resource};
 
-use crate::testing::{Options, World, bytes};
+use crate::testing::{Options, World, bytes, hit_limit};
 
 fn name(backend: usize) -> BackendName {
     BackendName::new(format!("memory-{}", backend + 1)).unwrap()
@@ -90,10 +90,8 @@ async fn writes_overflow_to_the_next_backend_until_none_is_left() {
         world.put(key, &bytes(1, 100_000)).await.unwrap();
     }
     assert_eq!([0, 1].map(|backend| world.attempts_on(backend).len()), [1, 1]);
-    assert!(matches!(
-        world.put("third", &bytes(1, 100_000)).await,
-        Err(Error::QuotaExceeded)
-    ));
+    let refused = world.put("third", &bytes(1, 100_000)).await;
+    assert!(hit_limit(&refused, "monthly budget"), "{refused:?}");
     world.delete("first").await.unwrap();
     world.finish().await;
 }

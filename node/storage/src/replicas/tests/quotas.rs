@@ -13,7 +13,7 @@ use raft_types::records::DrainGoal;
 use raft_types::{BlobId, Command, Digest, Outcome};
 
 use crate::replicas::{Discards, EpochLimits, Epochs, EpochsError, Ticket};
-use crate::testing::{Fate, Options, TestBody, World, bytes};
+use crate::testing::{Fate, Options, TestBody, World, bytes, hit_limit};
 
 const QUOTA: u64 = 100_000;
 
@@ -53,7 +53,7 @@ fn used_and_reserved(world: &World) -> (u64, u64) {
 async fn assert_refused_unread(world: &World, length: usize) {
     let (_, body) = TestBody::fed(length);
     let answer = world.put_body("refused", body, WriteConditions::default()).await;
-    assert_eq!(answer, Err(Error::QuotaExceeded));
+    assert!(hit_limit(&answer, "backends' quotas"), "{answer:?}");
 }
 
 /// Begins an attempt on the first backend, as a job does.
@@ -101,7 +101,7 @@ async fn racing_puts_fill_a_quota_and_what_is_deleted_counts_until_it_is_gone() 
     assert!(
         answers
             .iter()
-            .all(|answer| matches!(answer, Ok(_) | Err(Error::QuotaExceeded))),
+            .all(|answer| answer.is_ok() || hit_limit(answer, "backends' quotas")),
         "{answers:?}"
     );
     let taken = answers.iter().flatten().count() as u64;
@@ -327,7 +327,7 @@ async fn a_write_goes_to_the_backends_that_have_room() {
     assert_refused_unread(&world, 1_000).await;
     let upload = world.create_upload("parts", None).await;
     let part = world.part("parts", &upload, 1, TestBody::fed(1_000).1).await;
-    assert_eq!(part.unwrap_err(), Error::QuotaExceeded);
+    assert!(hit_limit(&part, "backends' quotas"), "{part:?}");
     world.finish().await;
 }
 

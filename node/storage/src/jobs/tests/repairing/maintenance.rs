@@ -1,6 +1,5 @@
 //! Tests of rebalancing, scrubbing, cordons and per-bucket policies.
 
-use api::port::Error;
 use node_common::{BucketPolicy, RebalanceSettings, ScrubMode, ScrubSettings};
 use node_planner::RoutingStrategy;
 use raft_types::commands::CordonBackend;
@@ -8,6 +7,7 @@ use raft_types::{BackendName, BucketName};
 
 use super::*;
 use crate::jobs::Progress;
+use crate::testing::hit_limit;
 
 fn set_bucket(world: &World, own: BucketPolicy) {
     world.change_policy(|policy| policy.buckets = [(BucketName::new("bucket").unwrap(), own)].into());
@@ -145,10 +145,8 @@ async fn a_full_bucket_takes_only_writes_that_do_not_grow_it() {
     for length in [100, 150] {
         put(&world, "key", length).await;
     }
-    assert!(matches!(
-        world.put("other", &bytes(1, 1)).await,
-        Err(Error::QuotaExceeded)
-    ));
+    let refused = world.put("other", &bytes(1, 1)).await;
+    assert!(hit_limit(&refused, "bucket's quota"), "{refused:?}");
     world.finish().await;
 }
 
