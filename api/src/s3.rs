@@ -24,6 +24,7 @@ mod cors;
 mod error;
 mod incoming;
 mod observe;
+mod observed_call;
 mod ops;
 mod percent;
 mod reply;
@@ -39,6 +40,8 @@ pub(crate) use xml::NAMESPACE;
 pub use code::ErrorCode;
 pub use config::{Limits, S3Config, S3Options, ServerSideEncryption};
 pub use observe::{Ending, RequestDetails, RequestObserver, RequestRecord};
+#[doc(hidden)]
+pub use observed_call::ObservedCall;
 pub use reply::ReplyBody;
 pub(crate) use request::STORAGE_CLASSES;
 pub use service::{Answer, RequestIds, S3Service};

@@ -297,7 +297,10 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         &self,
         request: Request<wire::StatObjectRequest>,
     ) -> Result<Response<wire::ObjectStat>, Status> {
+        let admin = admin(&request)?;
         let request = WireFormat::decode(request.into_inner());
-        Ok(Response::new(self.0.stat_object(request).await?.encode()))
+        Ok(Response::new(
+            self.0.stat_object_as(admin, request).await?.encode(),
+        ))
     }
 }

@@ -236,4 +236,13 @@ pub trait AdminGateway: Clone + Send + Sync + 'static {
 
     /// What is known of an object, and where its bytes are.
     fn stat_object(&self, request: StatObject) -> impl Future<Output = Result<ObjectStat, Error>> + Send;
+
+    /// Like [`stat_object`](Self::stat_object), with the caller for the audit log.
+    fn stat_object_as(
+        &self,
+        _admin: Admin,
+        request: StatObject,
+    ) -> impl Future<Output = Result<ObjectStat, Error>> + Send {
+        self.stat_object(request)
+    }
 }

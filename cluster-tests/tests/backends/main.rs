@@ -12,6 +12,7 @@ mod automation;
 mod budgets;
 mod cache;
 mod console;
+mod console_access;
 mod conversion;
 mod copies;
 mod credentials;

@@ -36,7 +36,7 @@ async fn line_in(text: impl Fn() -> String, wanted: Value) -> Value {
     .await
 }
 
-async fn logged(node: &Node, wanted: Value) -> Value {
+pub(crate) async fn logged(node: &Node, wanted: Value) -> Value {
     line_in(|| node.log(), wanted).await
 }
 

@@ -172,4 +172,11 @@ impl AdminGateway for Administrator {
     async fn stat_object(&self, request: StatObject) -> Result<ObjectStat, Error> {
         self.service()?.stat_object(request).await
     }
+
+    async fn stat_object_as(&self, admin: Admin, request: StatObject) -> Result<ObjectStat, Error> {
+        let service = self.service()?;
+        let stat = service.stat_object(request).await?;
+        service.audit_object(&admin, "StatObject", &stat.bucket, &stat.key);
+        Ok(stat)
+    }
 }

@@ -1,6 +1,7 @@
 //! `object stat`.
 
-use api::port::admin::{Error, ObjectStat, ReplicaState, StatObject, StoredBlob, StoredReplica};
+use api::port::admin::{Admin, Error, ObjectStat, ReplicaState, StatObject, StoredBlob, StoredReplica};
+use node_common::audit;
 use raft_machine::queries::{Lookup, PieceSpan};
 use raft_machine::{ReadTables, queries};
 use raft_types::records::{self, BlobContent, ObjectRecord, Replica, Suite, VersionName};
@@ -15,6 +16,12 @@ impl AdminService {
     pub(super) async fn stat_object(&self, request: StatObject) -> Result<ObjectStat, Error> {
         let cluster = self.identity.cluster;
         self.query(move |tables| stat(tables, cluster, &request)).await
+    }
+
+    /// Logs an admin call that has read an object's metadata or replicas.
+    pub(super) fn audit_object(&self, admin: &Admin, call: &str, bucket: &str, key: &str) {
+        let key = self.config.lock().node.request_labels.object_keys.then_some(key);
+        audit!(INFO, "admin.object", %admin, call, bucket, key, "admin inspected an object");
     }
 }
 

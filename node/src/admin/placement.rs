@@ -65,25 +65,22 @@ impl Placement for Administrator {
         &self,
         request: Request<VerifyObjectRequest>,
     ) -> Result<Response<VerifyObjectResponse>, Status> {
-        let (
-            service,
-            VerifyObjectRequest {
-                bucket,
-                key,
-                version,
-                from,
-            },
-        ) = (self.service()?, request.into_inner());
+        let admin = api::admin::authenticated_admin(&request)?;
+        let service = self.service()?;
+        let VerifyObjectRequest {
+            bucket,
+            key,
+            version,
+            from,
+        } = request.into_inner();
+        let target = StatObject {
+            bucket: bucket.clone(),
+            key: key.clone(),
+            version,
+            from,
+        };
         let found = service.query(move |tables| {
-            let (.., object) = super::objects::lookup(
-                tables,
-                &StatObject {
-                    bucket,
-                    key,
-                    version,
-                    from,
-                },
-            )?;
+            let (.., object) = super::objects::lookup(tables, &target)?;
             let spans = queries::resolve(
                 tables,
                 &object.content,
@@ -105,6 +102,7 @@ impl Placement for Administrator {
             Ok((response, spans.first().map(|span| span.blob).zip(row.flatten())))
         });
         let (mut response, found) = found.await?;
+        service.audit_object(&admin, "VerifyObject", &bucket, &key);
         if let Some((blob, row)) = found
             && let Some(content) = &row.content
         {

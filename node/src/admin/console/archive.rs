@@ -4,9 +4,9 @@ use std::collections::HashSet;
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use api::port::{BucketName, ByteRange, Caller, Error, FindObject, ListEntry, ObjectGateway, UnixMillis};
+use api::port::{BucketName, Error, ListEntry, UnixMillis};
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{TryStreamExt, stream};
 use http::StatusCode;
 use http::header::CONTENT_DISPOSITION;
 use http_body_util::{BodyExt, StreamBody};
@@ -18,9 +18,12 @@ use zip::write::SimpleFileOptions;
 use zip::{DateTime, ZipWriter};
 
 use super::objects::{attachment, file_name, folder, folder_of};
-use super::visit::{Problem, Visit, view};
+use super::store::{ObjectRef, Store};
+use super::visit::{Problem, Visit};
 use super::{Reply, reply};
-use crate::objects::Gateway;
+
+/// The entry that names the objects that could not be read.
+const OMISSIONS: &str = "NOT-INCLUDED.txt";
 
 type Sender = mpsc::Sender<Result<Bytes, Error>>;
 
@@ -29,7 +32,7 @@ pub(super) async fn download(visit: &Visit<'_>) -> Result<Reply, Problem> {
     if !visit.can(Action::Read, &bucket, prefix) {
         return Err(Error::AccessDenied.into());
     }
-    visit.gateway().admit(&visit.caller)?;
+    visit.store.admit()?;
     let name = format!(
         "{}.zip",
         Some(file_name(prefix))
@@ -37,8 +40,7 @@ pub(super) async fn download(visit: &Visit<'_>) -> Result<Reply, Problem> {
             .unwrap_or(bucket.as_str())
     );
     let archive = Archive {
-        gateway: visit.gateway().clone(),
-        caller: visit.caller.clone(),
+        store: visit.store.clone(),
         bucket,
         skipped: folder_of(prefix).len(),
         entries: folder(visit).await?,
@@ -61,8 +63,7 @@ pub(super) async fn download(visit: &Visit<'_>) -> Result<Reply, Problem> {
 }
 
 struct Archive {
-    gateway: Gateway,
-    caller: Caller,
+    store: Store,
     bucket: BucketName,
     /// Bytes of each key that name the folder.
     skipped: usize,
@@ -78,35 +79,46 @@ impl Archive {
             sender.send(Ok(bytes.into())).await
         };
         let is_file = |entry: &&ListEntry| entry.size > 0 || !entry.key.as_str().ends_with('/');
+        let mut omissions = Vec::new();
         for entry in self.entries.iter().filter(is_file) {
-            let request = FindObject {
+            let object = ObjectRef {
                 bucket: self.bucket.clone(),
                 key: entry.key.clone(),
-                part: None,
+                version: None,
             };
-            let view = view(&self.gateway, &self.caller).await?;
-            let found = match self.gateway.find_object(view, self.caller.clone(), request).await {
-                Err(Error::NoSuchKey { .. }) => continue,
-                found => found?,
+            let mut download = match self.store.get(&object, u64::MAX).await.map_err(Problem::from) {
+                Ok(download) => download,
+                Err(problem)
+                    if problem.status.is_server_error()
+                        || problem.status == StatusCode::TOO_MANY_REQUESTS =>
+                {
+                    return Err(problem.message.into());
+                }
+                Err(problem) => {
+                    omissions.push(format!("{:?}: {}\n", entry.key.as_str(), problem.message));
+                    continue;
+                }
             };
-            let (mut path, length) = (safe_path(&entry.key.as_str()[self.skipped..]), found.info.size);
-            while !paths.insert(path.clone()) {
-                path.push('~');
-            }
+            let path = unique(&mut paths, safe_path(&entry.key.as_str()[self.skipped..]));
+            let length = download.info.size;
             let options = SimpleFileOptions::default().large_file(length >= u32::MAX.into());
             zip.start_file(
                 path,
-                options.last_modified_time(zip_time(found.info.last_modified).unwrap_or_default()),
+                options.last_modified_time(zip_time(download.info.last_modified).unwrap_or_default()),
             )?;
-            if length > 0 {
-                let mut body = self
-                    .gateway
-                    .read_object(found.handle, ByteRange { offset: 0, length })
-                    .await?;
-                while let Some(piece) = body.next().await {
-                    zip.write_all(&piece?)?;
-                    flush().await?;
-                }
+            while let Some(piece) = download.piece().await? {
+                zip.write_all(&piece)?;
+                flush().await?;
+            }
+        }
+        if !omissions.is_empty() {
+            zip.start_file(
+                unique(&mut paths, OMISSIONS.to_owned()),
+                SimpleFileOptions::default(),
+            )?;
+            for line in omissions {
+                zip.write_all(line.as_bytes())?;
+                flush().await?;
             }
         }
         zip.finish()?;
@@ -128,13 +140,39 @@ impl Write for Pending {
     }
 }
 
-/// A path that stays inside the directory into which it is extracted.
+fn unique(taken: &mut HashSet<String>, mut path: String) -> String {
+    while !taken.insert(path.clone()) {
+        path.push('~');
+    }
+    path
+}
+
+/// A path that stays inside the directory into which it is extracted, on Windows too.
 fn safe_path(key: &str) -> String {
-    let segment = |text: &str| match text {
-        "" | "." | ".." => format!("_{text}"),
-        _ => text.replace(|c: char| c == '\\' || c.is_control(), "_"),
-    };
-    key.split('/').map(segment).collect::<Vec<_>>().join("/")
+    key.split('/').map(safe_segment).collect::<Vec<_>>().join("/")
+}
+
+/// Windows reads a colon as a drive or a stream, and ignores trailing dots and spaces.
+fn safe_segment(segment: &str) -> String {
+    let name = segment.replace(|c: char| c == '\\' || c == ':' || c.is_control(), "_");
+    if name.trim_end_matches(['.', ' ']).is_empty() || is_windows_device(&name) {
+        format!("_{name}")
+    } else {
+        name
+    }
+}
+
+fn is_windows_device(name: &str) -> bool {
+    let stem = name
+        .split('.')
+        .next()
+        .unwrap_or_default()
+        .trim_end()
+        .to_ascii_uppercase();
+    matches!(
+        stem.as_str(),
+        "CON" | "CONIN$" | "CONOUT$" | "PRN" | "AUX" | "NUL"
+    ) || matches!(stem.strip_suffix(char::is_numeric), Some("COM" | "LPT"))
 }
 
 fn zip_time(millis: UnixMillis) -> Option<DateTime> {
@@ -149,4 +187,23 @@ fn zip_time(millis: UnixMillis) -> Option<DateTime> {
         time.second(),
     )
     .ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::safe_path;
+
+    #[test]
+    fn entries_stay_inside_the_directory() {
+        for (key, path) in [
+            ("console/.a b.txt", "console/.a b.txt"),
+            ("C:/w", "C_/w"),
+            ("a/file:stream", "a/file_stream"),
+            ("/../.. /w", "_/_../_.. /w"),
+            ("..\\w", ".._w"),
+            ("nul.txt/COM1", "_nul.txt/_COM1"),
+        ] {
+            assert_eq!(safe_path(key), path);
+        }
+    }
 }

@@ -6,10 +6,14 @@
 mod actions;
 mod archive;
 mod charts;
+mod copying;
+mod deleting;
 mod html;
 mod objects;
 mod pages;
 mod session;
+mod share;
+mod store;
 mod visit;
 
 use std::sync::Arc;
@@ -27,6 +31,7 @@ use crate::config::ConsoleConfig;
 use crate::http::Throttle;
 use crate::lifecycle::{ConsoleBody, ConsoleClient};
 use crate::objects::Gateway;
+use store::StoreFactory;
 use visit::{Params, Problem};
 
 type Reply = Response<ConsoleBody>;
@@ -54,7 +59,7 @@ const ASSETS: [(&str, &str, &str); 4] = [
 #[derive(Debug)]
 pub(crate) struct Console {
     administrator: Administrator,
-    s3: S3Service<Gateway>,
+    stores: StoreFactory,
     config: RwLock<Arc<ConsoleConfig>>,
     /// Locked during a login, so that parallel guesses are counted and bcrypt takes one core at most.
     logins: tokio::sync::Mutex<Throttle>,
@@ -64,7 +69,7 @@ impl Console {
     pub(crate) fn new(administrator: Administrator, s3: S3Service<Gateway>, config: ConsoleConfig) -> Self {
         Self {
             administrator,
-            s3,
+            stores: StoreFactory::new(s3),
             config: RwLock::new(Arc::new(config)),
             logins: Throttle::new(session::MAX_FAILURES, session::FAILURE_WINDOW).into(),
         }

@@ -1,37 +1,23 @@
 //! Actions on buckets and objects, with the rights of the user's access key.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use api::documents::Permission;
-use api::port::{
-    BucketName, Caller, CopyObject, CopySource, CreateBucket, Credential, DeleteObject, DeleteVersion,
-    ETagMatch, Error, FindObject, Found, ListEntry, ListObjects, ObjectGateway, ObjectKey, ReadConditions,
-    Resource, SecretKey, VersionId, Versioning, WriteConditions,
-};
+use api::port::{BucketName, Error, ListEntry, ListObjects, Versioning, WriteConditions};
 use http::header::{
     CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, IF_RANGE, RANGE,
 };
 use http::{HeaderValue, Method, Request, StatusCode};
-use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use maud::html;
 use node_common::audit;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::Reply;
 use super::actions::Done;
-use super::html::{copyable, count, url};
+use super::copying::{self, Mode};
+use super::html::{count, url};
 use super::visit::{Problem, Visit};
-use crate::config::parse_duration;
-use crate::human::span;
-use crate::identity_access::CONSOLE_ADMIN;
-use crate::objects::Gateway;
+use super::{Reply, deleting, share};
 
 /// Objects in a folder that is downloaded, copied, moved or deleted. Their keys are held in memory.
 const MAX_FOLDER: usize = 50_000;
-const BATCH: usize = 1_000;
-const MAX_SHARE: Duration = Duration::from_secs(7 * 24 * 3600);
+pub(super) const BATCH: usize = 1_000;
 
 /// Passes an upload or download to the S3 service.
 pub(super) async fn forward(visit: &Visit<'_>, request: Request<Incoming>) -> Result<Reply, Problem> {
@@ -70,9 +56,7 @@ pub(super) async fn forward(visit: &Visit<'_>, request: Request<Incoming>) -> Re
         }
     }
     let request = request.body(body).map_err(Problem::invalid)?;
-    let mut response = Box::pin(visit.console.s3.handle_as(visit.caller.clone(), request))
-        .await
-        .map(BodyExt::boxed_unsync);
+    let mut response = visit.store.send(request).await;
     match response.status() {
         _ if !is_read => return Ok(response),
         StatusCode::NOT_FOUND => return Err(Error::NoSuchKey { marker: None }.into()),
@@ -127,17 +111,27 @@ pub(super) fn folder_of(key: &str) -> &str {
     key.rfind('/').map_or("", |slash| &key[..=slash])
 }
 
-pub(super) async fn find(visit: &Visit<'_>) -> Result<Found<<Gateway as ObjectGateway>::Handle>, Problem> {
-    let request = FindObject {
-        bucket: visit.params.bucket()?,
-        key: visit.params.key()?,
-        part: None,
+/// Whether an upload would replace an object; `None` if the user may neither read nor list it.
+async fn exists(visit: &Visit<'_>) -> Result<Option<bool>, Problem> {
+    let object = visit.params.object()?;
+    match visit.store.head(&object).await {
+        Ok(_) => return Ok(Some(true)),
+        Err(Error::NoSuchKey { .. }) => return Ok(Some(false)),
+        // A listing also shows objects that are denied or encrypted with SSE-C.
+        Err(_) => {}
+    }
+    let request = ListObjects {
+        bucket: object.bucket,
+        prefix: object.key.as_str().to_owned(),
+        delimiter: Some("/".to_owned()),
+        after: None,
+        limit: 1,
     };
-    let (gateway, view, caller) = (visit.gateway(), visit.view().await?, visit.caller.clone());
-    Ok(match visit.params.version() {
-        Some(version) => gateway.find_version(view, caller, request, version).await?,
-        None => gateway.find_object(view, caller, request).await?,
-    })
+    match visit.store.list(request).await {
+        Ok(page) => Ok(Some(page.entries.iter().any(|entry| entry.key == object.key))),
+        Err(Error::AccessDenied) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Every object under the parameter `prefix`.
@@ -151,10 +145,7 @@ pub(super) async fn folder(visit: &Visit<'_>) -> Result<Vec<ListEntry>, Problem>
         limit: BATCH as u32,
     };
     while entries.len() < MAX_FOLDER {
-        let page = visit
-            .gateway()
-            .list_objects(visit.view().await?, visit.caller.clone(), request.clone())
-            .await?;
+        let page = visit.store.list(request.clone()).await?;
         entries.extend(page.entries);
         request.after = page.next;
         if request.after.is_none() {
@@ -168,122 +159,79 @@ pub(super) async fn folder(visit: &Visit<'_>) -> Result<Vec<ListEntry>, Problem>
 }
 
 pub(super) async fn run(visit: &Visit<'_>, action: &str) -> Result<Done, Problem> {
-    let (form, gateway, caller) = (&visit.params, visit.gateway(), visit.caller.clone());
-    let bucket = form.bucket()?;
-    let browse =
-        |bucket: &BucketName, prefix: &str| url("browse", &[("bucket", bucket.as_str()), ("prefix", prefix)]);
+    let bucket = visit.params.bucket()?;
     // Uploads ask this before each file, and are charged themselves.
     if action == "exists" {
-        return Ok(Done::message(if find(visit).await.is_ok() {
-            "exists"
-        } else {
-            ""
+        return Ok(Done::message(match exists(visit).await? {
+            Some(true) => "exists",
+            Some(false) => "",
+            None => "unknown",
         }));
     }
-    gateway.admit(&caller)?;
-    let done = match action {
+    visit.store.admit()?;
+    let outcome = Box::pin(perform(visit, action, &bucket)).await;
+    // A failed action may have been done in part.
+    let status = outcome
+        .as_ref()
+        .err()
+        .map_or(200, |problem| problem.status.as_u16());
+    audit!(INFO, "console.object", action, status, user = %visit.caller.user(), client = %visit.client.address, %bucket, "console action");
+    outcome
+}
+
+async fn perform(visit: &Visit<'_>, action: &str, bucket: &BucketName) -> Result<Done, Problem> {
+    let form = &visit.params;
+    let browse = |prefix: &str| url("browse", &[("bucket", bucket.as_str()), ("prefix", prefix)]);
+    Ok(match action {
         "create-bucket" => {
             raft_types::BucketName::new(bucket.as_str()).map_err(Problem::invalid)?;
-            gateway
-                .create_bucket(visit.view().await?, caller, CreateBucket { name: bucket.clone() })
-                .await?;
-            Done::message("Bucket created.").then(browse(&bucket, ""))
+            visit.store.create_bucket(bucket).await?;
+            Done::message("Bucket created.").then(browse(""))
         }
-        "delete-bucket" => delete_bucket(visit, bucket.clone()).await?,
+        "delete-bucket" => delete_bucket(visit, bucket).await?,
         "versioning" => {
             let (state, message) = if form.has("on") {
                 (Versioning::Enabled, "Versioning enabled.")
             } else {
                 (Versioning::Suspended, "Versioning suspended.")
             };
-            gateway
-                .set_versioning(visit.view().await?, caller, bucket.clone(), state)
-                .await?;
+            visit.store.set_versioning(bucket, state).await?;
             Done::message(message)
         }
         "delete" | "undelete" => {
-            delete(
-                visit,
-                vec![(form.key()?, form.version(), WriteConditions::default())],
-            )
-            .await?;
+            deleting::object(visit, form.object()?, WriteConditions::default()).await?;
             let done = Done::message(if action == "delete" {
                 "Deleted."
             } else {
                 "Object restored."
             });
             if form.has("leave") {
-                done.then(browse(&bucket, folder_of(form.get("key"))))
+                done.then(browse(folder_of(form.get("key"))))
             } else {
                 done
             }
         }
         "restore" => {
-            copy(
-                visit,
-                (form.key()?, form.version()),
-                (bucket.clone(), form.key()?),
-                WriteConditions::default(),
-            )
-            .await?;
+            copying::restore(visit).await?;
             Done::message("This version is current again.").then(url(
                 "object",
                 &[("bucket", bucket.as_str()), ("key", form.get("key"))],
             ))
         }
         "delete-folder" => {
-            let entries = folder(visit).await?;
-            for batch in entries.chunks(BATCH) {
-                delete(
-                    visit,
-                    batch
-                        .iter()
-                        .map(|entry| (entry.key.clone(), None, WriteConditions::default()))
-                        .collect(),
-                )
-                .await?;
-            }
+            let deleted = deleting::folder(visit).await?;
             let parent = folder_of(form.get("prefix").strip_suffix('/').unwrap_or_default());
-            Done::message(format!("Objects deleted: {}.", count(entries.len() as u64)))
-                .then(browse(&bucket, parent))
+            Done::message(format!("Objects deleted: {}.", count(deleted))).then(browse(parent))
         }
-        "copy" | "move" => {
-            let (to_bucket, to) = (
-                BucketName::new(form.get("to_bucket").trim()).map_err(Problem::invalid)?,
-                destination(visit),
-            );
-            let copied = transfer(visit, &to_bucket, &to, action == "move").await?;
-            let verb = if action == "move" { "moved" } else { "copied" };
-            Done::message(format!("Objects {verb}: {}.", count(copied)))
-                .then(browse(&to_bucket, folder_of(&to)))
-        }
-        "share-link" => share(visit).await?,
+        "copy" => copying::transfer(visit, Mode::Copy).await?,
+        "move" => copying::transfer(visit, Mode::Move).await?,
+        "share-link" => share::create(visit).await?,
         _ => return Err(Problem::new(StatusCode::NOT_FOUND, "There is no such action.")),
-    };
-    audit!(INFO, "console.object", action, user = %visit.caller.user(), client = %visit.client.address, %bucket, "console action");
-    Ok(done)
+    })
 }
 
-async fn delete_bucket(visit: &Visit<'_>, bucket: BucketName) -> Result<Done, Problem> {
-    let (gateway, mut caller) = (visit.gateway(), visit.caller.clone());
-    // The admin login acts as the bucket's owner.
-    if &**caller.access_key() == CONSOLE_ADMIN {
-        let user = gateway
-            .bucket_settings(
-                visit.view().await?,
-                caller,
-                Resource::bucket(bucket.clone(), Permission::DeleteBucket),
-            )
-            .await?
-            .owner
-            .id;
-        caller = Caller::verified(Arc::new(Credential {
-            access_key: CONSOLE_ADMIN.into(),
-            user,
-            secret: SecretKey::new(String::new()),
-        }));
-    }
-    match gateway.delete_bucket(visit.view().await?, caller, bucket).await {
+async fn delete_bucket(visit: &Visit<'_>, bucket: &BucketName) -> Result<Done, Problem> {
+    match visit.store.delete_bucket(bucket).await {
         Ok(()) => Ok(Done::message("Bucket deleted.").then("buckets".to_owned())),
         Err(Error::AccessDenied) => {
             let why = "Only its owner can delete a bucket, and not while the configuration file lists it.";
@@ -291,151 +239,4 @@ async fn delete_bucket(visit: &Visit<'_>, bucket: BucketName) -> Result<Done, Pr
         }
         Err(error) => Err(error.into()),
     }
-}
-
-/// The new key of an object, or the new prefix of a folder. An object keeps its name if only a folder is given.
-fn destination(visit: &Visit<'_>) -> String {
-    match (visit.params.optional("key"), visit.params.get("to")) {
-        (Some(key), to) if to.is_empty() || to.ends_with('/') => format!("{to}{}", file_name(&key)),
-        (None, to) if !to.is_empty() && !to.ends_with('/') => format!("{to}/"),
-        (_, to) => to.to_owned(),
-    }
-}
-
-/// Copies or moves an object or a folder, and never overwrites. Returns the number of objects.
-async fn transfer(visit: &Visit<'_>, bucket: &BucketName, to: &str, moves: bool) -> Result<u64, Problem> {
-    let (sources, from) = if visit.params.has("key") {
-        (
-            vec![(visit.params.key()?, find(visit).await?.info.etag)],
-            visit.params.get("key"),
-        )
-    } else {
-        (
-            folder(visit)
-                .await?
-                .into_iter()
-                .map(|entry| (entry.key, entry.etag))
-                .collect(),
-            visit.params.get("prefix"),
-        )
-    };
-    if moves && !visit.can(raft_types::records::Action::Delete, &visit.params.bucket()?, from) {
-        return Err(Error::AccessDenied.into());
-    }
-    let mut done = 0;
-    for (key, etag) in sources {
-        let step = async {
-            let target = ObjectKey::new(&key.as_str().replacen(from, to, 1)).map_err(Problem::invalid)?;
-            let is_new = WriteConditions {
-                if_none_match: Some(ETagMatch::Any),
-                ..WriteConditions::default()
-            };
-            copy(
-                visit,
-                (key.clone(), visit.params.version()),
-                (bucket.clone(), target),
-                is_new,
-            )
-            .await?;
-            let is_unchanged = WriteConditions {
-                if_match: Some(ETagMatch::OneOf(vec![etag])),
-                ..WriteConditions::default()
-            };
-            if moves {
-                delete(visit, vec![(key, None, is_unchanged)]).await
-            } else {
-                Ok(())
-            }
-        };
-        step.await.map_err(|problem| match done {
-            0 => problem,
-            _ => Problem::new(
-                problem.status,
-                format!("Stopped after {} objects. {}", count(done), problem.message),
-            ),
-        })?;
-        done += 1;
-    }
-    Ok(done)
-}
-
-async fn copy(
-    visit: &Visit<'_>,
-    from: (ObjectKey, Option<VersionId>),
-    (bucket, key): (BucketName, ObjectKey),
-    conditions: WriteConditions,
-) -> Result<(), Problem> {
-    let source = CopySource {
-        bucket: visit.params.bucket()?,
-        key: from.0,
-        version: from.1,
-        conditions: ReadConditions::default(),
-    };
-    let request = CopyObject {
-        source,
-        bucket,
-        key: key.clone(),
-        metadata: None,
-        checksum: None,
-        conditions,
-    };
-    match Box::pin(
-        visit
-            .gateway()
-            .copy_object(visit.view().await?, visit.caller.clone(), request),
-    )
-    .await
-    {
-        Err(Error::PreconditionFailed(_)) => Err(Problem::new(
-            StatusCode::CONFLICT,
-            format!(
-                "The object {:?} exists already. Choose another name, or delete it first.",
-                key.as_str()
-            ),
-        )),
-        copied => Ok(copied.map(drop)?),
-    }
-}
-
-async fn delete(
-    visit: &Visit<'_>,
-    targets: Vec<(ObjectKey, Option<VersionId>, WriteConditions)>,
-) -> Result<(), Problem> {
-    let bucket = visit.params.bucket()?;
-    let target = |(key, version, conditions)| DeleteVersion {
-        object: DeleteObject {
-            bucket: bucket.clone(),
-            key,
-            conditions,
-        },
-        version,
-    };
-    let targets = targets.into_iter().map(target).collect();
-    let results = visit
-        .gateway()
-        .delete_versions(visit.view().await?, visit.caller.clone(), bucket, targets)
-        .await?;
-    Ok(results.into_iter().try_for_each(|result| result.map(drop))?)
-}
-
-async fn share(visit: &Visit<'_>) -> Result<Done, Problem> {
-    let lifetime = visit
-        .params
-        .parsed("lifetime", parse_duration)?
-        .filter(|lifetime| *lifetime <= MAX_SHARE);
-    let lifetime = lifetime.ok_or_else(|| Problem::invalid("A link needs a lifetime of at most 7 days."))?;
-    find(visit).await?;
-    let query = url(
-        "",
-        &["bucket", "key", "version"].map(|name| (name, visit.params.get(name))),
-    );
-    let link = url(
-        "share",
-        &[("token", &visit.share_token(query[1..].to_owned(), lifetime)?)],
-    );
-    Ok(Done::details(html! {
-        h2 { "Share link" }
-        p { "Anyone with this link can download the object for " (span(lifetime.as_millis() as u64)) ", unless your login is revoked before." }
-        div data-link { (copyable("Link", &link)) }
-    }))
 }

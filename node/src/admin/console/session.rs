@@ -23,8 +23,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::actions::Done;
+use super::share::{self, BucketIdentity};
 use super::visit::{Params, Problem, Visit};
-use super::{Console, Reply, html, objects, redirect};
+use super::{Console, Reply, html, redirect};
 use crate::admin::service::{fault, no_leader, no_outcome, require};
 use crate::config::{OPERATOR, Secret};
 use crate::identity_access::CONSOLE_ADMIN;
@@ -42,10 +43,12 @@ const QUORUM_WAIT: Duration = Duration::from_secs(1);
 pub(super) struct Claims {
     /// An access key id, or [`CONSOLE_ADMIN`].
     login: String,
-    expires_ms: u64,
+    pub(super) expires_ms: u64,
     id: u64,
     /// The query that names a shared object. `None` for a session.
     shared: Option<String>,
+    /// The bucket of a shared object. Links of earlier releases lack it.
+    pub(super) bucket: Option<BucketIdentity>,
 }
 
 impl Claims {
@@ -55,6 +58,7 @@ impl Claims {
             expires_ms: SystemClock.now().0 + lifetime.as_millis() as u64,
             id: getrandom::u64().map_err(Problem::internal)?,
             shared,
+            bucket: None,
         })
     }
 }
@@ -65,8 +69,8 @@ impl Console {
     }
 
     /// The state and the permissions after a read barrier or, if that is allowed and fails, as this node knows them.
-    async fn state(&self, allows_stale: bool) -> Result<(View, Arc<dyn AccessPolicy>), Problem> {
-        let parts = &self.s3.gateway().parts;
+    pub(super) async fn state(&self, allows_stale: bool) -> Result<(View, Arc<dyn AccessPolicy>), Problem> {
+        let parts = self.stores.parts();
         let current = async {
             let view = parts
                 .metadata
@@ -144,14 +148,16 @@ impl Console {
                 .role(key)
                 .map(|role| Admin::with_role(&credential.user, role)),
         };
+        let caller = Caller::verified(Arc::clone(&credential)).with_context(RequestContext::of(Connection {
+            address: Some(client.address),
+            is_https: client.is_https,
+        }));
         (is_authentic && claims.expires_ms > SystemClock.now().0).then(|| Visit {
             console: self,
             client,
             claims,
-            caller: Caller::verified(credential).with_context(RequestContext::of(Connection {
-                address: Some(client.address),
-                is_https: client.is_https,
-            })),
+            store: self.stores.open(caller.clone(), credential),
+            caller,
             admin,
             policy: Arc::clone(policy),
             params: Params::default(),
@@ -194,7 +200,7 @@ impl Console {
     pub(crate) async fn admin_of(&self, access_key: &str, secret: &str) -> Option<Admin> {
         let (policy, most) = match self.state(false).await {
             Ok((_, policy)) => (policy, AdminRole::Admin),
-            Err(_) => (self.s3.gateway().parts.access.policy(), AdminRole::Viewer),
+            Err(_) => (self.stores.parts().access.policy(), AdminRole::Viewer),
         };
         let credential = policy
             .credential(access_key)
@@ -305,12 +311,18 @@ impl Console {
         params: Params,
         request: Request<Incoming>,
     ) -> Result<Reply, Problem> {
-        let invalid = || Problem::new(StatusCode::FORBIDDEN, "This link has expired or was revoked.");
         let mut visit = self
             .verify(params.get("token"), client, &self.state(false).await?.1)
-            .ok_or_else(invalid)?;
-        visit.params = Params::parse(visit.claims.shared.as_ref().ok_or_else(invalid)?.as_bytes())?;
-        objects::forward(&visit, request).await
+            .ok_or_else(share::revoked)?;
+        visit.params = Params::parse(
+            visit
+                .claims
+                .shared
+                .as_ref()
+                .ok_or_else(share::revoked)?
+                .as_bytes(),
+        )?;
+        share::download(&visit, request).await
     }
 }
 
@@ -335,11 +347,15 @@ impl Visit<'_> {
     }
 
     /// A token for the object that `query` names.
-    pub(super) fn share_token(&self, query: String, lifetime: Duration) -> Result<String, Problem> {
-        self.console.token(
-            &Claims::new(&self.claims.login, lifetime, Some(query))?,
-            &*self.policy,
-        )
+    pub(super) fn share_token(
+        &self,
+        query: String,
+        bucket: BucketIdentity,
+        lifetime: Duration,
+    ) -> Result<String, Problem> {
+        let mut claims = Claims::new(&self.claims.login, lifetime, Some(query))?;
+        claims.bucket = Some(bucket);
+        self.console.token(&claims, &*self.policy)
     }
 
     pub(super) async fn log_out(&self) -> Result<Reply, Problem> {
@@ -348,8 +364,9 @@ impl Visit<'_> {
             id: self.claims.id,
         });
         match self
-            .gateway()
-            .parts
+            .console
+            .stores
+            .parts()
             .metadata
             .execute(command)
             .await

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::port::admin::{self, Admin};
-use api::port::{BucketName, Caller, Error, ObjectGateway, ObjectKey, VersionId};
+use api::port::{BucketName, Caller, Error, ObjectKey, VersionId};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
@@ -15,11 +15,11 @@ use tonic::Status;
 
 use super::Console;
 use super::session::Claims;
+use super::store::{ObjectRef, Store};
 use crate::admin::http_api::http_status;
 use crate::admin::{Administrator, roles};
 use crate::lifecycle::ConsoleClient;
-use crate::metadata::RequestView;
-use crate::objects::{AccessPolicy, Gateway};
+use crate::objects::AccessPolicy;
 
 const MAX_FORM: usize = 64 << 10;
 const FORM_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,6 +30,7 @@ pub(super) struct Visit<'a> {
     pub(super) client: ConsoleClient,
     pub(super) claims: Claims,
     pub(super) caller: Caller,
+    pub(super) store: Store,
     /// `None` without a role.
     pub(super) admin: Option<Admin>,
     pub(super) policy: Arc<dyn AccessPolicy>,
@@ -78,22 +79,6 @@ impl Visit<'_> {
         self.policy
             .is_in_scope(self.caller.access_key(), bucket.as_str(), Some((action, prefix)))
     }
-
-    pub(super) fn gateway(&self) -> &Gateway {
-        self.console.s3.gateway()
-    }
-
-    /// A view for one gateway call. Taking it also notices a revoked key.
-    pub(super) async fn view(&self) -> Result<RequestView, Error> {
-        view(self.gateway(), &self.caller).await
-    }
-}
-
-pub(super) async fn view(gateway: &Gateway, caller: &Caller) -> Result<RequestView, Error> {
-    Ok(gateway
-        .identify(gateway.parts.metadata.barrier(), caller.access_key())
-        .await?
-        .0)
 }
 
 /// The fields of a query and a form.
@@ -161,6 +146,14 @@ impl Params {
 
     pub(super) fn key(&self) -> Result<ObjectKey, Problem> {
         ObjectKey::new(self.get("key")).map_err(Problem::invalid)
+    }
+
+    pub(super) fn object(&self) -> Result<ObjectRef, Problem> {
+        Ok(ObjectRef {
+            bucket: self.bucket()?,
+            key: self.key()?,
+            version: self.version(),
+        })
     }
 
     pub(super) fn version(&self) -> Option<VersionId> {

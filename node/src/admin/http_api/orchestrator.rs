@@ -122,7 +122,10 @@ async fn locations(Extension(caller): Call, RawQuery(query): RawQuery) -> Reply 
     };
     let mut locations = Vec::new();
     loop {
-        let page = caller.administrator.stat_object(request.clone()).await?;
+        let page = caller
+            .administrator
+            .stat_object_as(caller.admin.clone(), request.clone())
+            .await?;
         for blob in &page.blobs {
             locations.extend(blob.replicas.iter().map(|replica| {
                 json!({

@@ -115,7 +115,11 @@ async function submit(form, button) {
   } catch (error) {
     const place = form.closest("dialog[open]")?.querySelector(".error");
     if (place) place.textContent = describe(error);
-    else toast(describe(error), true);
+    else {
+      // The action may have been done in part.
+      await refresh().catch(() => {});
+      toast(describe(error), true);
+    }
   } finally {
     button.ariaBusy = null;
   }

@@ -106,8 +106,10 @@ export async function upload(folder, items) {
     for (const [index, { file, path }] of items.entries()) {
       label.textContent = `${index + 1} of ${items.length}: ${path}`;
       const query = new URLSearchParams({ bucket: place.get("bucket") ?? "", key: (place.get("prefix") ?? "") + path });
-      const exists = !replaces && (await post(`exists?${query}`)).message !== "";
-      const consequence = `“${path}” exists already. Replace it and any others that exist? Without versioning, their content is lost. Cancel skips them.`;
+      const state = replaces ? "" : (await post(`exists?${query}`)).message;
+      const exists = state !== "";
+      const finding = state === "unknown" ? "may exist already; your access key cannot check that" : "exists already";
+      const consequence = `“${path}” ${finding}. Replace it and any others that exist? Without versioning, their content is lost. Cancel skips them.`;
       if (exists) replaces ??= await ask("Replace", consequence);
       if (!exists || replaces) {
         const onProgress = (/** @type {number} */ sent) => (bar.value = done + sent);

@@ -2,8 +2,8 @@
 
 use api::documents::Permission;
 use api::port::{
-    BucketName, ListCursor, ListEntry, ListObjects, ListVersions, ListedVersion, ObjectGateway, Resource,
-    VersionContent, Versioning,
+    BucketName, Error, ListCursor, ListEntry, ListObjects, ListVersions, ListedVersion, VersionContent,
+    Versioning,
 };
 use maud::{Markup, html};
 use raft_types::records::Action;
@@ -59,20 +59,25 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
 
 impl<'a> Browser<'a> {
     pub(super) async fn open(visit: &'a Visit<'a>) -> Result<Self, Problem> {
-        visit.gateway().admit(&visit.caller)?;
+        visit.store.admit()?;
         let bucket = visit.params.bucket()?;
-        let settings = visit
-            .gateway()
-            .bucket_settings(
-                visit.view().await?,
-                visit.caller.clone(),
-                Resource::bucket(bucket.clone(), Permission::GetBucketVersioning),
-            )
-            .await?;
+        let is_in_scope = visit
+            .policy
+            .is_in_scope(visit.caller.access_key(), bucket.as_str(), None);
+        let versioning = match visit
+            .store
+            .settings(&bucket, Permission::GetBucketVersioning)
+            .await
+        {
+            Ok(settings) => settings.versioning,
+            // A policy or ACL may allow listing and reading only. Those calls are authorized themselves.
+            Err(Error::AccessDenied) if is_in_scope => None,
+            Err(error) => return Err(error.into()),
+        };
         Ok(Self {
             visit,
             bucket,
-            versioning: settings.versioning,
+            versioning,
         })
     }
 
@@ -104,8 +109,7 @@ impl<'a> Browser<'a> {
 
     /// The rows of the requested page, and the link to the next.
     async fn list(&self, prefix: &str) -> Result<(Markup, Option<String>), Problem> {
-        let (Visit { params, caller, .. }, gateway, view) =
-            (self.visit, self.visit.gateway(), self.visit.view().await?);
+        let Visit { params, store, .. } = self.visit;
         let keys = ListObjects {
             bucket: self.bucket.clone(),
             prefix: prefix.to_owned(),
@@ -121,15 +125,11 @@ impl<'a> Browser<'a> {
             )
         };
         let (folders, rows, next) = if params.has("versions") {
-            let page = gateway
-                .list_versions(
-                    view,
-                    caller.clone(),
-                    ListVersions {
-                        keys,
-                        after_version: params.version(),
-                    },
-                )
+            let page = store
+                .list_versions(ListVersions {
+                    keys,
+                    after_version: params.version(),
+                })
                 .await?;
             (
                 page.common_prefixes,
@@ -137,7 +137,7 @@ impl<'a> Browser<'a> {
                 page.next,
             )
         } else {
-            let page = gateway.list_objects(view, caller.clone(), keys).await?;
+            let page = store.list(keys).await?;
             (
                 page.common_prefixes,
                 html! { @for entry in &page.entries { (self.row(entry, &shown)) } },

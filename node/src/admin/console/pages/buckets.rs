@@ -2,7 +2,7 @@
 
 use api::admin::proto::ListBucketsRequest;
 use api::admin::proto::buckets_server::Buckets;
-use api::port::{ListBuckets, ObjectGateway};
+use api::port::ListBuckets;
 use maud::html;
 
 use crate::admin::buckets::by_names;
@@ -32,10 +32,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
             after,
             limit: PAGE,
         };
-        let own = visit
-            .gateway()
-            .list_buckets(visit.view().await?, visit.caller.clone(), request)
-            .await?;
+        let own = visit.store.list_buckets(request).await?;
         let names: Vec<_> = own.buckets.iter().map(|bucket| bucket.name.to_string()).collect();
         let next = names.last().cloned().filter(|_| own.truncated);
         (
@@ -75,6 +72,10 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
     let content = html! {
         (heading("Buckets", "Sizes include old versions, and count each object once however many replicas it has.", create))
         section.card {
+            form.filters action="browse" {
+                label.wide { "Bucket that another user shares with you" input name="bucket" required autocomplete="off" autocapitalize="none"; }
+                button { "Open" }
+            }
             @if buckets.is_empty() { (empty("No buckets yet", "Buckets that you create or are granted appear here.")) } @else {
                 (table("Buckets", &["Bucket", ">Objects", ">Old versions", ">Size", "Versioning", "Owner", "Created"], rows))
             }

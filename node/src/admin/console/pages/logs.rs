@@ -38,7 +38,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
         .call("GetLogLevel", Logging::get_log_level, GetLogLevelRequest {})
         .await?
         .level;
-    let node = &visit.gateway().parts.metadata.handle().identity().name;
+    let node = &visit.console.stores.parts().metadata.handle().identity().name;
     let change = dialog(
         "Change log level",
         "log-level",

@@ -2,17 +2,14 @@
 
 use api::documents::mode_name;
 use api::port::admin::{AdminGateway, ObjectStat, ReplicaState, StatObject};
-use api::port::{
-    ByteRange, Encryption, Error, Found, ListObjects, ListVersions, ObjectDetails, ObjectGateway,
-    VersionContent,
-};
-use futures_util::TryStreamExt;
+use api::port::{Encryption, Error, ListObjects, ListVersions, ObjectDetails, VersionContent};
 use maud::{Markup, html};
 use raft_types::records::Action;
 
 use super::browse::Browser;
 use crate::admin::console::html::{Page, badge, card, count, dialog, empty, facts, name, select, table};
-use crate::admin::console::objects::{file_name, find, media_kind};
+use crate::admin::console::objects::{file_name, media_kind};
+use crate::admin::console::store::ObjectRef;
 use crate::admin::console::visit::{Problem, Visit};
 use crate::human::{bytes, moment, printable};
 
@@ -21,7 +18,9 @@ const VERSIONS: u32 = 100;
 const BLOBS: usize = 20;
 
 pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let (browser, Found { info, handle }) = (Browser::open(visit).await?, find(visit).await?);
+    let browser = Browser::open(visit).await?;
+    let object = visit.params.object()?;
+    let (info, details) = visit.store.head(&object).await?;
     let (key, version) = (visit.params.get("key"), visit.params.get("version"));
     let (here, kind) = (
         [("key", key), ("version", version)],
@@ -31,31 +30,14 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
         attributes,
         storage_class,
         expiration,
-    } = visit.gateway().object_details(&handle);
+    } = details;
     let source = browser.url("data", &here);
     let preview = match media_kind(kind) {
         _ if info.size == 0 => empty("Empty object", "It has no content."),
         Some("image") => html! { img.preview src=(source) alt="The object's content"; },
         Some("audio") => html! { audio src=(source) controls preload="none" {} },
         Some(_) => html! { video.preview src=(source) controls preload="metadata" {} },
-        None => {
-            let range = ByteRange {
-                offset: 0,
-                length: info.size.min(PREVIEW_BYTES),
-            };
-            let read = async {
-                visit
-                    .gateway()
-                    .read_object(handle, range)
-                    .await?
-                    .try_collect::<Vec<_>>()
-                    .await
-            };
-            text_preview(
-                read.await.map(|pieces| pieces.concat()),
-                info.size > PREVIEW_BYTES,
-            )
-        }
+        None => text_preview(read_start(visit, &object).await, info.size > PREVIEW_BYTES),
     };
     let lifetimes = [
         ("15m", "15 minutes"),
@@ -68,7 +50,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
             (browser.breadcrumbs(key))
             div.controls {
                 (browser.download(key, version))
-                (dialog("Share", &browser.url("share-link", &here), select("The link expires after", "lifetime", "1d", &lifetimes)))
+                @if !visit.policy.blocks_public_access() { (dialog("Share", &browser.url("share-link", &here), select("The link expires after", "lifetime", "1d", &lifetimes))) }
                 (browser.copy_and_move("object", key, &here))
                 (browser.delete(key, version, "1"))
             }
@@ -102,10 +84,20 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
         @if browser.versioning.is_some() && browser.can(Action::List, key) { (card("Versions", versions(visit, &browser, key).await?)) }
         @if visit.may("StatObject") {
             @let request = StatObject { bucket: browser.bucket.to_string(), key: key.to_owned(), version: visit.params.optional("version"), from: 0 };
-            (card("Replicas", replicas(&visit.authorize("StatObject")?.0.stat_object(request).await?)))
+            @let (node, admin) = visit.authorize("StatObject")?;
+            (card("Replicas", replicas(&node.stat_object_as(admin, request).await?)))
         }
     };
     Ok(Page::new(file_name(key), content))
+}
+
+async fn read_start(visit: &Visit<'_>, object: &ObjectRef) -> Result<Vec<u8>, Error> {
+    let mut download = visit.store.get(object, PREVIEW_BYTES).await?;
+    let mut start = Vec::new();
+    while let Some(piece) = download.piece().await? {
+        start.extend_from_slice(&piece);
+    }
+    Ok(start)
 }
 
 fn text_preview(start: Result<Vec<u8>, Error>, is_cut: bool) -> Markup {
@@ -139,10 +131,10 @@ async fn versions(visit: &Visit<'_>, browser: &Browser<'_>, key: &str) -> Result
         keys,
         after_version: None,
     };
-    let mut page = visit
-        .gateway()
-        .list_versions(visit.view().await?, visit.caller.clone(), request)
-        .await?;
+    let mut page = match visit.store.list_versions(request).await {
+        Err(Error::AccessDenied) => return Ok(empty("No listing", "Your access key may not list versions.")),
+        page => page?,
+    };
     page.versions.retain(|version| match &version.content {
         VersionContent::Object(entry) => entry.key.as_str() == key,
         VersionContent::DeleteMarker(marked, _) => marked.as_str() == key,

@@ -1,7 +1,7 @@
 //! The configuration of a bucket, read-only. S3 clients change it.
 
 use api::documents::{Permission, lock_document};
-use api::port::{ObjectGateway, Resource};
+use api::port::Error;
 use maud::html;
 use raft_types::records::DocumentKind;
 
@@ -35,15 +35,12 @@ const SECTIONS: [(&str, Permission, Option<DocumentKind>); 8] = [
 ];
 
 pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let (browser, view, mut cards) = (Browser::open(visit).await?, visit.view().await?, Vec::new());
+    let browser = Browser::open(visit).await?;
+    let mut cards = Vec::new();
     for (title, permission, kind) in SECTIONS {
-        let resource = Resource::bucket(browser.bucket.clone(), permission);
-        let Ok(bucket) = visit
-            .gateway()
-            .bucket_settings(view.clone(), visit.caller.clone(), resource)
-            .await
-        else {
-            continue;
+        let bucket = match visit.store.settings(&browser.bucket, permission).await {
+            Err(Error::AccessDenied) => continue,
+            settings => settings?,
         };
         let (documents, lock) = (&bucket.documents, bucket.lock.map(lock_document));
         let is_public = match kind {
@@ -59,6 +56,9 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
                 Some(text) => pre tabindex="0" { (printable(&text.replace("><", ">\n<"))) },
             }
         }));
+    }
+    if cards.is_empty() {
+        return Err(Error::AccessDenied.into());
     }
     let content =
         html! { header.heading { (browser.breadcrumbs("")) } div.columns { @for card in cards { (card) } } };

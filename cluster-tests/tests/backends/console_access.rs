@@ -1,0 +1,312 @@
+//! Permissions and the access log in the web console, over plain HTTP.
+
+use cluster_tests::admin::admin_at;
+use cluster_tests::node::{ACCESS_KEY, SECRET_KEY};
+use cluster_tests::{Answer, Client, Node, NodeConfig};
+use http::Method;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
+
+use crate::telemetry::logged;
+
+const CONFIG: &str = "  - {name: bob, access_key_id: bob-key, secret_access_key: first-secret-of-bob, create_buckets: true}\n\
+                      ui: {enabled: true}\n";
+
+struct Session {
+    client: Client,
+    cookie: String,
+    csrf_token: String,
+}
+
+impl Session {
+    async fn open(node: &Node, key: &str, secret: &str) -> Self {
+        // The console ignores this client's signature.
+        let client = Client::new(node.address(), "unused-key", "unused-secret");
+        let form = format!(
+            "access_key={key}&secret_key={}",
+            utf8_percent_encode(secret, NON_ALPHANUMERIC)
+        );
+        let login = client
+            .send(Method::POST, "/ui/login", &[], &[], form)
+            .await
+            .expect(303);
+        let cookie = login
+            .header("set-cookie")
+            .unwrap()
+            .split(';')
+            .next()
+            .unwrap()
+            .to_owned();
+        let mut session = Self {
+            client,
+            cookie,
+            csrf_token: String::new(),
+        };
+        let page = session.get("buckets", &[]).await.expect(200).text();
+        session.csrf_token = token_after(&page, "csrf-token\" content=\"");
+        session
+    }
+
+    /// Gets a page of the bucket `files`.
+    async fn get(&self, page: &str, query: &[(&str, &str)]) -> Answer {
+        let mut query = query.to_vec();
+        query.push(("bucket", "files"));
+        let headers = [("cookie", self.cookie.as_str())];
+        self.client
+            .send(Method::GET, &format!("/ui/{page}"), &query, &headers, "")
+            .await
+    }
+
+    /// Runs an action on the bucket `files`.
+    async fn post(&self, action: &str, form: &str) -> Answer {
+        let headers = [
+            ("cookie", self.cookie.as_str()),
+            ("x-csrf-token", self.csrf_token.as_str()),
+        ];
+        let form = format!("bucket=files&{form}");
+        self.client
+            .send(Method::POST, &format!("/ui/{action}"), &[], &headers, form)
+            .await
+    }
+
+    /// The token of a new link to `f/a`.
+    async fn share(&self) -> String {
+        let done = self.post("share-link", "key=f/a&lifetime=1h").await.expect(200);
+        token_after(&done.text(), "share?token=")
+    }
+
+    async fn follow(&self, token: &str) -> Answer {
+        self.client
+            .send(Method::GET, "/ui/share", &[("token", token)], &[], "")
+            .await
+    }
+}
+
+fn token_after(text: &str, marker: &str) -> String {
+    let (_, rest) = text.split_once(marker).unwrap();
+    rest.split(['"', '\\', '<']).next().unwrap().to_owned()
+}
+
+/// A node with `f/a`, `f/b` and `f/c` in the bucket `files`, and a session of their owner.
+async fn start() -> (Node, Session) {
+    let node = Node::start(&NodeConfig {
+        extra: CONFIG.to_owned(),
+        ..NodeConfig::default()
+    })
+    .await;
+    node.waive_audit("the test is about permissions");
+    fill(&node).await;
+    let session = Session::open(&node, ACCESS_KEY, SECRET_KEY).await;
+    (node, session)
+}
+
+async fn fill(node: &Node) {
+    let s3 = node.client();
+    s3.put("/files", "").await.expect(200);
+    for name in ["a", "b", "c"] {
+        s3.put(&format!("/files/f/{name}"), format!("content {name}"))
+            .await
+            .expect(200);
+    }
+}
+
+async fn set_policy(node: &Node, statement: Value) {
+    let policy = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
+    node.client()
+        .send(Method::PUT, "/files", &[("policy", "")], &[], policy)
+        .await
+        .expect(204);
+}
+
+async fn deny_on_b(node: &Node, action: &str) {
+    let resource = "arn:aws:s3:::files/f/b";
+    set_policy(
+        node,
+        json!({"Effect": "Deny", "Principal": "*", "Action": action, "Resource": resource}),
+    )
+    .await;
+}
+
+async fn admit_bob(node: &Node) -> Session {
+    let statement = json!({
+        "Effect": "Allow",
+        "Principal": {"AWS": "bob"},
+        "Action": ["s3:ListBucket", "s3:GetObject"],
+        "Resource": ["arn:aws:s3:::files", "arn:aws:s3:::files/*"],
+    });
+    set_policy(node, statement).await;
+    Session::open(node, "bob-key", "first-secret-of-bob").await
+}
+
+async fn assert_logged(node: &Node, operation: &str, key: &str, status: u16) -> Value {
+    let line = logged(
+        node,
+        json!({"operation": operation, "key": key, "status": status}),
+    )
+    .await;
+    assert_eq!(line["bucket"], "files");
+    assert_eq!(line["user"], ACCESS_KEY);
+    assert!(line["client"].is_string(), "{line}");
+    line
+}
+
+#[track_caller]
+fn assert_shows(answer: Answer, status: u16, texts: &[&str]) {
+    let body = answer.expect(status).text();
+    assert!(texts.iter().all(|text| body.contains(text)), "{body}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn previews_and_admin_reads_are_logged() {
+    let (node, ui) = start().await;
+    assert_shows(ui.get("object", &[("key", "f/a")]).await, 200, &["content a"]);
+    assert_eq!(
+        assert_logged(&node, "GetObject", "f/a", 200).await["bytes_out"],
+        9
+    );
+    for (command, call) in [("stat", "StatObject"), ("verify", "VerifyObject")] {
+        admin_at(node.data_dir(), &["object", command, "files", "f/b"]).expect(0);
+        logged(
+            &node,
+            json!({"audit": "admin.object", "call": call, "key": "f/b"}),
+        )
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_zip_names_the_denied_object() {
+    let (node, ui) = start().await;
+    deny_on_b(&node, "s3:GetObject").await;
+    let zip = ui.get("zip", &[]).await;
+    assert!(!zip.text().contains("content b"));
+    let end_record = "PK\x05\x06";
+    assert_shows(
+        zip,
+        200,
+        &["content c", "NOT-INCLUDED.txt", "\"f/b\"", end_record],
+    );
+    assert_logged(&node, "GetObject", "f/b", 403).await;
+    assert_logged(&node, "GetObject", "f/c", 200).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partial_failures_are_reported_and_logged() {
+    let (node, ui) = start().await;
+    deny_on_b(&node, "s3:DeleteObject").await;
+    let moved = ui.post("move", "prefix=f/&to_bucket=files&to=g/").await;
+    assert_shows(moved, 403, &["moved: 1 of 3", "\"f/b\"", "was copied"]);
+    let deleted = ui.post("delete-folder", "prefix=f/").await;
+    assert_shows(deleted, 403, &["deleted: 1 of 2", "\"f/b\""]);
+    assert_eq!(node.client().list("files").await, ["f/b", "g/a", "g/b"]);
+    assert_logged(&node, "CopyObject", "g/b", 200).await;
+    for (key, status) in [("f/a", 204), ("f/b", 403), ("f/c", 204)] {
+        assert_logged(&node, "DeleteObject", key, status).await;
+    }
+    logged(&node, json!({"action": "delete-folder", "status": 403})).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_keeps_the_class_and_the_effective_acl() {
+    let (node, ui) = start().await;
+    let s3 = node.client();
+    s3.put("/other", "").await.expect(200);
+    let headers = [
+        ("x-amz-acl", "public-read"),
+        ("x-amz-storage-class", "STANDARD_IA"),
+    ];
+    s3.send(Method::PUT, "/files/one", &[], &headers, "x")
+        .await
+        .expect(200);
+    let is_public = async |path: &str| {
+        let acl = s3.send(Method::GET, path, &[("acl", "")], &[], "").await;
+        acl.expect(200).text().contains("AllUsers")
+    };
+    ui.post("move", "key=one&to_bucket=files&to=two")
+        .await
+        .expect(200);
+    assert!(is_public("/files/two").await);
+
+    let block = "<PublicAccessBlockConfiguration><IgnorePublicAcls>true</IgnorePublicAcls></PublicAccessBlockConfiguration>";
+    s3.send(Method::PUT, "/files", &[("publicAccessBlock", "")], &[], block)
+        .await
+        .expect(200);
+    ui.post("move", "key=two&to_bucket=other&to=three")
+        .await
+        .expect(200);
+    assert!(!is_public("/other/three").await);
+    assert_eq!(
+        s3.head("/other/three").await.header("x-amz-storage-class"),
+        Some("STANDARD_IA")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_policy_alone_allows_browsing() {
+    let (node, _) = start().await;
+    let outsider = Session::open(&node, "bob-key", "first-secret-of-bob").await;
+    for page in ["browse", "object", "properties"] {
+        outsider.get(page, &[("key", "f/a")]).await.expect(403);
+    }
+    let bob = admit_bob(&node).await;
+    assert_shows(bob.get("browse", &[("flat", "on")]).await, 200, &["f/a"]);
+    assert_shows(bob.get("object", &[("key", "f/a")]).await, 200, &["content a"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uploads_notice_objects_without_read_access() {
+    let (node, _) = start().await;
+    admin_at(node.data_dir(), &["users", "create", "ann", "--buckets", "files"]).expect(0);
+    for (allowed, form, expected) in [
+        ("write,list", "key=f/a", "exists"),
+        ("write,list", "key=f", ""),
+        ("write", "key=f/a", "unknown"),
+    ] {
+        let command = ["--json", "access-keys", "create", "ann", "--allow", allowed];
+        let key = admin_at(node.data_dir(), &command).expect(0).json();
+        let [id, secret] = ["access_key_id", "secret_access_key"].map(|field| key[field].as_str().unwrap());
+        let done = Session::open(&node, id, secret)
+            .await
+            .post("exists", form)
+            .await
+            .expect(200);
+        assert_eq!(
+            serde_json::from_slice::<Value>(&done.body).unwrap()["message"],
+            expected
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_ends_with_its_bucket() {
+    let (node, ui) = start().await;
+    let link = ui.share().await;
+    assert_shows(ui.follow(&link).await, 200, &["content a"]);
+    ui.post("delete-folder", "prefix=f/").await.expect(200);
+    ui.post("delete-bucket", "").await.expect(200);
+    fill(&node).await;
+    ui.follow(&link).await.expect(403);
+    assert_logged(&node, "GetObject", "f/a", 403).await;
+    ui.follow(&ui.share().await).await.expect(200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn links_and_sessions_end_with_their_secret() {
+    let (node, _) = start().await;
+    let bob = admit_bob(&node).await;
+    let link = bob.share().await;
+    bob.follow(&link).await.expect(200);
+    node.reload(&CONFIG.replace("first-secret", "second-secret"))
+        .await;
+    bob.follow(&link).await.expect(403);
+    bob.get("buckets", &[]).await.expect(303);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocking_public_access_stops_links() {
+    let (node, ui) = start().await;
+    let link = ui.share().await;
+    node.reload(&format!("{CONFIG}block_public_access: true\n")).await;
+    assert_shows(ui.follow(&link).await, 403, &["block_public_access"]);
+    ui.post("share-link", "key=f/a&lifetime=1h").await.expect(403);
+}
