@@ -124,7 +124,7 @@ fn summary(item: &Section) -> String {
         match item.values.get(key.name) {
             Some((Value::Sections(items), _)) => keys.push(format!("{}: {} items", key.name, items.len())),
             Some((value, _)) if matters(key, value) => {
-                keys.push(format!("{}: {}", key.name, told(key, value)))
+                keys.push(format!("{}: {}", key.name, told(key, value)));
             }
             _ => {}
         }

@@ -135,8 +135,9 @@ impl Console {
         }
         // These pages are needed most when there is no quorum.
         let allows_stale = is_read && matches!(page, "" | "logs");
+        let sender = api::port::Client::of(request.headers(), request.extensions());
         let Some(mut visit) = self
-            .visit(client, request.headers(), params, allows_stale)
+            .visit(client, sender, request.headers(), params, allows_stale)
             .await?
         else {
             return if is_read {

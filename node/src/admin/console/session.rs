@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::port::admin::{Admin, AdminRole};
-use api::port::{Caller, Connection, Credential, RequestContext, SecretKey};
+use api::port::{AuthType, Caller, Client, Connection, Credential, RequestContext, SecretKey};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use http::header::{COOKIE, HOST, ORIGIN, SET_COOKIE};
@@ -44,6 +44,8 @@ pub(super) struct Claims {
     /// An access key id, or [`CONSOLE_ADMIN`].
     login: String,
     pub(super) expires_ms: u64,
+    /// Tokens of earlier releases lack it.
+    issued_ms: Option<u64>,
     id: u64,
     /// The query that names a shared object. `None` for a session.
     shared: Option<String>,
@@ -58,8 +60,22 @@ impl Claims {
             expires_ms: SystemClock.now().0 + lifetime.as_millis() as u64,
             id: getrandom::u64().map_err(Problem::internal)?,
             shared,
+            issued_ms: Some(SystemClock.now().0),
             bucket: None,
         })
+    }
+
+    /// To a bucket policy, a session is a freshly signed request and a share link is a presigned URL.
+    fn describe(&self, sender: &mut Client) {
+        if self.shared.is_some() {
+            sender.auth_type = Some(AuthType::Query);
+            sender.signature_age = self
+                .issued_ms
+                .map(|issued| Duration::from_millis(SystemClock.now().0.saturating_sub(issued)));
+        } else {
+            sender.auth_type = Some(AuthType::Header);
+            sender.signature_age = Some(Duration::ZERO);
+        }
     }
 }
 
@@ -129,6 +145,7 @@ impl Console {
         &self,
         token: &str,
         client: ConsoleClient,
+        mut sender: Client,
         policy: &Arc<dyn AccessPolicy>,
     ) -> Option<Visit<'_>> {
         let (encoded, mac) = token.split_once('.')?;
@@ -148,10 +165,13 @@ impl Console {
                 .role(key)
                 .map(|role| Admin::with_role(&credential.user, role)),
         };
-        let caller = Caller::verified(Arc::clone(&credential)).with_context(RequestContext::of(Connection {
+        claims.describe(&mut sender);
+        let mut context = RequestContext::of(Connection {
             address: Some(client.address),
             is_https: client.is_https,
-        }));
+        });
+        context.client = sender;
+        let caller = Caller::verified(Arc::clone(&credential)).with_context(context);
         (is_authentic && claims.expires_ms > SystemClock.now().0).then(|| Visit {
             console: self,
             client,
@@ -168,6 +188,7 @@ impl Console {
     pub(super) async fn visit(
         &self,
         client: ConsoleClient,
+        sender: Client,
         headers: &HeaderMap,
         params: Params,
         allows_stale: bool,
@@ -182,7 +203,7 @@ impl Console {
         };
         let (tables, policy) = self.state(allows_stale).await?;
         let Some(visit) = self
-            .verify(token, client, &policy)
+            .verify(token, client, sender, &policy)
             .filter(|visit| visit.claims.shared.is_none())
         else {
             return Ok(None);
@@ -312,7 +333,12 @@ impl Console {
         request: Request<Incoming>,
     ) -> Result<Reply, Problem> {
         let mut visit = self
-            .verify(params.get("token"), client, &self.state(false).await?.1)
+            .verify(
+                params.get("token"),
+                client,
+                Client::of(request.headers(), request.extensions()),
+                &self.state(false).await?.1,
+            )
             .ok_or_else(share::revoked)?;
         visit.params = Params::parse(
             visit
