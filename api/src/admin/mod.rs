@@ -28,9 +28,10 @@ pub use client::{AdminClient, CallError};
 pub use server::{AdminStream, serve, serve_routes, serve_with_routes, with_admin_service};
 pub use service::admin as authenticated_admin;
 
-/// The name and text of every `.proto` file of the admin API.
+/// The name and text of every `.proto` file of the admin API, each after those that it imports.
 pub const PROTO_FILES: &[(&str, &str)] = &[
     ("admin.proto", include_str!("../../proto/admin.proto")),
+    ("accounts.proto", include_str!("../../proto/accounts.proto")),
     ("buckets.proto", include_str!("../../proto/buckets.proto")),
     ("cluster.proto", include_str!("../../proto/cluster.proto")),
     ("keys.proto", include_str!("../../proto/keys.proto")),
@@ -38,6 +39,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("placement.proto", include_str!("../../proto/placement.proto")),
     ("tenants.proto", include_str!("../../proto/tenants.proto")),
     ("transfers.proto", include_str!("../../proto/transfers.proto")),
+    ("transfer_runs.proto", include_str!("../../proto/transfer_runs.proto")),
     ("usage.proto", include_str!("../../proto/usage.proto")),
     ("users.proto", include_str!("../../proto/users.proto")),
 ];

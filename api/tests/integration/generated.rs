@@ -15,7 +15,8 @@ const TOPICS_CODE: &str = "src/admin/wire/holdfast.admin.v1.topics.rs";
 /// The generator names its output after the protobuf package.
 const OUTPUT: &str = "holdfast.admin.v1.rs";
 /// Messages that contain secrets. They implement `Debug` by hand.
-const SECRET: [&str; 5] = [
+const SECRET: [&str; 6] = [
+    "holdfast.admin.v1.ImportedKey",
     "holdfast.admin.v1.Invitation",
     "holdfast.admin.v1.RecoveryKit",
     "holdfast.admin.v1.NewAccessKey",
@@ -24,7 +25,7 @@ const SECRET: [&str; 5] = [
 ];
 
 /// The files whose messages are `#[non_exhaustive]`, so that they can get more fields. List every new file here.
-const EXTENSIBLE: [&str; 2] = ["proto/cluster.proto", "proto/tenants.proto"];
+const EXTENSIBLE: [&str; 4] = ["proto/tenants.proto", "proto/transfer_runs.proto", "proto/accounts.proto", "proto/cluster.proto"];
 
 fn in_crate(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
@@ -72,7 +73,12 @@ fn topic_services_are_up_to_date() {
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
         .message_attribute(".", "#[serde(default)]");
     let extensible = protox::compile(EXTENSIBLE.map(in_crate), [in_crate("proto")]).unwrap();
-    for message in extensible.file.iter().flat_map(|file| &file.message_type) {
+    // The set also holds the files that these import.
+    let listed = extensible
+        .file
+        .iter()
+        .filter(|file| EXTENSIBLE.iter().any(|path| Path::new(path).ends_with(file.name())));
+    for message in listed.flat_map(|file| &file.message_type) {
         builder = builder.message_attribute(
             format!(".holdfast.admin.v1.{}", message.name()),
             "#[non_exhaustive]",

@@ -14,6 +14,7 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "GetActivity", "GetBackendUsage", "GetConversion", "GetGarbage", "GetLogLevel", "GetRebalance", "GetRebuild",
         "GetSettings", "GetStatus", "GetUpgrade", "ListBackends", "ListBuckets", "ListClientUsage", "ListDrains",
         "ListIncidents", "ListJobs", "ListKeys", "ListQuarantines", "ListTransfers", "ListUsers", "GetHealth",
+        "ListRuns",
     ]),
     (AdminRole::Operator, &[
         "ChangeBackend", "CheckVault", "ControlJob", "Cordon", "DismissIncident", "ListFindings", "ListLogLines",
@@ -25,6 +26,8 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "CreateAccessKey", "CreateUser", "DeleteAccessKey", "DeleteUser", "EndQuarantine", "EstimateTransfer",
         "FinalizeUpgrade", "ForgetRebuild", "IssueToken", "RemoveNode", "ReplaceNode", "RevokeToken",
         "RotateAccessKey", "SetVote", "StartTransfer", "UpdateAccessKey", "UpdateUser",
+        "CutOverTransfer", "EstimateRun", "StartRun", "VerifyTransfer",
+        "CopyBucket", "ImportUser", "ListRemoteBuckets",
         "ConfirmRecoveryKit", "GetRecoveryKit", "InviteMachine", "RenewAdminCertificate", "RetireMachine",
         "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner",
     ]),

@@ -4,12 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::admin::proto::accounts_server::AccountsServer;
 use api::admin::proto::buckets_server::BucketsServer;
 use api::admin::proto::cluster_server::ClusterServer;
 use api::admin::proto::keys_server::KeysServer;
 use api::admin::proto::logging_server::LoggingServer;
 use api::admin::proto::placement_server::PlacementServer;
 use api::admin::proto::tenants_server::TenantsServer;
+use api::admin::proto::transfer_runs_server::TransferRunsServer;
 use api::admin::proto::transfers_server::TransfersServer;
 use api::admin::proto::usage_server::UsageServer;
 use api::admin::proto::users_server::UsersServer;
@@ -33,11 +35,13 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 /// `Admin` and one service per topic, behind the role check.
 fn services(administrator: &Administrator) -> Routes {
     let topics = Routes::default()
+        .add_service(AccountsServer::new(administrator.clone()))
         .add_service(BucketsServer::new(administrator.clone()))
         .add_service(ClusterServer::new(administrator.clone()))
         .add_service(KeysServer::new(administrator.clone()))
         .add_service(LoggingServer::new(administrator.clone()))
         .add_service(PlacementServer::new(administrator.clone()))
+        .add_service(TransferRunsServer::new(administrator.clone()))
         .add_service(TransfersServer::new(administrator.clone()))
         .add_service(UsageServer::new(administrator.clone()))
         .add_service(TenantsServer::new(administrator.clone()))

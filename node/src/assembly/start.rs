@@ -457,7 +457,7 @@ impl Started<'_> {
         let mut options = S3Options::default();
         options.presigned_v2 = local.server.presigned_v2;
         let observer = backends.usage().clients.counting(observer);
-        let s3 = S3Service::with_options(gateway, config, options, bodies, observer);
+        let s3 = S3Service::with_options(gateway.clone(), config, options, bodies, observer);
         wait_until_active(&metadata, &backends).await?;
         let attaching = KeepAttaching::start(&attach, Arc::clone(&agreement), &settings.backends);
         let gauges = Gauges::start(GaugeParts {
@@ -487,6 +487,7 @@ impl Started<'_> {
             census: Default::default(),
             stores: Arc::<ConfiguredStores>::clone(&stores),
             reader,
+            gateway,
             legacy_objects: local.has_database.then(Default::default),
             backup,
             metadata: metadata.clone(),

@@ -10,6 +10,7 @@ use raft_types::records::BackendState;
 use super::Findings;
 use crate::admin::quarantine::earlier_incarnations;
 use crate::admin::service::fault;
+use crate::admin::transfers;
 use crate::human::span;
 use crate::identity_access::key_status;
 use crate::jobs::{JobId, Progress};
@@ -129,16 +130,8 @@ impl Findings<'_> {
             let Some(bucket) = queries::bucket(self.view, key.bucket)?.filter(|_| !row.is_cancelled) else {
                 continue;
             };
-            let name = format!("transfer {} of bucket {}", key.transfer.0, bucket.name);
-            if !row.progress.waits_for.is_empty() {
-                self.problems
-                    .push(format!("{name} is stalled: {}", row.progress.waits_for));
-            } else if row.progress.skipped > 0 {
-                self.problems.push(format!(
-                    "{name} has skipped {} objects; see `holdfast admin transfers`",
-                    row.progress.skipped
-                ));
-            }
+            let problem = transfers::problem(bucket.name.as_str(), key.transfer.0, &row, self.facts.now_ms);
+            self.problems.extend(problem);
         }
         let conversion = if self.service.keys.encrypts_all() {
             JobId::EncryptExisting

@@ -1,5 +1,6 @@
 //! Admin requests against a single node, and status reports for multiple nodes.
 
+mod accounts;
 mod buckets;
 mod draining;
 mod incidents;
@@ -23,7 +24,7 @@ use crate::settings::validator::SettingsValidator;
 use crate::testing::{World, bytes};
 
 /// The admin service of a test node.
-fn admin_service(world: &World) -> AdminService {
+pub(super) fn admin_service(world: &World) -> AdminService {
     let secret = bytes(1, 32);
     let secret = Arc::new(ClusterSecret::new(secret.as_ref().try_into().unwrap()).unwrap());
     let file = crate::config::Loader::new().text("test", "backends: [{name: memory, type: memory}]");
@@ -32,6 +33,7 @@ fn admin_service(world: &World) -> AdminService {
         census: Default::default(),
         reader: Arc::clone(&world.gateway.parts.reader),
         stores: Arc::clone(&world.gateway.parts.stores),
+        gateway: world.gateway.clone(),
         legacy_objects: None,
         metadata: world.metadata.clone(),
         identity: world.identity.clone(),

@@ -2,15 +2,18 @@
 //!
 //! Results go to standard output, as tables or JSON. All other messages go to standard error.
 
+mod all_buckets;
 mod backends;
 mod backup;
 mod buckets;
 mod connect;
 mod consent;
 mod follow;
+mod import_users;
 mod incidents;
 mod jobs;
 mod keys;
+mod left_out;
 mod machines;
 mod nodes;
 mod placement;
@@ -107,7 +110,7 @@ enum AdminCommand {
     Migrate(transfers::MigrateArgs),
     /// Write a bucket's current objects to a remote, unencrypted and under their own keys.
     Export(transfers::ExportArgs),
-    /// Show and cancel imports, migrations and exports.
+    /// Show, finish, verify and cancel imports, migrations and exports.
     Transfers(transfers::TransfersArgs),
     /// Manage users, their buckets, roles and limits.
     #[command(subcommand)]

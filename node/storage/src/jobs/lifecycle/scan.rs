@@ -169,6 +169,18 @@ impl ExpiryScan {
         Ok(Some(expired))
     }
 
+    /// A rule that is already due for a version under `prefix` from the time `modified`, ignoring tags and sizes.
+    pub fn may_expire(&self, prefix: &str, modified: u64, may_be_noncurrent: bool) -> Option<String> {
+        self.due(|rule| {
+            let overlaps = prefix.starts_with(rule.key_prefix()) || rule.key_prefix().starts_with(prefix);
+            let noncurrent = rule
+                .noncurrent_due(modified, u64::MAX, self.day)
+                .filter(|_| may_be_noncurrent);
+            let times = rule.current_due(modified, self.day).into_iter().chain(noncurrent);
+            times.min().filter(|_| overlaps)
+        })
+    }
+
     /// The first rule whose time has come.
     fn due(&self, time: impl Fn(&Rule) -> Option<u64>) -> Option<String> {
         self.rules

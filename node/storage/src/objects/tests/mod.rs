@@ -10,3 +10,4 @@ mod puts;
 mod reads;
 mod s3;
 mod uploads;
+mod verifying;

@@ -1,0 +1,166 @@
+//! `holdfast admin transfers verify`.
+
+use api::admin::proto::transfer_runs_client::TransferRunsClient;
+use api::admin::proto::{SkippedObject, TransferComparison, VerifyTransferRequest};
+use api::admin::{AdminClient, CallError};
+use api::port::admin::Error;
+use serde::Serialize;
+
+use super::report::Report;
+use crate::cli::admin::follow::Follower;
+use crate::cli::admin::table::bytes;
+use crate::cli::admin::{AdminError, OutputFormat};
+
+/// Further differences are only counted.
+const MOST_LISTED: usize = 10_000;
+
+/// The sum of all pages of one transfer.
+#[derive(Default, Serialize)]
+struct Verification {
+    bucket: String,
+    id: u32,
+    source: String,
+    /// Whether noncurrent versions were compared.
+    versions: bool,
+    matching_objects: u64,
+    matching_bytes: u64,
+    unproven: u64,
+    superseded: u64,
+    different: u64,
+    differences: Vec<SkippedObject>,
+    obstacles: Vec<String>,
+    can_drop_source: bool,
+}
+
+impl Verification {
+    /// Returns the cursor of the next page.
+    fn add_page(&mut self, page: TransferComparison) -> Option<String> {
+        self.matching_objects += page.matching_objects;
+        self.matching_bytes += page.matching_bytes;
+        self.unproven += page.unproven;
+        self.superseded += page.superseded;
+        self.different += page.differences.len() as u64;
+        self.differences.extend(page.differences);
+        self.differences.truncate(MOST_LISTED);
+        self.obstacles.extend(page.obstacles);
+        self.can_drop_source =
+            page.next.is_none() && self.different + self.unproven == 0 && self.obstacles.is_empty();
+        page.next
+    }
+
+    fn counts(&self) -> String {
+        format!(
+            "transfer {} of bucket {}: {} objects ({}) match, {} overwritten or deleted in the bucket, {} differ",
+            self.id,
+            self.bucket,
+            self.matching_objects,
+            bytes(self.matching_bytes),
+            self.superseded,
+            self.different
+        )
+    }
+
+    fn text(&self) -> String {
+        let mut lines = vec![self.counts()];
+        lines.extend(
+            self.differences
+                .iter()
+                .map(|object| format!("{:?}: {}", object.key, object.reason)),
+        );
+        lines.extend_from_slice(&self.obstacles);
+        if self.unproven > 0 {
+            lines.push(format!(
+                "{} objects match only by size and time; pass --bytes",
+                self.unproven
+            ));
+        }
+        let verdict = match (self.can_drop_source, self.versions) {
+            (false, _) => "must be kept",
+            (true, true) => "can be dropped",
+            (true, false) => "can be dropped, unless it has noncurrent versions that you need",
+        };
+        lines.push(format!("the source {:?} {verdict}", self.source));
+        lines.join("\n  ")
+    }
+}
+
+pub(super) async fn verify(
+    node: &AdminClient,
+    transfers: &[Report],
+    reads_bytes: bool,
+    form: OutputFormat,
+) -> Result<(), AdminError> {
+    let mut all = Vec::new();
+    for report in transfers {
+        all.push(compare(node, report, reads_bytes).await?);
+    }
+    form.write(&all, |all| {
+        all.iter().map(Verification::text).collect::<Vec<_>>().join("\n")
+    })?;
+    if all.iter().all(|one| one.can_drop_source) {
+        return Ok(());
+    }
+    Err(AdminError::other(
+        "do not drop the source yet; the output lists the reasons",
+    ))
+}
+
+async fn compare(node: &AdminClient, report: &Report, reads_bytes: bool) -> Result<Verification, CallError> {
+    let transfer = &report.transfer;
+    let mut sum = Verification {
+        bucket: transfer.bucket.clone(),
+        id: transfer.id,
+        source: format!("{}/{}", report.store(), transfer.prefix),
+        versions: report.options.versions,
+        ..Verification::default()
+    };
+    let mut request = VerifyTransferRequest::default();
+    request.bucket.clone_from(&transfer.bucket);
+    request.id = transfer.id;
+    request.bytes = reads_bytes;
+    let mut follower = Follower::new();
+    loop {
+        let page = match next_page(node, &request).await {
+            Err(CallError::Said(Error::Unavailable(_))) => {
+                follower.poll(async || next_page(node, &request).await).await?
+            }
+            page => page?,
+        };
+        request.after = sum.add_page(page);
+        if request.after.is_none() {
+            return Ok(sum);
+        }
+        let left = transfer.listed_bytes.saturating_sub(sum.matching_bytes);
+        follower.show(transfer.listed_bytes, left, sum.counts());
+    }
+}
+
+async fn next_page(
+    node: &AdminClient,
+    request: &VerifyTransferRequest,
+) -> Result<TransferComparison, CallError> {
+    let mut client = TransferRunsClient::new(node.channel());
+    Ok(client.verify_transfer(request.clone()).await?.into_inner())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn any_doubt_keeps_the_source() {
+        for (first_page, can_drop) in [
+            (json!({"matching_objects": 1, "superseded": 1}), true),
+            (json!({"matching_objects": 1, "unproven": 1}), false),
+            (json!({"differences": [{"key": "k"}]}), false),
+            (json!({"obstacles": ["it still runs"]}), false),
+        ] {
+            let mut sum = Verification::default();
+            sum.add_page(serde_json::from_value(first_page).unwrap());
+            sum.add_page(TransferComparison::default());
+            assert_eq!(sum.can_drop_source, can_drop, "{}", sum.text());
+        }
+    }
+}

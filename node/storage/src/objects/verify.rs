@@ -1,0 +1,378 @@
+//! Compares the source of an import or migration with its bucket.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::port::{ByteRange, Error};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use node_backend::plain::{Details, History, PlainStore, ScanPage, ScanQuery, Version};
+use node_backend::{ReadBody, Reply, backoff};
+use node_common::chain;
+use raft::{Clock, SystemClock};
+use raft_machine::queries::{self, KeyWriter, Lookup, VersionListEntry, VersionStart, VersionsQuery};
+use raft_machine::{Fault, ReadTables};
+use raft_types::keys::TransferKey;
+use raft_types::records::{
+    Content, ObjectRecord, Original, RetentionMode, SkippedRecord, Tally, TransferSpec, VersionEntry,
+    VersionName,
+};
+use raft_types::{BucketId, ObjectKey};
+
+use super::body::ObjectBody;
+use super::external::shown_etag;
+use super::gateway::Gateway;
+use super::rewrite::RewriteError::{self, Impossible};
+use super::rewrite::USER;
+
+/// Keys in flight.
+const CONCURRENCY: usize = 8;
+const RETRIES: u32 = 6;
+const LONGEST_DELAY: Duration = Duration::from_secs(30);
+
+const MISSING: &str = "it is not in the bucket; run the transfer again";
+const CHANGED: &str = "the bucket holds other content; `migrate --update` takes over changes of the source";
+const OTHER_BYTES: &str = "its bytes differ from the bucket's; upload the right ones with an S3 client";
+const MISSING_VERSION: &str =
+    "the bucket lacks one of its versions or delete markers, which was not copied yet or was deleted since";
+const NOT_COPIED: &str = "its bytes are only at the source; migrate again, or import with --copy";
+
+/// Compares the source of one transfer with its bucket, page by page.
+#[derive(Debug)]
+pub struct Verifier {
+    pub gateway: Gateway,
+    pub store: Arc<dyn PlainStore>,
+    pub transfer: TransferKey,
+    pub spec: TransferSpec,
+    /// Whether both sides are read. Otherwise the source's listing is compared with the metadata.
+    pub reads_bytes: bool,
+}
+
+/// The result for one page of the source.
+#[derive(Debug, Default)]
+pub struct Comparison {
+    /// The versions that the bucket holds in blobs.
+    pub matching: Tally,
+    /// How many of them only size and time identify.
+    pub unproven: u64,
+    /// Keys that were overwritten or deleted in the bucket.
+    pub superseded: u64,
+    /// All other entries, by their names at the source.
+    pub differences: Vec<SkippedRecord>,
+    /// The cursor of the next page.
+    pub next: Option<String>,
+}
+
+/// The result for a key without a difference.
+#[derive(Default)]
+struct Verdict {
+    pairs: Vec<Pair>,
+    /// Whether a client's write or delete stands in for a version of the source.
+    is_superseded: bool,
+}
+
+/// A version at the source and its counterpart in the bucket.
+struct Pair {
+    source: Version,
+    copy: VersionName,
+    is_proven: bool,
+}
+
+impl Verifier {
+    /// Fails only if the source cannot be listed. An object that cannot be read is a difference.
+    pub async fn page(&self, cursor: &str) -> node_backend::Result<Comparison> {
+        let limit = if self.reads_bytes { 100 } else { 1000 };
+        let query = ScanQuery::new(self.spec.prefix.as_str(), cursor, limit);
+        let page: ScanPage<History> = if self.spec.copies_versions {
+            retried(|| self.store.scan_versions(&query)).await?
+        } else {
+            retried(|| self.store.scan(&query)).await?.into()
+        };
+        let checks: Vec<_> = page.entries.iter().map(|history| self.check(history)).collect();
+        let verdicts: Vec<_> = stream::iter(checks).buffered(CONCURRENCY).collect().await;
+
+        let mut comparison = Comparison {
+            next: page.next,
+            ..Comparison::default()
+        };
+        for skipped in page.skipped {
+            comparison.differences.push(SkippedRecord {
+                key: skipped.key,
+                reason: skipped.reason,
+            });
+        }
+        for (history, verdict) in page.entries.into_iter().zip(verdicts) {
+            match verdict {
+                Ok(verdict) => {
+                    comparison.superseded += u64::from(verdict.is_superseded);
+                    for pair in verdict.pairs {
+                        comparison.matching.add(pair.source.size);
+                        comparison.unproven += u64::from(!pair.is_proven);
+                    }
+                }
+                Err(error) => comparison.differences.push(SkippedRecord {
+                    key: history.key,
+                    reason: chain(&error),
+                }),
+            }
+        }
+        Ok(comparison)
+    }
+
+    async fn check(&self, history: &History) -> Result<Verdict, RewriteError> {
+        let name = history.key.strip_prefix(self.spec.prefixes().1);
+        // The folder marker of a stripped prefix stands for the bucket itself.
+        if name == Some("") && history.versions.iter().all(|version| version.size == 0) {
+            return Ok(Verdict::default());
+        }
+        let key: ObjectKey = name
+            .and_then(|name| name.parse().ok())
+            .ok_or(Impossible("it is not a valid S3 key"))?;
+        let mut versions = history.versions.clone();
+        for version in &mut versions {
+            if version.tag.is_none() && !version.is_delete_marker {
+                let id = version.id.as_deref();
+                let details = retried(|| self.store.describe(&history.key, id)).await?;
+                version.tag = Some(details.head.tag);
+            }
+        }
+        let matcher = Matcher {
+            transfer: self.transfer.clone(),
+            key: key.clone(),
+            with_versions: self.spec.copies_versions,
+            reads_bytes: self.reads_bytes,
+        };
+        let view = self.gateway.parts.metadata.local();
+        let matching = tokio::task::spawn_blocking(move || matcher.pair_up(&view, versions));
+        let mut verdict = matching.await.map_err(|_| Error::Internal)??;
+        for pair in &mut verdict.pairs {
+            if self.reads_bytes {
+                Box::pin(self.read_both(&key, pair)).await?;
+                pair.is_proven = true;
+            } else if self.store.is_local() {
+                // The tag of a file is its size and time.
+                pair.is_proven = false;
+            }
+        }
+        Ok(verdict)
+    }
+
+    async fn read_both(&self, key: &ObjectKey, pair: &Pair) -> Result<(), RewriteError> {
+        let store_key = self.spec.store_key(key.as_str());
+        let source = retried(|| self.store.open_object(&store_key, pair.source.id.as_deref())).await?;
+        let metadata = &self.gateway.parts.metadata;
+        let view = metadata.view(metadata.barrier()).await?;
+        let bucket = self.transfer.bucket;
+        let Lookup::Object(object) = queries::lookup(view.tables(), bucket, key, Some(&pair.copy))? else {
+            return Err(Impossible(MISSING));
+        };
+        check_attributes(&source.details, &object)?;
+        let range = ByteRange {
+            offset: 0,
+            length: object.size,
+        };
+        let handle = self
+            .gateway
+            .handle_of(view, &USER.into(), (bucket, key, *object))?;
+        let copy = handle.open(range).await?;
+        check_bytes(source.body, copy).await
+    }
+}
+
+/// Finds the bucket's counterparts of the source's versions of one key.
+struct Matcher {
+    transfer: TransferKey,
+    key: ObjectKey,
+    with_versions: bool,
+    reads_bytes: bool,
+}
+
+impl Matcher {
+    /// `versions` is ordered oldest first.
+    fn pair_up(&self, tables: &impl ReadTables, versions: Vec<Version>) -> Result<Verdict, RewriteError> {
+        let TransferKey { bucket, transfer } = self.transfer;
+        let origin = queries::origin(tables, bucket, self.key.as_str())?.unwrap_or_default();
+        let original = origin.of(transfer);
+        let is_superseded = queries::key_writer(tables, bucket, &self.key)? == KeyWriter::Client;
+        let held = if self.with_versions {
+            all_versions(tables, bucket, &self.key)?
+        } else {
+            let current = queries::current(tables, bucket, &self.key)?;
+            Vec::from_iter(current.map(|object| VersionEntry::Object(Box::new(object))))
+        };
+        if is_superseded && !self.with_versions {
+            // Recording a changed original unlinks it from its earlier copy, which then looks like a client's write.
+            let mut newest = versions.iter().zip(&held);
+            let is_stale = original.is_some_and(|original| !original.is_adopted)
+                && newest.any(|(source, copy)| source.modified_ms > copy.modified().0);
+            return if is_stale {
+                Err(Impossible(CHANGED))
+            } else {
+                Ok(Verdict {
+                    is_superseded,
+                    pairs: Vec::new(),
+                })
+            };
+        }
+        let mismatch = match (held.is_empty(), self.with_versions) {
+            (true, _) => MISSING,
+            (false, true) => MISSING_VERSION,
+            (false, false) => CHANGED,
+        };
+        // A client's write replaces one object, but not a history of which nothing was copied.
+        let may_lack_versions = is_superseded && (original.is_some() || versions.len() == 1);
+        let mut verdict = Verdict::default();
+        let mut older = held.as_slice();
+        for (age, source) in versions.into_iter().rev().enumerate() {
+            let Some(position) = self.find(&source, older, original) else {
+                if !may_lack_versions {
+                    return Err(Impossible(mismatch));
+                }
+                verdict.is_superseded = true;
+                continue;
+            };
+            if age == 0 && position > 0 && !is_superseded {
+                return Err(Impossible("its newest version is not the newest in the bucket"));
+            }
+            let entry = &older[position];
+            older = &older[position + 1..];
+            if let VersionEntry::Object(object) = entry {
+                if matches!(object.content, Content::External(_)) {
+                    return Err(Impossible(NOT_COPIED));
+                }
+                verdict.pairs.push(Pair {
+                    is_proven: has_same_tag(&source, entry, original),
+                    copy: VersionName::of(object.version, object.is_null),
+                    source,
+                });
+            }
+        }
+        Ok(verdict)
+    }
+
+    /// The position of the best candidate in `held`.
+    fn find(&self, source: &Version, held: &[VersionEntry], original: Option<&Original>) -> Option<usize> {
+        let same_size = |entry: &VersionEntry| match entry {
+            VersionEntry::Object(object) => !source.is_delete_marker && object.size == source.size,
+            VersionEntry::DeleteMarker(_) => source.is_delete_marker,
+        };
+        let same_tag = |entry: &VersionEntry| same_size(entry) && has_same_tag(source, entry, original);
+        let same_time =
+            |entry: &VersionEntry| same_size(entry) && entry.modified().0 / 1000 == source.modified_ms / 1000;
+        let exact = held.iter().position(|entry| same_time(entry) && same_tag(entry));
+        match exact.or_else(|| held.iter().position(same_tag)) {
+            // Only the tag of the newest version is recorded, and an opaque ETag changes in a copy.
+            None if self.with_versions => held.iter().position(same_time),
+            None if self.reads_bytes => held.iter().position(same_size),
+            found => found,
+        }
+    }
+}
+
+/// Whether the entry has the source's ETag, or was copied from an original with its tag. Delete markers are all alike.
+fn has_same_tag(source: &Version, entry: &VersionEntry, original: Option<&Original>) -> bool {
+    let VersionEntry::Object(object) = entry else {
+        return true;
+    };
+    let tag = source.tag.as_deref().unwrap_or_default();
+    let is_recorded = original.is_some_and(|original| {
+        original.is_adopted && original.tag == tag && original.version == Some(object.version)
+    });
+    is_recorded || shown_etag(Some(tag), tag) == object.etag
+}
+
+/// The versions and delete markers of a key, newest first.
+fn all_versions(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    wanted: &ObjectKey,
+) -> Result<Vec<VersionEntry>, Fault> {
+    let mut all = Vec::new();
+    let mut next = Some(VersionStart::Beginning);
+    while let Some(start) = next {
+        let query = VersionsQuery {
+            bucket,
+            prefix: Bytes::copy_from_slice(wanted.as_str().as_bytes()),
+            delimiter: Bytes::new(),
+            start,
+            limit: 16,
+        };
+        let page = queries::list_versions(tables, &query)?;
+        for listed in page.entries {
+            match listed {
+                VersionListEntry::Version { key, entry, .. } if key == *wanted => all.push(entry),
+                _ => return Ok(all),
+            }
+        }
+        next = page.next;
+    }
+    Ok(all)
+}
+
+/// The copy may have more tags and a stricter lock.
+fn check_attributes(source: &Details, copy: &ObjectRecord) -> Result<(), RewriteError> {
+    let held = copy.attributes().cloned().unwrap_or_default();
+    let in_force = source
+        .retention
+        .filter(|wanted| wanted.until_ms > SystemClock.now().0);
+    let has_retention = in_force.is_none_or(|wanted| {
+        held.retention.is_some_and(|held| {
+            held.until.0 / 1000 >= wanted.until_ms / 1000
+                && (held.mode == RetentionMode::Compliance || !wanted.is_compliance)
+        })
+    });
+    if !has_retention || (source.legal_hold && !held.legal_hold) {
+        return Err(Impossible(
+            "the copy lacks its retention or legal hold; set it with an S3 client",
+        ));
+    }
+    for (name, value) in &source.tags {
+        if !held
+            .tags
+            .iter()
+            .any(|tag| tag.name == *name && tag.value == *value)
+        {
+            return Err(Impossible(
+                "the copy lacks one of its tags; set it with an S3 client",
+            ));
+        }
+    }
+    Ok(())
+}
+
+async fn check_bytes(mut source: ReadBody, copy: ObjectBody) -> Result<(), RewriteError> {
+    let mut copy = Box::pin(copy);
+    let mut expected = Bytes::new();
+    let mut left = source.length();
+    while let Some(piece) = copy.next().await {
+        let mut piece = piece?;
+        while !piece.is_empty() {
+            if expected.is_empty() {
+                expected = source.next().await.ok_or(Impossible(OTHER_BYTES))??;
+            }
+            let length = piece.len().min(expected.len());
+            if piece.split_to(length) != expected.split_to(length) {
+                return Err(Impossible(OTHER_BYTES));
+            }
+            left = left.saturating_sub(length as u64);
+        }
+    }
+    if left == 0 {
+        Ok(())
+    } else {
+        Err(Impossible(OTHER_BYTES))
+    }
+}
+
+/// Repeats a request to a store after throttling and other transient errors.
+pub async fn retried<'a, T>(request: impl Fn() -> Reply<'a, T>) -> node_backend::Result<T> {
+    for failures in 0..RETRIES {
+        let asked = match request().await {
+            Err(error) if error.is_transient() => error.retry_after(),
+            result => return result,
+        };
+        let delay = asked.unwrap_or_else(|| backoff::delay(failures));
+        tokio::time::sleep(delay.min(LONGEST_DELAY)).await;
+    }
+    request().await
+}
