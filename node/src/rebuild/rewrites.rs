@@ -84,7 +84,16 @@ fn replacement(
         written,
         etag,
     };
-    Ok(Some((old, RecoveryStep::ReplaceBlobs(Box::new(command)))))
+    let attributes = write
+        .object
+        .headers
+        .clone()
+        .and_then(|headers| headers.attributes);
+    let step = match (object.content, attributes) {
+        (Content::External(_), Some(copied)) => RecoveryStep::FillExternal(Box::new(command), *copied),
+        _ => RecoveryStep::ReplaceBlobs(Box::new(command)),
+    };
+    Ok(Some((old, step)))
 }
 
 fn rewritten_version(view: &View, write: &Write) -> Result<Option<ObjectRecord>, Fault> {

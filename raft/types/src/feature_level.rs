@@ -12,7 +12,7 @@
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
 //! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`], [`Feature::NodeDisks`], [`Feature::Users`], [`Feature::BucketConfiguration`] |
-//! | 6 | [`FeatureV2::ManagedSettings`], [`FeatureV2::Tenants`] |
+//! | 6 | [`FeatureV2::ManagedSettings`], [`FeatureV2::Tenants`], [`FeatureV2::LiveTransfers`] |
 //!
 //! To add a level, add a [`FeatureV2`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
 //! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
@@ -69,17 +69,19 @@ pub enum FeatureV2 {
     ManagedSettings,
     /// Former names are recorded, buckets can change their owner, and policies can use more condition keys.
     Tenants,
+    /// Transfers can follow a source that is in use, and copy versions, tags and locks.
+    LiveTransfers,
 }
 
 impl FeatureV2 {
     /// All of these features, ordered by level.
-    pub const ALL: &'static [Self] = &[Self::ManagedSettings, Self::Tenants];
+    pub const ALL: &'static [Self] = &[Self::ManagedSettings, Self::Tenants, Self::LiveTransfers];
 
     /// The first level that enables the feature.
     #[must_use]
     pub const fn since(self) -> FeatureLevel {
         match self {
-            Self::ManagedSettings | Self::Tenants => FeatureLevel(6),
+            Self::ManagedSettings | Self::Tenants | Self::LiveTransfers => FeatureLevel(6),
         }
     }
 
@@ -93,6 +95,7 @@ impl FeatureV2 {
             Self::Tenants => {
                 "`holdfast admin buckets set-owner` and `users release`, and more condition keys"
             }
+            Self::LiveTransfers => "transfers that follow changes and copy versions, tags and locks",
         }
     }
 }

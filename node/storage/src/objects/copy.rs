@@ -4,14 +4,11 @@
 //! other copy streams through the normal write path. Buckets cannot share a blob, because its key and footer bind it to
 //! one bucket.
 
-use std::sync::{Arc, OnceLock};
-
 use api::port::{
     ByteRange, Caller, ChecksumAlgorithm, Condition, Copied, CopyObject, CopyPart, CopySource, ETagMatch,
     Encryption, Error, FindObject, Found, PutObject, ReadVerdict, StoredObject, StoredPart, VerifiedBody,
 };
-use futures_util::future::ready;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{TryStreamExt as _, stream};
 use raft_types::commands::{CopyReference, NewObject};
 use raft_types::records::{ObjectAttributes, ObjectRecord};
 use raft_types::{Command, Outcome, Rejection};
@@ -20,6 +17,7 @@ use super::access::UsableBucket;
 use super::authorize::Guarded;
 use super::body::source_memory;
 use super::buckets::writer;
+use super::copy_source::{ReadFailure, copy_source};
 use super::errors::{execute_failed, rejected, unavailable, unexpected};
 use super::gateway::Gateway;
 use super::read::ObjectHandle;
@@ -30,8 +28,6 @@ use api::documents::Permission;
 /// How often a copy starts over because its source was replaced before the commit.
 const ATTEMPTS: usize = 5;
 
-/// Why the source of a streamed copy broke off. The write only sees a short body.
-type ReadFailure = Arc<OnceLock<Error>>;
 
 /// Tags that a copy takes from its source are authorized like tags that the request names.
 fn with_copied_tags(caller: &Caller, source: Option<&Found<ObjectHandle>>) -> Caller {
@@ -279,24 +275,17 @@ impl Gateway {
         handle: ObjectHandle,
         range: ByteRange,
         checksum: Option<ChecksumAlgorithm>,
-    ) -> (impl VerifiedBody + use<>, ReadFailure) {
-        let failure = ReadFailure::default();
-        let pieces = stream::once(handle.prepaid().open(range))
-            .try_flatten()
-            .scan(Arc::clone(&failure), |failure, piece| {
-                ready(piece.map_err(|error| failure.set(error)).ok())
-            });
-        (
-            self.parts.bodies.copied(pieces.boxed(), range.length, checksum),
-            failure,
-        )
+    ) -> (impl VerifiedBody + use<>, ReadFailure<Error>) {
+        let read = stream::once(handle.prepaid().open(range)).try_flatten();
+        let (pieces, failure) = copy_source(read, None);
+        (self.body_from(pieces, range.length, checksum), failure)
     }
 }
 
 /// The client sent no body, so an error in the body is an error of the source.
-fn cause(error: Error, failure: &ReadFailure) -> Error {
+fn cause(error: Error, failure: &ReadFailure<Error>) -> Error {
     match error {
-        Error::Body(_) => failure.get().cloned().unwrap_or(Error::Internal),
+        Error::Body(_) => failure.take().unwrap_or(Error::Internal),
         other => other,
     }
 }

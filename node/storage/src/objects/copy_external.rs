@@ -1,129 +1,143 @@
-//! Copies external content into blobs, and verifies it.
+//! Writes an object of a store to blobs, and verifies it. Nothing is visible until the caller commits the copy.
 
 use std::sync::Arc;
 
 use api::s3::body::MultipartMd5;
-use futures_util::future::ready;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
 use md5::{Digest, Md5};
+use node_backend::plain::{Head, Opened};
+use node_backend::{ErrorKind, Operation};
 use parking_lot::Mutex;
-use raft_machine::queries;
-use raft_types::records::ObjectRecord;
-use raft_types::{BucketId, ETag, ObjectKey, limits};
+use raft_types::records::{BucketRecord, ObjectRecord};
+use raft_types::{ETag, ObjectKey, limits};
 
-use super::external::External;
-use super::gateway::Gateway;
+use super::copy_parts::WrittenParts;
+use super::copy_source::copy_source;
+use super::external::Source;
 use super::rewrite::{RewriteError, Throttle};
-use crate::replicas::{PlaceError, Route};
+use crate::replicas::WrittenBody;
+
+/// A larger object is written in parts. Unit tests use sizes that fit in memory.
+pub(super) const LARGEST_BODY: u64 = if cfg!(test) {
+    2 * limits::MIN_PART_SIZE
+} else {
+    limits::BLOB_SIZE * limits::INLINE_BLOBS as u64
+};
 
 const NOT_ITS_MD5: RewriteError = RewriteError::Impossible(
     "its bytes do not match its ETag: it is damaged, or the store encrypts objects and --opaque-etags is needed",
 );
 
-impl Gateway {
-    /// The opaque type keeps the stream's lifetime out of the callers' futures, which would not be `Send` otherwise.
-    fn body_from(
-        &self,
-        pieces: stream::BoxStream<'static, bytes::Bytes>,
-        size: u64,
-    ) -> impl api::port::VerifiedBody + use<> {
-        self.parts.bodies.copied(pieces, size, None)
-    }
+/// The copy of one object or version.
+pub(super) struct ObjectCopy<'a> {
+    pub(super) source: &'a Source,
+    pub(super) key: &'a ObjectKey,
+    /// The version id at the store.
+    pub(super) version: Option<&'a str>,
+    pub(super) bucket: &'a BucketRecord,
+    /// The version that the footers describe.
+    pub(super) object: &'a ObjectRecord,
+}
 
-    /// Returns whether the version got blobs; it does not if it has changed.
-    pub(crate) async fn copy_external(
+pub(super) enum WrittenCopy {
+    Body(Box<WrittenBody>),
+    Parts(Box<WrittenParts>),
+}
+
+impl ObjectCopy<'_> {
+    /// Returns what was written, and its MD5.
+    pub(super) async fn write(
         &self,
-        version: (BucketId, &ObjectKey, &ObjectRecord),
+        opened: Opened,
         throttle: Throttle,
-    ) -> Result<bool, RewriteError> {
-        let ((bucket, key, object), view) = (version, self.parts.metadata.local());
-        // The row in `origins` describes the version in this view only.
-        if queries::external_version(&view, bucket, key)?.is_none_or(|now| now.version != object.version) {
-            return Ok(false);
-        }
-        let Some((external, record)) =
-            External::of(self, &view, version)?.zip(queries::bucket(&view, bucket)?)
-        else {
-            return Ok(false);
-        };
-        // Waiting for room would hold up the smaller objects.
-        if let Err(PlaceError::NoCapacity { .. }) =
-            Route::plan(&self.parts.backends, &view, &record.name, object.size)
-        {
-            return Err(RewriteError::Impossible(
-                "too few backends have enough free quota for it",
-            ));
-        }
-        drop(view);
-        if object.size > limits::BLOB_SIZE * limits::INLINE_BLOBS as u64 {
-            return Err(RewriteError::Impossible(
-                "it is larger than 64 GiB; upload it with an S3 client",
-            ));
-        }
-        let (external, size) = (Arc::<External>::from(external), object.size);
-        let part_size = match object.etag.parts {
-            Some(_) => {
-                external
-                    .source
-                    .store()
-                    .await?
-                    .part_size(&external.source.spec.store_key(key.as_str()))
-                    .await?
-            }
-            None => None,
-        };
-        let parts = Arc::new(Mutex::new(
-            part_size.filter(|size| *size > 0).map(PartHasher::new),
-        ));
-        let failure = Arc::new(Mutex::new(None));
-        let (reader, hasher, failed) = (Arc::clone(&external), Arc::clone(&parts), Arc::clone(&failure));
-        let pieces = stream::once(async move { reader.read(0, size).await })
-            .try_flatten()
-            .scan((), move |(), piece| {
-                ready(piece.map_err(|error| *failed.lock() = Some(error)).ok())
-            })
-            .then(move |piece| {
-                hasher.lock().iter_mut().for_each(|hasher| hasher.update(&piece));
-                let turn = throttle(piece.len());
-                async move {
-                    turn.await;
-                    piece
-                }
-            });
-        let body = self.body_from(pieces.boxed(), size);
-
-        let written = self.write_again(version, &record, None, None, body).await;
-        let written = written.map_err(|error| failure.lock().take().map_or(error, RewriteError::Store))?;
-
-        let (whole, of_parts) = (
-            ETag::of_whole(written.digests.md5),
-            parts.lock().take().map(PartHasher::finish),
-        );
-        let mut corrected = None;
-        if object.etag != whole && Some(object.etag) != of_parts {
-            if object.etag.parts.is_none() {
-                corrected = Some(
-                    external
-                        .source
-                        .spec
-                        .has_opaque_etags
-                        .then_some(whole)
-                        .ok_or(NOT_ITS_MD5)?,
-                );
+    ) -> Result<(WrittenCopy, ETag), RewriteError> {
+        let head = opened.details.head;
+        let claimed = claimed_etag(&head);
+        let part_size = self.part_size(claimed).await?.filter(|size| *size > 0);
+        let hasher = Arc::new(Mutex::new(part_size.map(PartHasher::new)));
+        let (pieces, failure) = copy_source(opened.body, Some(throttle));
+        let written = self.write_pieces(hashed(pieces, Arc::clone(&hasher))).await;
+        let (written, md5) = written.map_err(|error| failure.take().map_or(error, RewriteError::Store))?;
+        let whole = ETag::of_whole(md5);
+        let of_parts = hasher.lock().take().map(PartHasher::finish);
+        match claimed {
+            Some(etag) if etag == whole || Some(etag) == of_parts => {}
+            Some(etag) if etag.parts.is_none() && !self.source.spec.has_opaque_etags => {
+                return Err(NOT_ITS_MD5);
             }
             // The ETag proves nothing, so a second read has to agree with the first.
-            let again = external
-                .read(0, size)
-                .await?
-                .try_fold(Md5::new(), |md5, piece| ready(Ok(md5.chain_update(piece))));
-            if again.await?.finalize()[..] != whole.md5 {
-                return Err(RewriteError::Impossible(
-                    "two reads of it returned different bytes",
-                ));
+            _ => self.read_again(&head.tag, md5).await?,
+        }
+        Ok((written, whole))
+    }
+
+    async fn write_pieces(
+        &self,
+        pieces: BoxStream<'static, Bytes>,
+    ) -> Result<(WrittenCopy, [u8; 16]), RewriteError> {
+        if self.object.size > LARGEST_BODY {
+            let (parts, md5) = Box::pin(self.write_parts(pieces)).await?;
+            return Ok((WrittenCopy::Parts(Box::new(parts)), md5));
+        }
+        let gateway = &self.source.gateway;
+        let body = gateway.body_from(pieces, self.object.size, None);
+        let version = (self.source.bucket, self.key, self.object);
+        let written = Box::pin(gateway.write_again(version, self.bucket, None, None, body)).await?;
+        let md5 = written.digests.md5;
+        Ok((WrittenCopy::Body(Box::new(written)), md5))
+    }
+
+    /// The size of the parts that a multipart ETag was computed over, if the store reports it.
+    async fn part_size(&self, claimed: Option<ETag>) -> node_backend::Result<Option<u64>> {
+        match claimed.and_then(|etag| etag.parts) {
+            None => Ok(None),
+            Some(1) => Ok(Some(self.object.size)),
+            Some(_) => {
+                let store = self.source.store().await?;
+                let key = self.source.spec.store_key(self.key.as_str());
+                store.version_part_size(&key, self.version).await
             }
         }
-        self.replace_blobs(version, None, None, corrected, written).await
     }
+
+    async fn read_again(&self, tag: &str, expected: [u8; 16]) -> Result<(), RewriteError> {
+        let mut opened = self.source.open_original(self.key, self.version).await?;
+        if opened.details.head.tag != tag {
+            let store = Arc::new(self.source.spec.store.clone());
+            let error = node_backend::Error::new(ErrorKind::NotFound, Operation::Get, &store);
+            return Err(error.with_source("it changed while it was being copied").into());
+        }
+        let mut md5 = Md5::new();
+        while let Some(piece) = opened.body.next().await {
+            md5.update(piece?);
+        }
+        if md5.finalize()[..] != expected {
+            return Err(RewriteError::Impossible(
+                "two reads of it returned different bytes",
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// The store's ETag, if it has the form of an S3 ETag.
+pub(super) fn claimed_etag(head: &Head) -> Option<ETag> {
+    head.etag.as_deref()?.parse().ok()
+}
+
+fn hashed(
+    pieces: BoxStream<'static, Bytes>,
+    hasher: Arc<Mutex<Option<PartHasher>>>,
+) -> BoxStream<'static, Bytes> {
+    let pieces = pieces.map(move |piece| {
+        if let Some(hasher) = hasher.lock().as_mut() {
+            hasher.update(&piece);
+        }
+        piece
+    });
+    pieces.boxed()
 }
 
 /// Computes the ETag of an upload in parts of equal size.

@@ -8,7 +8,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use md5::{Digest, Md5};
 use node_backend::plain::{Head, PlainStore};
-use node_backend::{ErrorKind, Reply};
+use node_backend::{ErrorKind, Operation, Reply};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::commands::{ChangeTransfer, FoundOriginal, FoundOriginals, NewObject, TransferChange};
 use raft_types::keys::Table;
@@ -19,7 +19,7 @@ use raft_types::{
 };
 
 use super::body::{ObjectBody, source_memory};
-use super::errors::{execute_failed, store_failed, unexpected};
+use super::errors::{execute_failed, state_fault, store_failed, unexpected};
 use super::footer::headers_of_footer;
 use super::gateway::Gateway;
 use super::memory::UserBudget;
@@ -41,11 +41,16 @@ pub(crate) struct Source {
 
 impl Source {
     pub(crate) async fn store(&self) -> node_backend::Result<Arc<dyn PlainStore>> {
-        self.gateway
-            .parts
-            .stores
-            .open(&self.spec.store, self.spec.backend.is_some())
-            .await
+        let stores = &self.gateway.parts.stores;
+        let store = stores.open(&self.spec.store, self.spec.backend.is_some()).await?;
+        let Some(bucket) = &self.spec.source_bucket else {
+            return Ok(store);
+        };
+        let sibling = store.sibling(bucket).await?;
+        sibling.ok_or_else(|| {
+            let kind = ErrorKind::invalid("a directory has no buckets; omit --source-bucket");
+            node_backend::Error::new(kind, Operation::Open, &Arc::new(self.spec.store.clone()))
+        })
     }
 
     /// What the store holds under a key of the bucket.
@@ -54,53 +59,32 @@ impl Source {
             Err(error) if error.is_not_found() => return Ok(None),
             head => head?,
         };
-        let Head {
-            size,
-            tag,
-            etag,
-            modified_ms,
-            headers,
-            metadata,
-        } = head;
-        let object = NewObject {
-            size,
-            etag: shown_etag(etag.as_deref(), &tag),
-            headers: Some(headers_of_footer(&Vec::from_iter(headers))),
-            metadata: metadata
-                .into_iter()
-                .map(|(name, value)| MetadataPair { name, value })
-                .collect(),
-            checksums: Vec::new(),
-            storage_class: None,
-            owner: None,
-        };
-        if object.encoded_len() + tag.len() > limits::OBJECT_RECORD / 2 {
-            return Err(RewriteError::Impossible("its metadata exceeds 8 KiB"));
-        }
-        Ok(Some(FoundOriginal {
-            key: key.clone(),
-            tag,
-            object,
-            modified: MillisUtc(modified_ms),
-        }))
+        found_original(key, head).map(Some)
     }
 
-    /// Returns `false` if the transfer has changed or is gone.
-    pub(crate) async fn change(&self, revision: Option<u64>, change: TransferChange) -> Result<bool, Error> {
-        let command = ChangeTransfer {
+    pub(super) fn command(&self, revision: Option<u64>, change: TransferChange) -> Command {
+        Command::ChangeTransfer(Box::new(ChangeTransfer {
             bucket: self.bucket,
             transfer: self.transfer,
             revision,
             change,
-        };
-        match self
-            .gateway
-            .parts
-            .metadata
-            .execute(Command::ChangeTransfer(Box::new(command)))
-            .await
-            .map_err(execute_failed)?
+        }))
+    }
+
+    /// Returns `false` if the transfer has changed or is gone.
+    pub(crate) async fn change(
+        &self,
+        revision: Option<u64>,
+        mut change: TransferChange,
+    ) -> Result<bool, Error> {
+        let metadata = &self.gateway.parts.metadata;
+        if let TransferChange::Save(save) = &mut change
+            && !queries::has_live_transfers(&metadata.local()).map_err(state_fault)?
         {
+            save.progress = save.progress.for_level_5();
+        }
+        let command = self.command(revision, change);
+        match metadata.execute(command).await.map_err(execute_failed)? {
             Outcome::Done => Ok(true),
             Outcome::Rejected(Rejection::Changed | Rejection::NoSuchBucket) => Ok(false),
             other => Err(unexpected("ChangeTransfer", &other)),
@@ -119,6 +103,38 @@ impl Source {
             )
             .await?)
     }
+}
+
+pub(super) fn found_original(key: &ObjectKey, head: Head) -> Result<FoundOriginal, RewriteError> {
+    let Head {
+        size,
+        tag,
+        etag,
+        modified_ms,
+        headers,
+        metadata,
+    } = head;
+    let object = NewObject {
+        size,
+        etag: shown_etag(etag.as_deref(), &tag),
+        headers: Some(headers_of_footer(&Vec::from_iter(headers))),
+        metadata: metadata
+            .into_iter()
+            .map(|(name, value)| MetadataPair { name, value })
+            .collect(),
+        checksums: Vec::new(),
+        storage_class: None,
+        owner: None,
+    };
+    if object.encoded_len() + tag.len() > limits::OBJECT_RECORD / 2 {
+        return Err(RewriteError::Impossible("its metadata exceeds 8 KiB"));
+    }
+    Ok(FoundOriginal {
+        key: key.clone(),
+        tag,
+        object,
+        modified: MillisUtc(modified_ms),
+    })
 }
 
 /// The store's ETag or, if it has no usable one, one in the multipart form, which clients do not take for an MD5.

@@ -1,7 +1,5 @@
 //! Stores a version or one of its parts again, under the encryption that its bucket has now.
 
-use std::sync::{Arc, OnceLock};
-
 use api::port::{ChecksumAlgorithm, Error, VerifiedBody};
 use futures_util::future::{BoxFuture, ready};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -12,6 +10,7 @@ use raft_types::records::{BucketRecord, Content, ObjectRecord, PartRecord, Piece
 use raft_types::{BlobId, BucketId, Command, ETag, ObjectKey, Outcome, PartNumber, Rejection, UploadId};
 
 use super::body::source_memory;
+use super::copy_source::{ReadFailure, copy_source};
 use super::customer_key::Layered;
 use super::errors::{execute_failed, read_failed, state_fault, unexpected};
 use super::footer::WriteFacts;
@@ -169,7 +168,7 @@ impl Gateway {
         let body = Layered::stored(body, counter);
         let version = (bucket, key, object);
         let written = self.write_again(version, &record, part, Some(first), body).await;
-        let written = written.map_err(|error| match failure.get() {
+        let written = written.map_err(|error| match &failure.take() {
             Some(ReadError::Replicas { last: Some(last), .. }) if last.is_over_budget() => OVER_BUDGET,
             Some(unread) => read_failed(unread).into(),
             None => error,
@@ -291,9 +290,9 @@ impl Gateway {
         reads: Vec<PieceRead>,
         checksum: Option<ChecksumAlgorithm>,
         throttle: Throttle,
-    ) -> (impl VerifiedBody + use<>, Arc<OnceLock<ReadError>>) {
+    ) -> (impl VerifiedBody + use<>, ReadFailure<ReadError>) {
         let length = reads.iter().map(|read| read.range.end).sum();
-        let (gateway, failure) = (self.clone(), Arc::new(OnceLock::<ReadError>::new()));
+        let gateway = self.clone();
         let plaintext = stream::iter(reads)
             .filter(|read| ready(!read.range.is_empty()))
             .map(move |read| {
@@ -303,20 +302,8 @@ impl Gateway {
                     Ok(pieces.next().await?.map(|bytes| (bytes, pieces)))
                 }))
             })
-            .try_flatten()
-            .scan(Arc::clone(&failure), |failure, bytes| {
-                ready(bytes.map_err(|error| failure.set(error)).ok())
-            })
-            .then(move |bytes| {
-                let turn = throttle(bytes.len());
-                async move {
-                    turn.await;
-                    bytes
-                }
-            });
-        (
-            self.parts.bodies.copied(plaintext.boxed(), length, checksum),
-            failure,
-        )
+            .try_flatten();
+        let (pieces, failure) = copy_source::<ReadError>(plaintext, Some(throttle));
+        (self.body_from(pieces, length, checksum), failure)
     }
 }

@@ -1,7 +1,7 @@
 //! Completing a multipart upload: its part rows become the manifest.
 
 use bytes::Bytes;
-use raft_types::commands::{CompleteUpload, ExpireCompletions, NewObject, PartsDigest};
+use raft_types::commands::{CompleteUpload, ExpireCompletions, NewObject, PartsDigest, UploadTarget};
 use raft_types::keys::{CompletionDueKey, CompletionKey, KeyRange, ManifestKey, PartKey, Table};
 use raft_types::records::{
     CompletionDueRecord, CompletionRecord, Content, EventKind, ManifestRecord, ReleaseSubject, UploadRecord,
@@ -47,14 +47,37 @@ pub(super) fn complete<T: ReadTables>(
     let place = Place::new(target.bucket, &bucket, &target.key);
     let existing = versions::current(context, &place)?;
     conditions::check(command.conditions.as_ref(), existing.as_ref().map(subject))?;
-    let parts = read_parts(context, target.upload, &command.listed)?;
-    if parts.listed != listed::count(&command.listed) || parts.digest != command.digest {
+    let has_unlisted = put_manifest(context, target, &command.listed, &command.digest, command.size)?;
+    let version = context.next_version()?;
+    let object = new_object(&command, upload);
+    let record = new_record(context, &place, version, object, Content::Manifest(target.upload));
+    versions::put_current(context, &place, existing, &record)?;
+    events::created(context, EventKind::Complete, &bucket, &target.key, &record)?;
+    close_upload(context, target, command.size, has_unlisted);
+    let answer = Committed {
+        checksums: record.checksums.clone(),
+        ..committed(&record, bucket.versioning)
+    };
+    keep(context, &command, &answer);
+    Ok(Outcome::Committed(answer))
+}
+
+/// Checks the listed parts and writes their manifest. Returns whether the upload has other parts too.
+pub(super) fn put_manifest<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    target: &UploadTarget,
+    bits: &Bytes,
+    digest: &Digest,
+    size: u64,
+) -> Result<bool, Stop> {
+    let parts = read_parts(context, target.upload, bits)?;
+    if parts.listed != listed::count(bits) || parts.digest != *digest {
         return Err(Rejection::PartsChanged.into());
     }
     if let Some(number) = parts.too_small {
         return Err(Rejection::PartTooSmall(number).into());
     }
-    if parts.size != command.size {
+    if parts.size != size {
         return Err(Stop::malformed("the parts do not add up to the length"));
     }
     let manifest = ManifestRecord {
@@ -62,7 +85,7 @@ pub(super) fn complete<T: ReadTables>(
         size: parts.size,
         // Bounded by the number of part numbers.
         parts: parts.listed as u32,
-        listed: command.listed.clone(),
+        listed: bits.clone(),
         offsets: parts.offsets,
         references: 1,
     };
@@ -72,24 +95,23 @@ pub(super) fn complete<T: ReadTables>(
         },
         &manifest,
     );
-    let version = context.next_version()?;
-    let object = new_object(&command, upload);
-    let record = new_record(context, &place, version, object, Content::Manifest(target.upload));
-    versions::put_current(context, &place, existing, &record)?;
-    events::created(context, EventKind::Complete, &bucket, &target.key, &record)?;
-    context.delete(&upload_key);
+    Ok(parts.unlisted)
+}
+
+/// Ends an upload that has become a manifest of this size.
+pub(super) fn close_upload<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    target: &UploadTarget,
+    size: u64,
+    has_unlisted: bool,
+) {
+    context.delete(&key_of(target));
     let delta = context.deltas.bucket(target.bucket);
     delta.uploads -= 1;
-    delta.part_bytes = delta.part_bytes.saturating_sub(signed(parts.size));
-    if parts.unlisted {
+    delta.part_bytes = delta.part_bytes.saturating_sub(signed(size));
+    if has_unlisted {
         release(context, ReleaseSubject::UnlistedParts(target.upload));
     }
-    let answer = Committed {
-        checksums: record.checksums.clone(),
-        ..committed(&record, bucket.versioning)
-    };
-    keep(context, &command, &answer);
-    Ok(Outcome::Committed(answer))
 }
 
 /// The fields of the object: some were given when the upload was created.

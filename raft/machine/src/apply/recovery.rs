@@ -3,14 +3,15 @@
 
 use raft_types::commands::{Adopt, ConfirmDeleted, ControlJob, GarbageRow, Release, ReplaceBlobs, Written};
 use raft_types::keys::{BucketKey, GarbageKey, PartKey, Table};
-use raft_types::records::{BucketLock, Versioning};
+use raft_types::records::{BucketLock, ObjectAttributes, Versioning};
 use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, Outcome};
 
 use super::context::Context;
 use super::stop::Stop;
 use super::undelete::{self, Undelete};
 use super::{
-    EntryContext, adopt, backend, blob, bucket, convert, drain, job, lock, moment, release, unnumbered,
+    EntryContext, adopt, backend, blob, bucket, convert, drain, job, lock, moment, release, take_over,
+    unnumbered,
 };
 use crate::fault::Fault;
 use crate::port::ReadTables;
@@ -40,6 +41,8 @@ pub enum RecoveryStep {
     ControlJob(ControlJob),
     /// Puts back a row of an earlier state.
     Undelete(Box<Undelete>),
+    /// Adopts the copy of an external version, with the tags and the lock of its original.
+    FillExternal(Box<ReplaceBlobs>, ObjectAttributes),
 }
 
 /// Applies one step.
@@ -79,6 +82,7 @@ fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: RecoveryStep) ->
         }
         RecoveryStep::RemoveBackend(id) => backend::remove_empty(context, id),
         RecoveryStep::ReplaceBlobs(command) => convert::replace_blobs(context, *command),
+        RecoveryStep::FillExternal(command, copied) => take_over::recover(context, &command, copied),
         RecoveryStep::ReplacePart(bucket, key, old, written) => {
             convert::replace_part(context, bucket, &key, Some(old), &written)
         }

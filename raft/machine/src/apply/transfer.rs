@@ -1,31 +1,34 @@
 //! Imports, migrations and exports.
 //!
-//! An imported version has external content: its bytes stay at the store until `ReplaceBlobs` gives it blobs. A key is
+//! An imported version has external content: its bytes stay at the store until a copy gives it blobs. A key is
 //! added only if the bucket has no version of it and no row in `origins`, so a client's write or delete always wins.
 
-use raft_types::commands::{ChangeTransfer, FoundOriginal, SaveTransfer, TransferChange};
-use raft_types::keys::{BucketKey, CurrentKey, KeyRange, OriginKey, RowKey, SkippedKey, Table, TransferKey};
+use raft_types::commands::{ChangeTransfer, SaveTransfer, TransferChange};
+use raft_types::keys::{BucketKey, KeyRange, OriginKey, RowKey, SkippedKey, Table, TransferKey};
 use raft_types::records::{
     BucketRecord, Content, ObjectRecord, OriginRecord, Original, Tally, TransferPhase, TransferProgress,
     TransferRecord, TransferSpec, VersionName,
 };
-use raft_types::{BucketId, Feature, ObjectKey, Outcome, Record, Rejection, TransferId, limits};
+use raft_types::{BucketId, Feature, MillisUtc, ObjectKey, Outcome, Rejection, TransferId, limits};
 
-use super::commit::new_record;
 use super::context::Context;
 use super::counters::signed;
+use super::import::import;
 use super::numbered::required;
 use super::stop::Stop;
+use super::take_over::take_over;
 use super::versions::{self, Place};
 use crate::port::ReadTables;
-use crate::queries::{self, Lookup};
-use crate::rows;
+use crate::{queries, rows};
 
 pub(super) fn change<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: ChangeTransfer,
 ) -> Result<Outcome, Stop> {
     context.require(Feature::Transfers)?;
+    if needs_level_6(&command.change) && !queries::has_live_transfers(&*context.tx)? {
+        return Err(Stop::malformed("the command needs feature level 6"));
+    }
     let ChangeTransfer {
         bucket,
         transfer,
@@ -60,11 +63,16 @@ pub(super) fn change<T: ReadTables>(
         began: context.now,
         saved: context.now,
         last_listed: row.progress.last_listed,
+        current_as_of: row.progress.current_as_of,
         ..Default::default()
     };
     match change {
-        TransferChange::Import(_) if row.is_cancelled || row.spec.is_export => {
+        TransferChange::Import(_) | TransferChange::TakeOver(_) if row.is_cancelled || row.spec.is_export => {
             return Err(Rejection::Changed.into());
+        }
+        TransferChange::TakeOver(command) => {
+            take_over(context, &key, &settings, *command)?;
+            return Ok(Outcome::Done);
         }
         TransferChange::Import(list) => {
             for found in bounded(&list.found)? {
@@ -90,9 +98,11 @@ pub(super) fn change<T: ReadTables>(
                     spec.backend,
                     spec.prefix.clone(),
                     spec.strips_prefix,
+                    spec.source_bucket.clone(),
                 )
             };
-            if row.originals.objects > 0 && located(&spec) != located(&row.spec) {
+            let has_moved = located(&spec) != located(&row.spec);
+            if row.originals.objects > 0 && has_moved {
                 return Err(Rejection::Changed.into());
             }
             let phase = if spec.is_export {
@@ -104,6 +114,9 @@ pub(super) fn change<T: ReadTables>(
                 reads_through: !spec.is_export,
                 ..run(phase)
             };
+            if has_moved {
+                row.progress.current_as_of = MillisUtc(0);
+            }
             (row.spec, row.is_cancelled) = (spec, false);
         }
         TransferChange::Commit => {
@@ -138,6 +151,15 @@ pub(super) fn change<T: ReadTables>(
     row.revision += 1;
     context.put(&key, &row);
     Ok(Outcome::Done)
+}
+
+fn needs_level_6(change: &TransferChange) -> bool {
+    match change {
+        TransferChange::Start(spec) => spec.needs_level_6(),
+        TransferChange::Save(save) => save.progress != save.progress.for_level_5(),
+        TransferChange::TakeOver(_) => true,
+        _ => false,
+    }
 }
 
 fn new_row(spec: TransferSpec) -> TransferRecord {
@@ -184,80 +206,41 @@ pub(super) fn count<T: ReadTables>(
     Ok(())
 }
 
-fn import<T: ReadTables>(
+/// Records an original, in the place of its transfer's earlier one.
+pub(super) fn put_original<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     place: &Place<'_>,
-    transfer: TransferId,
-    found: &FoundOriginal,
+    original: Original,
 ) -> Result<(), Stop> {
-    let (bucket, size, key) = (
-        place.bucket,
-        found.object.size,
-        origin_key(place.bucket, place.key),
-    );
-    let known = context.get(&key)?;
-    let earlier = known.as_ref().and_then(|row| row.of(transfer)).cloned();
-    if earlier.as_ref().is_some_and(|earlier| earlier.tag == found.tag) {
-        return Ok(());
-    }
-    let version = context.next_version()?;
-    let mut record = new_record(
-        context,
-        place,
-        version,
-        found.object.clone(),
-        Content::External(transfer),
-    );
-    record.modified = found.modified.min(context.now);
-    let held = queries::external_version(&*context.tx, bucket, place.key)?
-        .filter(|held| held.content == record.content);
-    let is_adopted = match queries::lookup(&*context.tx, bucket, place.key, None)? {
-        Lookup::Nothing if known.is_none() => {
-            versions::put_current(context, place, None, &record)?;
-            count(context, bucket, transfer, |row| row.external.add(size))?;
-            true
+    let key = origin_key(place.bucket, place.key);
+    let mut origin = context.get(&key)?.unwrap_or_default();
+    count(context, place.bucket, original.transfer, |row| {
+        if let Some(earlier) = origin.of(original.transfer) {
+            row.originals.remove(earlier.size);
         }
-        // The original was overwritten at the store, so the old version has no bytes left to keep.
-        Lookup::Object(stale)
-            if stale.content == record.content && record.encoded_len() <= limits::OBJECT_RECORD =>
-        {
-            record.is_null = stale.is_null;
-            context.put(
-                &CurrentKey {
-                    bucket,
-                    key: place.key.clone(),
-                },
-                &record,
-            );
-            context.deltas.bucket(bucket).bytes += signed(size) - signed(stale.size);
-            let_go(context, bucket, &stale)?;
-            count(context, bucket, transfer, |row| row.external.add(size))?;
-            true
-        }
-        // A duplicate, such as a replica on a second backend.
-        Lookup::Object(object) => held.is_none() && (object.etag, object.size) == (record.etag, size),
-        Lookup::Nothing | Lookup::DeleteMarker(_) => false,
-    };
-    let mut origin = known.unwrap_or_default();
-    origin.originals.retain(|original| original.transfer != transfer);
-    origin.originals.push(Original {
-        transfer,
-        tag: found.tag.clone(),
-        size,
-        is_adopted,
-        version: if is_adopted {
-            Some(version)
-        } else {
-            held.map(|held| held.version)
-        },
-    });
+        row.originals.add(original.size);
+    })?;
+    origin
+        .originals
+        .retain(|other| other.transfer != original.transfer);
+    origin.originals.push(original);
     context.put(&key, &origin);
-    count(context, bucket, transfer, |row| {
-        earlier
-            .iter()
-            .for_each(|earlier| row.originals.remove(earlier.size));
-        row.originals.add(size);
-    })
+    Ok(())
+}
+
+/// Forgets all originals of a key, so that it may be imported again, from any store.
+pub(super) fn forget_key<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    place: &Place<'_>,
+) -> Result<(), Stop> {
+    let key = origin_key(place.bucket, place.key);
+    for original in context.get(&key)?.unwrap_or_default().originals {
+        count(context, place.bucket, original.transfer, |row| {
+            row.originals.remove(original.size);
+        })?;
+    }
+    context.delete(&key);
+    Ok(())
 }
 
 fn forget<T: ReadTables>(
@@ -280,21 +263,18 @@ fn forget<T: ReadTables>(
         {
             versions::remove(context, place, found, false)?;
         }
+        // No client has deleted a version that is removed here.
+        return forget_key(context, place);
     }
-    // No client has deleted a version that is removed here, so its key may be imported again, from any store.
     for original in origin
         .originals
-        .extract_if(.., |original| original.transfer == transfer || external.is_some())
+        .extract_if(.., |original| original.transfer == transfer)
     {
-        count(context, place.bucket, original.transfer, |row| {
+        count(context, place.bucket, transfer, |row| {
             row.originals.remove(original.size);
         })?;
     }
-    if external.is_some() {
-        context.delete(&key);
-    } else {
-        context.put(&key, &origin);
-    }
+    context.put(&key, &origin);
     Ok(())
 }
 

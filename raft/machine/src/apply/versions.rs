@@ -9,7 +9,7 @@ use raft_types::records::{
     BucketRecord, DefaultRetention, DeleteMarker, IncidentKind, NullVersionRecord, ObjectRecord,
     VersionEntry, VersionName, Versioning,
 };
-use raft_types::{BucketId, Gone, ObjectKey, PrincipalName, Record, Rejection, VersionId, limits};
+use raft_types::{BucketId, Gone, MillisUtc, ObjectKey, PrincipalName, Record, Rejection, VersionId, limits};
 
 use super::context::Context;
 use super::counters::signed;
@@ -90,6 +90,26 @@ pub(super) fn put_current<T: ReadTables>(
     Ok(())
 }
 
+/// Overwrites the record of an existing version. Its size must stay the same.
+pub(super) fn update<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    place: &Place<'_>,
+    record: ObjectRecord,
+) -> Result<(), Stop> {
+    if record.encoded_len() > limits::OBJECT_RECORD {
+        return Err(Rejection::RecordTooLarge.into());
+    }
+    if current(context, place)?.is_some_and(|current| current.version == record.version) {
+        context.put(&place.current(), &record);
+    } else {
+        context.put(
+            &place.version(record.version),
+            &VersionEntry::Object(Box::new(record)),
+        );
+    }
+    Ok(())
+}
+
 /// Puts a deleted entry back at the position that its version id gives it.
 pub(super) fn put_back<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
@@ -118,6 +138,18 @@ pub(super) fn delete_current<T: ReadTables>(
     existing: Option<ObjectRecord>,
     owner: Option<&PrincipalName>,
 ) -> Result<Gone, Stop> {
+    let now = context.now;
+    delete_current_at(context, place, existing, owner, now)
+}
+
+/// Like [`delete_current`], with this time in the delete marker.
+pub(super) fn delete_current_at<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    place: &Place<'_>,
+    existing: Option<ObjectRecord>,
+    owner: Option<&PrincipalName>,
+    modified: MillisUtc,
+) -> Result<Gone, Stop> {
     if existing.is_some() {
         context.delete(&place.current());
     }
@@ -134,7 +166,7 @@ pub(super) fn delete_current<T: ReadTables>(
     let marker = DeleteMarker {
         version,
         is_null,
-        modified: context.now,
+        modified,
         owner: owner.cloned(),
     };
     insert(context, place, VersionEntry::DeleteMarker(marker));

@@ -44,6 +44,7 @@ mod reservation;
 mod rewrite;
 mod rotation;
 mod session;
+mod take_over;
 mod transfer;
 mod upload;
 mod write;

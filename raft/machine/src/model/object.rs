@@ -168,7 +168,7 @@ impl Model {
     }
 
     /// A new null version replaces the existing one, whether that is current or noncurrent.
-    fn add_entry(&mut self, bucket: BucketId, key: &ObjectKey, entry: VersionEntry) {
+    pub(super) fn add_entry(&mut self, bucket: BucketId, key: &ObjectKey, entry: VersionEntry) {
         if entry.is_null() {
             self.remove_entry(bucket, key, VersionName::Null);
         }

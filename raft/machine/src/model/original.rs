@@ -2,7 +2,9 @@
 //! over an import.
 
 use raft_types::commands::FoundOriginal;
-use raft_types::records::{Content, ObjectRecord, Original, Tally, VersionEntry, VersionName};
+use raft_types::records::{
+    Content, ObjectAttributes, ObjectRecord, Original, Tally, VersionEntry, VersionName,
+};
 use raft_types::{BucketId, Gone, ObjectKey, Outcome, Rejection, TransferId};
 
 use super::object::{as_object, check_size};
@@ -40,16 +42,31 @@ impl Model {
         let place = (bucket, found.key.clone());
         let current = self.current(bucket, &found.key);
         let own = self.imported_by(bucket, id, &found.key);
+        let earlier = self.original(bucket, id, &found.key);
+        let is_level_6 = self.has_live_transfers();
+        let is_file = is_level_6 && new.etag.parts == Some(1);
+        if let Some(touched) = own.as_ref().filter(|old| is_file && old.size == new.size) {
+            new.version = touched.version;
+            new.set_attributes(ObjectAttributes {
+                tags: touched.tags().to_vec(),
+                ..ObjectAttributes::default()
+            });
+        }
+        let is_noncurrent = own.is_some() && own != current;
+        if is_level_6 && (is_noncurrent || check_size(&new).is_err()) {
+            return Ok(());
+        }
         let is_new_key = !self.versions.contains_key(&place) && !self.origins.contains_key(&place);
         let is_update = own.is_some() && own == current && check_size(&new).is_ok();
-        let is_duplicate =
-            own.is_none() && current.is_some_and(|object| object.etag == new.etag && object.size == new.size);
+        let is_duplicate = own.is_none()
+            && !is_file
+            && current.is_some_and(|object| object.etag == new.etag && object.size == new.size);
         let is_adopted = is_new_key || is_update || is_duplicate;
 
-        let version = if is_adopted {
-            Some(new.version)
-        } else {
-            own.as_ref().map(|object| object.version)
+        let version = match earlier.as_ref().and_then(|earlier| earlier.version) {
+            Some(kept) if is_level_6 && !is_update => Some(kept),
+            _ if is_adopted => Some(new.version),
+            _ => own.as_ref().map(|object| object.version),
         };
         if is_new_key || is_update {
             check_size(&new)?;
@@ -66,6 +83,9 @@ impl Model {
             size: found.object.size,
             is_adopted,
             version,
+            modified: earlier.as_ref().and_then(|earlier| earlier.modified),
+            source_version: earlier.and_then(|earlier| earlier.source_version),
+            is_deleted: false,
         });
         Ok(())
     }
@@ -132,7 +152,17 @@ impl Model {
         tally
     }
 
-    fn imported_by(&self, bucket: BucketId, id: TransferId, key: &ObjectKey) -> Option<ObjectRecord> {
+    pub(super) fn original(&self, bucket: BucketId, id: TransferId, key: &ObjectKey) -> Option<Original> {
+        let originals = self.origins.get(&(bucket, key.clone()))?;
+        originals.iter().find(|original| original.transfer == id).cloned()
+    }
+
+    pub(super) fn imported_by(
+        &self,
+        bucket: BucketId,
+        id: TransferId,
+        key: &ObjectKey,
+    ) -> Option<ObjectRecord> {
         self.external_version(bucket, key)
             .filter(|object| object.content == Content::External(id))
     }

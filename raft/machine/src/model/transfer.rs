@@ -6,7 +6,9 @@ use raft_types::commands::{ChangeTransfer, SaveTransfer, TransferChange};
 use raft_types::records::{
     Content, SkippedRecord, Tally, TransferPhase, TransferProgress, TransferRecord, TransferSpec,
 };
-use raft_types::{BackendId, BucketId, Feature, Outcome, Rejection, TransferId, limits};
+use raft_types::{
+    BackendId, BucketId, Feature, FeatureV2, MillisUtc, Outcome, Rejection, TransferId, limits,
+};
 
 use super::{Model, No, malformed};
 
@@ -22,6 +24,7 @@ fn has_same_location(old: &TransferSpec, new: &TransferSpec) -> bool {
         && old.backend == new.backend
         && old.prefix == new.prefix
         && old.strips_prefix == new.strips_prefix
+        && old.source_bucket == new.source_bucket
 }
 
 /// Removes the first `limit` matching items, and returns whether there was one.
@@ -41,8 +44,22 @@ fn remove_first<K: Ord + Clone, V>(
 }
 
 impl Model {
+    pub(super) fn has_live_transfers(&self) -> bool {
+        let identity = self.identity.as_ref();
+        identity.is_some_and(|identity| identity.feature_level >= FeatureV2::LiveTransfers.since())
+    }
+
     pub(super) fn change_transfer(&mut self, command: &ChangeTransfer) -> Result<Outcome, No> {
         self.require(Feature::Transfers)?;
+        let is_of_level_5 = match &command.change {
+            TransferChange::TakeOver(_) => false,
+            TransferChange::Start(spec) => !spec.needs_level_6(),
+            TransferChange::Save(save) => save.progress.for_level_5() == save.progress,
+            _ => true,
+        };
+        if !is_of_level_5 && !self.has_live_transfers() {
+            return malformed("the feature level is too low");
+        }
         let bucket = command.bucket;
         let id = command.transfer;
         let next = self.bucket_or_none(bucket)?.transfers + 1;
@@ -62,16 +79,22 @@ impl Model {
         }
         match &command.change {
             // Changes of originals leave the revision as it is.
-            TransferChange::Import(_) if transfer.spec.is_export || transfer.is_cancelled => {
+            TransferChange::Import(_) | TransferChange::TakeOver(_)
+                if transfer.spec.is_export || transfer.is_cancelled =>
+            {
                 return Err(Rejection::Changed.into());
             }
             TransferChange::Import(list) => return self.import_originals(bucket, id, &list.found),
+            TransferChange::TakeOver(change) => return self.take_over(bucket, id, change),
             TransferChange::Forget(list) => return self.forget_originals(bucket, id, &list.keys),
             TransferChange::Remove(list) => return self.remove_originals(bucket, id, &list.keys),
             TransferChange::Start(spec) => {
                 // Known originals must stay reachable.
                 if self.originals_of(bucket, id).objects > 0 && !has_same_location(&transfer.spec, spec) {
                     return Err(Rejection::Changed.into());
+                }
+                if !has_same_location(&transfer.spec, spec) {
+                    transfer.progress.current_as_of = MillisUtc(0);
                 }
                 transfer.spec = spec.clone();
                 transfer.is_cancelled = false;
@@ -133,6 +156,7 @@ impl Model {
             began: self.now,
             saved: self.now,
             last_listed: transfer.progress.last_listed,
+            current_as_of: transfer.progress.current_as_of,
             ..TransferProgress::default()
         };
     }

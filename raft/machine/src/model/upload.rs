@@ -12,8 +12,8 @@ use raft_types::records::{
     UploadRecord,
 };
 use raft_types::{
-    BucketId, Committed, MillisUtc, ObjectKey, Outcome, PartNumber, Record, Rejection, Released, UploadId,
-    limits,
+    BucketId, Committed, Digest, MillisUtc, ObjectKey, Outcome, PartNumber, Record, Rejection, Released,
+    UploadId, limits,
 };
 
 use super::blob::{content_of, pieces_of};
@@ -104,7 +104,7 @@ impl Model {
         Ok(Outcome::Done)
     }
 
-    fn open_upload(&self, target: &UploadTarget) -> Result<UploadRecord, No> {
+    pub(super) fn open_upload(&self, target: &UploadTarget) -> Result<UploadRecord, No> {
         self.bucket_or_none(target.bucket)?;
         Ok(self.upload(target).ok_or(Rejection::NoSuchUpload)?)
     }
@@ -147,7 +147,52 @@ impl Model {
         }
         let begun = self.open_upload(&command.target)?;
         check(command.conditions.as_ref(), self.current(bucket, &key).as_ref())?;
-        let Some(listed) = numbers(&command.listed) else {
+        let has_unlisted =
+            self.add_manifest(&command.target, &command.listed, &command.digest, command.size)?;
+        let object = NewObject {
+            size: command.size,
+            etag: command.etag,
+            headers: begun.headers,
+            metadata: begun.metadata,
+            checksums: command.checksums.clone(),
+            storage_class: begun.storage_class,
+            owner: begun.owner,
+        };
+        let committed = self.put_object(
+            bucket,
+            &key,
+            object,
+            Content::Manifest(upload),
+            EventKind::Complete,
+        )?;
+        let committed = Committed {
+            checksums: command.checksums.clone(),
+            ..committed
+        };
+        self.uploads.remove(&(bucket, key.clone(), upload));
+        if has_unlisted {
+            self.release_later(ReleaseSubject::UnlistedParts(upload));
+        }
+        // Nothing said means a day.
+        let kept = match command.kept_millis {
+            0 => limits::COMPLETION_KEPT_MILLIS,
+            kept => kept,
+        };
+        let due = MillisUtc(self.now.0.saturating_add(kept));
+        self.completions
+            .insert(upload, completion_of(bucket, key, &committed, due));
+        Ok(Outcome::Committed(committed))
+    }
+
+    /// Returns whether the upload has parts that are not listed.
+    pub(super) fn add_manifest(
+        &mut self,
+        &UploadTarget { bucket, upload, .. }: &UploadTarget,
+        bits: &Bytes,
+        expected: &Digest,
+        size: u64,
+    ) -> Result<bool, No> {
+        let Some(listed) = numbers(bits) else {
             return malformed("the set of listed parts is not one");
         };
         let standing = self.list_parts(upload, None, usize::MAX);
@@ -159,7 +204,7 @@ impl Model {
         parts
             .iter()
             .for_each(|(number, part)| digest.add(*number, &part.pieces));
-        if parts.len() < listed.len() || digest.finish() != command.digest {
+        if parts.len() < listed.len() || digest.finish() != *expected {
             return Err(Rejection::PartsChanged.into());
         }
         let all_but_last = parts.iter().take(parts.len() - 1);
@@ -173,43 +218,11 @@ impl Model {
             bucket,
             parts: parts.iter().map(|(number, part)| (*number, part.size)).collect(),
         };
-        if manifest.size() != command.size {
+        if manifest.size() != size {
             return malformed("the parts do not add up to the length");
         }
-        let object = NewObject {
-            size: command.size,
-            etag: command.etag,
-            headers: begun.headers,
-            metadata: begun.metadata,
-            checksums: command.checksums.clone(),
-            storage_class: begun.storage_class,
-            owner: begun.owner,
-        };
         self.manifests.insert(upload, manifest);
-        let committed = self.put_object(
-            bucket,
-            &key,
-            object,
-            Content::Manifest(upload),
-            EventKind::Complete,
-        )?;
-        let committed = Committed {
-            checksums: command.checksums.clone(),
-            ..committed
-        };
-        self.uploads.remove(&(bucket, key.clone(), upload));
-        if standing.len() > listed.len() {
-            self.release_later(ReleaseSubject::UnlistedParts(upload));
-        }
-        // Nothing said means a day.
-        let kept = match command.kept_millis {
-            0 => limits::COMPLETION_KEPT_MILLIS,
-            kept => kept,
-        };
-        let due = MillisUtc(self.now.0.saturating_add(kept));
-        self.completions
-            .insert(upload, completion_of(bucket, key, &committed, due));
-        Ok(Outcome::Committed(committed))
+        Ok(standing.len() > listed.len())
     }
 
     pub(super) fn abort_upload(&mut self, command: &AbortUpload) -> Result<Outcome, No> {

@@ -49,7 +49,8 @@ pub use rebuild::{findings, rebuild, rebuild_pending};
 pub use reservations::{Occupancy, Room, occupancy, reservation};
 pub use sessions::{outcome, session, sessions};
 pub use transfers::{
-    external_on, external_version, origin, origins_after, skipped, transfer, transfers, transfers_of,
+    KeyWriter, external_on, external_version, has_live_transfers, key_writer, origin, origins_after, skipped,
+    transfer, transfers, transfers_of,
 };
 pub use uploads::{
     UploadEntry, UploadPage, UploadStart, UploadsQuery, completion, list_parts, list_uploads, part, upload,

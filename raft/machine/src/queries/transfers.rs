@@ -4,11 +4,52 @@ use raft_types::keys::{KeyRange, OriginKey, SkippedKey, Table, TransferKey, Vers
 use raft_types::records::{
     BucketRecord, Content, ObjectRecord, OriginRecord, SkippedRecord, TransferRecord, VersionEntry,
 };
-use raft_types::{BackendId, BucketId, ObjectKey, TransferId, limits};
+use raft_types::{BackendId, BucketId, FeatureV2, ObjectKey, TransferId, limits};
 
+use super::Lookup;
 use crate::fault::Fault;
 use crate::port::ReadTables;
 use crate::rows;
+
+/// Who last wrote or deleted a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyWriter {
+    /// The bucket neither has the key nor remembers it.
+    Nobody,
+    /// This transfer created its newest version or delete marker.
+    Transfer(TransferId),
+    /// A client or a lifecycle rule, or a transfer that has forgotten its original.
+    Client,
+}
+
+impl KeyWriter {
+    /// Whether a transfer may write or delete the key.
+    pub fn allows(self, transfer: TransferId) -> bool {
+        self == Self::Nobody || self == Self::Transfer(transfer)
+    }
+}
+
+/// Who last wrote or deleted a key.
+pub fn key_writer(tables: &impl ReadTables, bucket: BucketId, key: &ObjectKey) -> Result<KeyWriter, Fault> {
+    let origin = origin(tables, bucket, key.as_str())?;
+    let newest = match super::lookup(tables, bucket, key, None)? {
+        Lookup::Object(object) => object.version,
+        Lookup::DeleteMarker(marker) => marker.version,
+        Lookup::Nothing if origin.is_none() => return Ok(KeyWriter::Nobody),
+        Lookup::Nothing => return Ok(KeyWriter::Client),
+    };
+    let originals = origin.unwrap_or_default().originals;
+    let found = originals.iter().find(|original| original.version == Some(newest));
+    Ok(found.map_or(KeyWriter::Client, |original| {
+        KeyWriter::Transfer(original.transfer)
+    }))
+}
+
+/// Whether the feature level enables [`FeatureV2::LiveTransfers`].
+pub fn has_live_transfers(tables: &impl ReadTables) -> Result<bool, Fault> {
+    let needed = FeatureV2::LiveTransfers.since();
+    Ok(super::identity(tables)?.is_some_and(|identity| identity.feature_level >= needed))
+}
 
 /// One transfer.
 pub fn transfer(

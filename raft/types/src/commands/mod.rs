@@ -58,7 +58,10 @@ pub use reservation::{Reserve, TrimReservation};
 pub use session::{
     CloseEpoch, CloseSession, OpenEpoch, OpenSession, RecordSweep, SealEpoch, SealSession, Settle, SweepMark,
 };
-pub use transfer::{ChangeTransfer, FoundOriginal, FoundOriginals, ObjectKeys, SaveTransfer, TransferChange};
+pub use transfer::{
+    ChangeTransfer, CopiedContent, CopiedOriginal, CopiedParts, FoundOriginal, FoundOriginals, ObjectKeys,
+    SaveTransfer, TakeOver, TransferChange,
+};
 pub use upload::{
     AbortUpload, CommitPart, CompleteUpload, CreateUpload, ExpireCompletions, PartsDigest, UploadTarget,
 };
@@ -249,6 +252,7 @@ impl Command {
             Command::CommitObject(commit) => commit.written.attempts(),
             Command::CommitPart(commit) => commit.written.attempts(),
             Command::ReplaceBlobs(replace) => replace.written.attempts(),
+            Command::ChangeTransfer(change) => change.written().map(Written::attempts).unwrap_or_default(),
             Command::AddReplica(add) => vec![add.replica.attempt(add.blob, add.stored)],
             Command::GiveUpAttempts(give_up) => give_up.attempts.clone(),
             _ => Vec::new(),

@@ -1,8 +1,11 @@
-use super::NewObject;
+use bytes::Bytes;
+
+use super::{NewObject, Written};
 use crate::codec::{choice, record};
-use crate::ids::{BucketId, TransferId};
+use crate::digest::Digest;
+use crate::ids::{BucketId, TransferId, UploadId};
 use crate::names::ObjectKey;
-use crate::records::{SkippedRecord, TransferProgress, TransferSpec};
+use crate::records::{Original, SkippedRecord, TransferProgress, TransferSpec};
 use crate::time::MillisUtc;
 
 record! {
@@ -36,6 +39,8 @@ choice! {
         6 => Forget(ObjectKeys),
         /// Forgets originals, and removes the versions that need them.
         7 => Remove(ObjectKeys),
+        /// Commits a copy or a deletion. Needs [`FeatureV2::LiveTransfers`](crate::FeatureV2::LiveTransfers).
+        8 => TakeOver(Box<TakeOver>),
     }
 }
 
@@ -76,5 +81,89 @@ record! {
     pub struct ObjectKeys {
         /// The keys.
         1 => keys: Vec<ObjectKey>,
+    }
+}
+
+record! {
+    /// Repeats a write or a deletion of the store in the bucket.
+    #[non_exhaustive]
+    pub struct TakeOver {
+        /// The key in the bucket.
+        1 => key: ObjectKey,
+        /// Rejected unless this is still the transfer's original, so that nothing is committed twice or out of order.
+        2 => expected: Option<Original>,
+        /// See [`Original::source_version`].
+        3 => source_version: Option<String>,
+        /// When it happened at the store.
+        4 => modified: MillisUtc,
+        /// `None` for a deletion.
+        5 => copy: Option<CopiedOriginal>,
+    }
+}
+
+impl TakeOver {
+    /// A take-over without a source version.
+    pub fn new(
+        key: ObjectKey,
+        expected: Option<Original>,
+        modified: MillisUtc,
+        copy: Option<CopiedOriginal>,
+    ) -> Self {
+        Self {
+            key,
+            expected,
+            source_version: None,
+            modified,
+            copy,
+        }
+    }
+}
+
+record! {
+    /// A verified copy of an object at a store.
+    pub struct CopiedOriginal {
+        /// See [`Original::tag`].
+        1 => tag: String,
+        /// Its fields, with its tags and lock.
+        2 => object: NewObject,
+        /// Its bytes.
+        3 => content: CopiedContent,
+        /// Whether it is the content of the transfer's external version, instead of a new version.
+        4 => fills_external: bool,
+    }
+}
+
+choice! {
+    /// Where the bytes of a copy were written.
+    pub enum CopiedContent {
+        /// To new blobs.
+        1 => Blobs(Written),
+        /// To an upload of the same key, because one command cannot name so many blobs.
+        2 => Parts(CopiedParts),
+    }
+}
+
+record! {
+    /// The parts of an upload, as in [`CompleteUpload`](super::CompleteUpload).
+    pub struct CopiedParts {
+        /// The upload.
+        1 => upload: UploadId,
+        /// The part numbers.
+        2 => listed: Bytes,
+        /// See [`PartsDigest`](super::PartsDigest).
+        3 => digest: Digest,
+    }
+}
+
+impl ChangeTransfer {
+    /// The new blobs that it commits.
+    pub(super) fn written(&self) -> Option<&Written> {
+        let TransferChange::TakeOver(take_over) = &self.change else {
+            return None;
+        };
+        match &take_over.copy.as_ref()?.content {
+            CopiedContent::Blobs(written) => Some(written),
+            CopiedContent::Parts(_) => None,
+        }
     }
 }

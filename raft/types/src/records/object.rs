@@ -48,6 +48,17 @@ impl ObjectRecord {
         self.attributes().map_or(&[], |attributes| &attributes.tags)
     }
 
+    /// Adds the lock of its original, and the original's tags unless a client has set some.
+    pub fn add_copied_attributes(&mut self, copied: ObjectAttributes) {
+        let mut attributes = self.attributes().cloned().unwrap_or_default();
+        if attributes.tags.is_empty() {
+            attributes.tags = copied.tags;
+        }
+        attributes.retention = attributes.retention.or(copied.retention);
+        attributes.legal_hold |= copied.legal_hold;
+        self.set_attributes(attributes);
+    }
+
     /// Replaces its attributes.
     pub fn set_attributes(&mut self, attributes: ObjectAttributes) {
         let headers = SystemHeaders {

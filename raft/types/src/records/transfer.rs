@@ -20,10 +20,47 @@ record! {
         6 => has_opaque_etags: bool,
         /// Whether every object is copied into blobs, even if replication does not need that.
         7 => copies_all: bool,
+        /// Whether objects that have changed at the store are copied again. This and the later fields need level 6.
+        8 => updates: bool,
+        /// Whether deletions at the source are repeated at the target.
+        9 => deletes: bool,
+        /// The pause between runs, in milliseconds; 0 for a single run.
+        10 => follow_ms: u64,
+        /// Whether noncurrent versions and delete markers are copied too.
+        11 => copies_versions: bool,
+        /// The bucket at the remote, if it is not the configured one.
+        12 => source_bucket: Option<String>,
     }
 }
 
 impl TransferSpec {
+    /// A single migration of a whole remote, with every option off.
+    pub fn new(store: BackendName) -> Self {
+        Self {
+            is_export: false,
+            store,
+            backend: None,
+            prefix: String::new(),
+            strips_prefix: false,
+            has_opaque_etags: false,
+            copies_all: false,
+            updates: false,
+            deletes: false,
+            follow_ms: 0,
+            copies_versions: false,
+            source_bucket: None,
+        }
+    }
+
+    /// Whether it uses an option of [`FeatureV2::LiveTransfers`](crate::FeatureV2::LiveTransfers).
+    pub fn needs_level_6(&self) -> bool {
+        self.is_repeated() || self.deletes || self.copies_versions || self.source_bucket.is_some()
+    }
+
+    fn is_repeated(&self) -> bool {
+        self.updates || self.follow_ms > 0
+    }
+
     /// What the keys in the bucket start with, and what precedes them at the store.
     pub fn prefixes(&self) -> (&str, &str) {
         if self.strips_prefix {
@@ -60,10 +97,12 @@ record! {
 }
 
 impl TransferRecord {
-    /// Whether this run, or its retry, may still come to a key.
+    /// Whether this run, or a later one, may still come to a key.
     pub fn may_import(&self, key: &str) -> bool {
         let is_unfinished = self.progress.phase != TransferPhase::Done || self.progress.skipped > 0;
-        !self.spec.is_export && is_unfinished && key.starts_with(self.spec.prefixes().0)
+        !self.spec.is_export
+            && (is_unfinished || self.spec.is_repeated())
+            && key.starts_with(self.spec.prefixes().0)
     }
 
     /// Whether the store may hold this key although the bucket has no row for it yet.
@@ -141,6 +180,28 @@ record! {
         12 => last_listed: MillisUtc,
         /// How many of `skipped` that listing has skipped.
         13 => skipped_in_listing: u64,
+        /// Where the scan of the store resumes. This and the later fields need level 6.
+        14 => cursor: String,
+        /// Deletions that were repeated at the target.
+        15 => deleted: u64,
+        /// When the first phase of this run began.
+        16 => run_began: MillisUtc,
+        /// When the last run that skipped nothing began: the target has every earlier change.
+        17 => current_as_of: MillisUtc,
+    }
+}
+
+impl TransferProgress {
+    /// Clears the fields that a node of feature level 5 cannot read.
+    #[must_use]
+    pub fn for_level_5(&self) -> Self {
+        Self {
+            cursor: String::new(),
+            deleted: 0,
+            run_began: MillisUtc(0),
+            current_as_of: MillisUtc(0),
+            ..self.clone()
+        }
     }
 }
 
@@ -185,5 +246,11 @@ record! {
         4 => is_adopted: bool,
         /// The version that was created for it, which may have been deleted or copied since.
         5 => version: Option<VersionId>,
+        /// Its version id at the store, if versions are copied. This and the later fields are set by a take-over.
+        6 => source_version: Option<String>,
+        /// When it was written at the store.
+        7 => modified: Option<MillisUtc>,
+        /// Whether the store has deleted it. `version` is then a delete marker.
+        8 => is_deleted: bool,
     }
 }

@@ -9,5 +9,6 @@ mod outcomes;
 mod puts;
 mod reads;
 mod s3;
+mod take_overs;
 mod uploads;
 mod verifying;

@@ -79,13 +79,9 @@ async fn migrate(world: &World, has_opaque_etags: bool) -> Result<bool, RewriteE
         bucket,
         transfer: TransferId(1),
         spec: TransferSpec {
-            is_export: false,
-            store: BackendName::new("remote").unwrap(),
-            backend: None,
-            prefix: String::new(),
-            strips_prefix: false,
             has_opaque_etags,
             copies_all: true,
+            ..TransferSpec::new(BackendName::new("remote").unwrap())
         },
     };
     let start = TransferChange::Start(source.spec.clone());

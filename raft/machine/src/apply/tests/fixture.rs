@@ -92,7 +92,14 @@ impl Machine {
 
     /// With a session and an epoch of node 1, two active backends and a bucket.
     pub(super) fn ready() -> Self {
-        let mut machine = Machine::bound();
+        Self::ready_at(FeatureLevel::NEWEST)
+    }
+
+    pub(super) fn ready_at(level: FeatureLevel) -> Self {
+        let mut machine = Machine::founded(BindCluster {
+            feature_level: Some(level),
+            ..bind()
+        });
         machine.session = machine.open_session(1, 1);
         for name in ["one", "two"] {
             machine.attach_active(name);

@@ -18,6 +18,7 @@ mod members;
 mod numbers;
 mod objects;
 mod reservations;
+mod take_overs;
 mod transfers;
 mod uploads;
 mod usage;

@@ -4,12 +4,12 @@ use raft_types::commands::{
     ChangeTransfer, DeleteBucket, FoundOriginal, FoundOriginals, ObjectKeys, SaveTransfer, TransferChange,
 };
 use raft_types::records::{Content, TransferProgress, TransferSpec, Versioning};
-use raft_types::{BackendId, Command, MillisUtc, Record, Rejection, TransferId};
+use raft_types::{BackendId, Command, FeatureLevel, MillisUtc, Record, Rejection, TransferId};
 
 use super::fixture::{Machine, key, new_object};
 use crate::queries;
 
-fn change(machine: &Machine, change: TransferChange) -> Command {
+pub(super) fn change(machine: &Machine, change: TransferChange) -> Command {
     Command::ChangeTransfer(Box::new(ChangeTransfer {
         bucket: machine.bucket,
         transfer: TransferId(1),
@@ -18,24 +18,18 @@ fn change(machine: &Machine, change: TransferChange) -> Command {
     }))
 }
 
-fn send(machine: &mut Machine, what: TransferChange) {
+pub(super) fn send(machine: &mut Machine, what: TransferChange) {
     machine.done(change(machine, what));
 }
 
-fn start() -> TransferChange {
-    let (store, backend, prefix) = ("a".parse().unwrap(), Some(BackendId(1)), String::new());
+pub(super) fn start() -> TransferChange {
     TransferChange::Start(TransferSpec {
-        is_export: false,
-        store,
-        backend,
-        prefix,
-        strips_prefix: false,
-        has_opaque_etags: false,
-        copies_all: false,
+        backend: Some(BackendId(1)),
+        ..TransferSpec::new("a".parse().unwrap())
     })
 }
 
-fn import(machine: &mut Machine, keys: &[&str], size: u64) {
+pub(super) fn import(machine: &mut Machine, keys: &[&str], size: u64) {
     let found = |name: &&str| FoundOriginal {
         key: key(name),
         tag: size.to_string(),
@@ -96,7 +90,8 @@ fn a_write_or_delete_of_a_client_wins_before_and_after_the_import() {
 
 #[test]
 fn an_original_is_kept_while_a_noncurrent_version_needs_it() {
-    let mut machine = Machine::with_versioning(Versioning::Enabled);
+    let mut machine = Machine::ready_at(FeatureLevel(5));
+    machine.set_versioning(Versioning::Enabled);
     send(&mut machine, start());
     import(&mut machine, &["key"], 77);
     machine.put("key");

@@ -35,6 +35,7 @@ const CASES: &[(&str, &[&str])] = &[
     ("ChangeTransfer Remove", &["Done"]),
     ("ChangeTransfer Save", &["Done"]),
     ("ChangeTransfer Start", &["Done", "Changed"]),
+    ("ChangeTransfer TakeOver", &["Done", "Changed", "NoObjectLock"]),
     ("ClearBucketKey", &["Done", "NoSuchBucket"]),
     (
         "ConfigureBucket",

@@ -1,10 +1,11 @@
 //! Imports, migrations and exports.
 
 use raft_types::commands::{
-    ChangeTransfer, Command, FoundOriginal, FoundOriginals, ObjectKeys, SaveTransfer, TransferChange,
+    ChangeTransfer, Command, CopiedContent, CopiedOriginal, FoundOriginal, FoundOriginals, ObjectKeys,
+    SaveTransfer, TakeOver, TransferChange,
 };
-use raft_types::records::{SkippedRecord, TransferPhase, TransferProgress, TransferSpec};
-use raft_types::{BackendId, MillisUtc, TransferId, limits};
+use raft_types::records::{ObjectAttributes, SkippedRecord, TransferPhase, TransferProgress, TransferSpec};
+use raft_types::{BackendId, MillisUtc, SessionId, TransferId, limits};
 
 use crate::model::generator::choice::some_key;
 use crate::model::generator::dice::Dice;
@@ -38,6 +39,58 @@ impl History {
         }
         Command::ChangeTransfer(Box::new(command))
     }
+
+    /// A copy or a deletion, often of a key that a transfer knows.
+    pub(super) fn some_take_over(&mut self, session: SessionId, dice: &mut Dice) -> Option<Command> {
+        let transfers: Vec<_> = self.model.transfers.keys().copied().collect();
+        let (bucket, transfer) = dice.pick(&transfers)?;
+        let mut found = some_original(dice);
+        let known: Vec<_> = self
+            .model
+            .origins
+            .keys()
+            .filter(|(of, _)| *of == bucket)
+            .cloned()
+            .collect();
+        if let Some((_, key)) = dice.pick(&known).filter(|_| dice.once_in(2)) {
+            found.key = key;
+        }
+        let expected = self
+            .model
+            .original(bucket, transfer, &found.key)
+            .filter(|_| !dice.once_in(10));
+        let fills_external = expected.is_some() && dice.once_in(2);
+        if let Some(original) = expected.as_ref().filter(|_| !dice.once_in(4)) {
+            found.tag.clone_from(&original.tag);
+            found.object.size = original.size;
+        }
+        let attributes = ObjectAttributes {
+            legal_hold: dice.once_in(5),
+            ..ObjectAttributes::default()
+        };
+        found.object.headers.get_or_insert_default().attributes = attributes.stored();
+        let mut change = TakeOver::new(found.key, expected, found.modified, None);
+        change.source_version = dice.once_in(2).then(|| "id".to_owned());
+        if !dice.once_in(4) {
+            let mut written = self.some_written(session, bucket, dice);
+            for blob in &mut written.blobs {
+                blob.size = 0;
+            }
+            written.blobs[0].size = found.object.size;
+            change.copy = Some(CopiedOriginal {
+                tag: found.tag,
+                object: found.object,
+                content: CopiedContent::Blobs(written),
+                fills_external,
+            });
+        }
+        Some(Command::ChangeTransfer(Box::new(ChangeTransfer {
+            bucket,
+            transfer,
+            revision: None,
+            change: TransferChange::TakeOver(Box::new(change)),
+        })))
+    }
 }
 
 fn some_change(spec: TransferSpec, dice: &mut Dice) -> TransferChange {
@@ -58,22 +111,26 @@ fn some_change(spec: TransferSpec, dice: &mut Dice) -> TransferChange {
 fn some_spec(dice: &mut Dice) -> TransferSpec {
     TransferSpec {
         is_export: dice.once_in(8),
-        store: "store".parse().unwrap(),
         backend: dice.one(&[None, Some(BackendId(1)), Some(BackendId(2))]),
         prefix: dice.one(&["", "a/"]).to_owned(),
         strips_prefix: dice.once_in(4),
         has_opaque_etags: dice.once_in(4),
         copies_all: dice.once_in(2),
+        updates: dice.once_in(4),
+        source_bucket: dice.once_in(8).then(|| "other".to_owned()),
+        ..TransferSpec::new("store".parse().unwrap())
     }
 }
 
 /// Sizes, tags and ETags have few values, so that unchanged, overwritten and duplicate originals all occur.
 fn some_original(dice: &mut Dice) -> FoundOriginal {
     let size = dice.one(&[1, 2]);
+    let mut object = some_object(size, dice);
+    object.etag.parts = dice.once_in(3).then_some(1);
     FoundOriginal {
         key: some_key(dice),
         tag: dice.one(&["first", "second"]).to_owned(),
-        object: some_object(size, dice),
+        object,
         modified: MillisUtc(dice.one(&[5_000, u64::MAX])),
     }
 }
@@ -103,6 +160,7 @@ fn some_progress(dice: &mut Dice) -> SaveTransfer {
         reads_through: phase == TransferPhase::Listing,
         skipped: dice.one(&[0, 0, 2, 3]),
         last_listed: MillisUtc(dice.one(&[0, 5_000])),
+        current_as_of: MillisUtc(dice.one(&[0, 0, 5_000])),
         ..TransferProgress::default()
     };
     SaveTransfer { progress, skipped }
