@@ -1,16 +1,26 @@
 //! Stores of objects under their plain keys: the sources of imports and migrations, and the targets of exports.
 //!
 //! Unlike a [`Backend`](crate::Backend), such a store takes any S3 key, keeps metadata, and may be changed by other
-//! programs. Keys with a `.holdfast` segment are never listed.
+//! programs. Keys with a `.holdfast` segment are never listed; a scan reports those that Holdfast did not write.
 
+mod details;
 mod directory;
+mod location;
+mod scan;
+mod walk;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use raft_types::address::FOLDER;
 
+pub use details::{BucketDocument, Details, Opened, Retention};
 pub use directory::Directory;
+pub use location::Location;
+pub use scan::{History, MAX_VERSIONS, ScanPage, ScanQuery, Skipped, Version};
+pub(crate) use scan::{NOT_UTF8, RESERVED, own_data};
 
 use crate::download::{ByteRange, ReadBody};
 use crate::port::Reply;
@@ -18,9 +28,10 @@ use crate::port::Reply;
 /// A store of objects under their plain keys. Each call makes one try.
 ///
 /// [`NotFound`](crate::ErrorKind::NotFound) means that the object is missing or has another tag, and
-/// [`Invalid`](crate::ErrorKind::Invalid) that the store cannot hold it.
+/// [`Invalid`](crate::ErrorKind::Invalid) that the store cannot hold it or cannot return its bytes.
 pub trait PlainStore: Debug + Send + Sync {
-    /// Up to `limit` entries after the name `after`, in order.
+    /// Up to `limit` entries after the name `after`. Each page is sorted, but a provider with another order may
+    /// have earlier names on later pages. Use [`scan`](Self::scan) to visit every key.
     fn list<'a>(&'a self, query: &'a ListQuery) -> Reply<'a, Page>;
 
     /// An object's metadata.
@@ -37,8 +48,14 @@ pub trait PlainStore: Debug + Send + Sync {
     /// Replaces an object atomically, and verifies what was stored. The tag of `head` is ignored.
     fn put<'a>(&'a self, key: &'a str, head: &'a Head, body: ReadBody) -> Reply<'a, ()>;
 
-    /// Deletes an object. The provider is asked to check the tag, but not all do, so the caller must check it first.
+    /// Deletes an object if it still has this tag. In a versioned bucket, deletes that version for good and leaves
+    /// older ones behind a delete marker.
     fn delete<'a>(&'a self, key: &'a str, tag: &'a str) -> Reply<'a, ()>;
+
+    /// Like [`delete`](Self::delete), but a versioned bucket keeps the version behind a delete marker.
+    fn delete_current<'a>(&'a self, key: &'a str, tag: &'a str) -> Reply<'a, ()> {
+        self.delete(key, tag)
+    }
 
     /// Makes earlier puts durable.
     fn flush(&self) -> Reply<'_, ()> {
@@ -48,6 +65,72 @@ pub trait PlainStore: Debug + Send + Sync {
     /// Whether other nodes may see other content under the same name.
     fn is_local(&self) -> bool {
         false
+    }
+
+    /// A page of all objects in the store's own order, and the entries that cannot be read as objects.
+    ///
+    /// Empty folders and Holdfast's own data are left out. So are the keys under `a/` at MinIO if it also has an
+    /// object `a`: none of its listings shows them.
+    fn scan<'a>(&'a self, query: &'a ScanQuery) -> Reply<'a, ScanPage> {
+        Box::pin(async move {
+            let query = ListQuery {
+                prefix: query.prefix.clone(),
+                delimiter: String::new(),
+                after: query.cursor.clone(),
+                limit: query.limit,
+            };
+            let page = self.list(&query).await?;
+            Ok(ScanPage::new(page.entries, page.next))
+        })
+    }
+
+    /// Like [`scan`](Self::scan), with old versions and delete markers, and with its own cursors. All versions of a
+    /// key are on one page, even if they exceed the limit.
+    fn scan_versions<'a>(&'a self, query: &'a ScanQuery) -> Reply<'a, ScanPage<History>> {
+        Box::pin(async move { self.scan(query).await.map(Into::into) })
+    }
+
+    /// All metadata of an object, or of a version that [`scan_versions`](Self::scan_versions) has listed.
+    fn describe<'a>(&'a self, key: &'a str, _version: Option<&'a str>) -> Reply<'a, Details> {
+        Box::pin(async move { self.head(key).await.map(Details::from) })
+    }
+
+    /// Starts to read an object or version whole.
+    fn open_object<'a>(&'a self, key: &'a str, version: Option<&'a str>) -> Reply<'a, Opened> {
+        Box::pin(async move {
+            let details = self.describe(key, version).await?;
+            let body = match ByteRange::new(0, details.head.size) {
+                Some(range) => self.get(key, &details.head.tag, range).await?,
+                None => ReadBody::from_bytes(Bytes::new()),
+            };
+            Ok(Opened { details, body })
+        })
+    }
+
+    /// Like [`part_size`](Self::part_size), for a version.
+    fn version_part_size<'a>(&'a self, key: &'a str, _version: Option<&'a str>) -> Reply<'a, Option<u64>> {
+        self.part_size(key)
+    }
+
+    /// Where the keys that start with `prefix` are stored, if that is known.
+    fn location<'a>(&'a self, _prefix: &'a str) -> Reply<'a, Option<Location>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// The names of the account's buckets, sorted; `None` if the store is not at a provider.
+    fn buckets(&self) -> Reply<'_, Option<Vec<String>>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Another bucket of the same account, with the same connection pool; `None` if the store is not at a provider.
+    /// Sends no request.
+    fn sibling<'a>(&'a self, _bucket: &'a str) -> Reply<'a, Option<Arc<dyn PlainStore>>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// A configuration document as the provider returns it; `None` if it is not set or not supported.
+    fn document(&self, _document: BucketDocument) -> Reply<'_, Option<Bytes>> {
+        Box::pin(async { Ok(None) })
     }
 }
 
@@ -99,7 +182,7 @@ pub struct Head {
     pub modified_ms: u64,
     /// `content-type` and the other headers that S3 stores, by their lower-case names.
     pub headers: BTreeMap<String, String>,
-    /// User metadata, without `x-amz-meta-`.
+    /// User metadata, without `x-amz-meta-`. Values are text: RFC 2047 words are decoded.
     pub metadata: BTreeMap<String, String>,
 }
 

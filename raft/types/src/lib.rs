@@ -21,6 +21,8 @@ pub mod keys;
 pub mod limits;
 pub mod names;
 pub mod records;
+#[doc(hidden)]
+pub mod rfc2047;
 
 mod digest;
 mod etag;

@@ -4,10 +4,10 @@ use http::header::{
     CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_TYPE, EXPIRES,
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
+use raft_types::rfc2047;
 
 use super::headers::Headers;
 use super::query::Query;
-use super::rfc2047;
 use crate::port::ObjectMetadata;
 use crate::s3::body::stored_content_encoding;
 use crate::s3::code::ErrorCode;

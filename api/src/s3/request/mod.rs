@@ -12,7 +12,6 @@ mod metadata;
 mod policy;
 mod query;
 mod range;
-mod rfc2047;
 mod route;
 mod target;
 

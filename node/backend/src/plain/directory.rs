@@ -16,7 +16,8 @@ use raft_types::BackendName;
 use raft_types::address::FOLDER;
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, Head, ListQuery, Page, PlainStore, past};
+use super::walk::{self, FolderCache};
+use super::{Head, ListQuery, Location, Page, PlainStore, ScanPage, ScanQuery};
 use crate::download::{ByteRange, ReadBody};
 use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::key::BackendKey;
@@ -32,6 +33,7 @@ const LARGEST_SIDECAR: u64 = 64 << 10;
 pub struct Directory {
     name: Arc<BackendName>,
     root: Arc<Path>,
+    folders: Arc<FolderCache>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -63,7 +65,14 @@ impl Directory {
         Self {
             name: Arc::new(name),
             root: root.into(),
+            folders: Arc::default(),
         }
+    }
+
+    async fn walk(&self, query: ListQuery) -> Result<ScanPage> {
+        let folders = Arc::clone(&self.folders);
+        self.in_root(Operation::List, move |root| walk::page(&root, query, &folders))
+            .await
     }
 
     /// Opens the root anew, so that a disk that is mounted later is found.
@@ -115,14 +124,31 @@ impl Directory {
 
 impl PlainStore for Directory {
     fn list<'a>(&'a self, query: &'a ListQuery) -> Reply<'a, Page> {
-        let mut query = query.clone();
-        Box::pin(self.in_root(Operation::List, move |root| {
-            let mut entries = Vec::new();
-            walk(&root, "", &mut query, &mut entries)?;
-            Ok(Page {
-                next: (entries.len() >= query.limit).then_some(query.after),
-                entries,
-            })
+        Box::pin(async move {
+            let ScanPage { entries, next, .. } = self.walk(query.clone()).await?;
+            Ok(Page { entries, next })
+        })
+    }
+
+    fn scan<'a>(&'a self, query: &'a ScanQuery) -> Reply<'a, ScanPage> {
+        Box::pin(self.walk(ListQuery {
+            prefix: query.prefix.clone(),
+            delimiter: String::new(),
+            after: query.cursor.clone(),
+            limit: query.limit,
+        }))
+    }
+
+    fn location<'a>(&'a self, prefix: &'a str) -> Reply<'a, Option<Location>> {
+        let root = Arc::clone(&self.root);
+        let prefix = prefix.to_owned();
+        Box::pin(self.blocking(Operation::Open, move || {
+            // A disk that is not mounted still has its configured path.
+            let path = root.canonicalize().or_else(|_| std::path::absolute(&root))?;
+            Ok(Some(Location::new(
+                &format!("file://localhost{}", path.display()),
+                &prefix,
+            )))
         }))
     }
 
@@ -235,9 +261,18 @@ impl PlainStore for Directory {
         })
     }
 
-    fn delete<'a>(&'a self, key: &'a str, _: &'a str) -> Reply<'a, ()> {
+    fn delete<'a>(&'a self, key: &'a str, expected: &'a str) -> Reply<'a, ()> {
         let key = key.to_owned();
-        Box::pin(self.in_root(Operation::Delete, move |root| root.remove_file(checked(&key)?)))
+        let expected = expected.to_owned();
+        Box::pin(self.in_root(Operation::Delete, move |root| {
+            if tag(&regular_file(&root, &key)?) != expected {
+                return Err(io::Error::new(io::ErrorKind::NotFound, "the file has changed"));
+            }
+            root.remove_file(&key)?;
+            // Only an exported file has a sidecar, and one that is left over is ignored.
+            let _ = root.remove_file(Path::new(METADATA).join(&key));
+            Ok(())
+        }))
     }
 
     fn flush(&self) -> Reply<'_, ()> {
@@ -316,7 +351,7 @@ fn regular_file(root: &Dir, key: &str) -> io::Result<Metadata> {
         .ok_or(io::ErrorKind::NotFound.into())
 }
 
-fn modified_ms(file: &Metadata) -> u64 {
+pub(super) fn modified_ms(file: &Metadata) -> u64 {
     u64::try_from(
         file.mtime()
             .saturating_mul(1000)
@@ -325,65 +360,13 @@ fn modified_ms(file: &Metadata) -> u64 {
     .unwrap_or(0)
 }
 
-fn tag(file: &Metadata) -> String {
+pub(super) fn tag(file: &Metadata) -> String {
     format!("{}@{}.{:09}", file.len(), file.mtime(), file.mtime_nsec())
 }
 
 fn check_tag(file: &File, expected: &str) -> io::Result<()> {
     if tag(&file.metadata()?) != expected {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the file has changed"));
-    }
-    Ok(())
-}
-
-/// Adds the files under `folder` in key order, and advances `query.after`.
-fn walk(dir: &Dir, folder: &str, query: &mut ListQuery, found: &mut Vec<Entry>) -> io::Result<()> {
-    let mut children = Vec::new();
-    for child in dir.entries()? {
-        let child = child?;
-        let (Ok(name), kind) = (child.file_name().into_string(), child.file_type()?) else {
-            continue;
-        };
-        let key = format!("{folder}{name}{}", if kind.is_dir() { "/" } else { "" });
-        let is_on_the_way = |name: &str| kind.is_dir() && name.starts_with(&key);
-        if (kind.is_dir() || kind.is_file())
-            && name != FOLDER
-            && key != "lost+found/"
-            && (key.starts_with(&query.prefix) || is_on_the_way(&query.prefix))
-            && (key > query.after || is_on_the_way(&query.after))
-        {
-            children.push(key);
-        }
-    }
-    children.sort_unstable();
-    for key in children {
-        let name = key[folder.len()..].trim_end_matches('/');
-        if found.len() >= query.limit {
-            break;
-        } else if key.ends_with('/') && past(&key) > query.after {
-            let opened = dir
-                .open_dir(name)
-                .map_err(|error| io::Error::other(format!("cannot open {key:?}: {error}")));
-            walk(&opened?, &key, query, found)?;
-        } else if key > query.after {
-            let file = match dir.symlink_metadata(name) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                file => file?,
-            };
-            // One key stands for its common prefix.
-            let rolled_up = key[query.prefix.len()..]
-                .find(&query.delimiter)
-                .filter(|_| !query.delimiter.is_empty());
-            query.after = rolled_up.map_or(key.clone(), |at| {
-                past(&key[..query.prefix.len() + at + query.delimiter.len()])
-            });
-            found.push(Entry {
-                key,
-                size: file.len(),
-                tag: Some(tag(&file)),
-                modified_ms: modified_ms(&file),
-            });
-        }
     }
     Ok(())
 }
@@ -448,6 +431,31 @@ mod tests {
                 .is_not_found()
         );
         assert!(store.head("a/c").await.unwrap().metadata.is_empty());
+    }
+
+    #[tokio::test]
+    async fn delete_spares_a_changed_file() {
+        let root = tempfile::tempdir().unwrap();
+        let store = Directory::new("d".parse().unwrap(), root.path().into());
+        put(&store, "k").await.unwrap();
+        assert!(store.delete("k", "other").await.unwrap_err().is_not_found());
+        let head = store.head("k").await.unwrap();
+        store.delete("k", &head.tag).await.unwrap();
+        assert!(!root.path().join("k").exists());
+    }
+
+    #[tokio::test]
+    async fn locations_see_through_links() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join("a")).unwrap();
+        std::os::unix::fs::symlink("a", root.path().join("link")).unwrap();
+        let outer = Directory::new("outer".parse().unwrap(), root.path().into());
+        let inner = Directory::new("inner".parse().unwrap(), root.path().join("link"));
+        let linked = inner.location("").await.unwrap().unwrap();
+        for (prefix, overlaps) in [("", true), ("a/b", true), ("ab", false)] {
+            let location = outer.location(prefix).await.unwrap().unwrap();
+            assert_eq!(location.overlaps(&linked), overlaps, "{prefix}");
+        }
     }
 
     #[tokio::test]

@@ -36,7 +36,9 @@ const MAX_IDLE: usize = 128;
 const MAX_BUFFER: usize = 256 << 10;
 /// Maximum size of a response passed to the SDK, which buffers it whole. A page of maximum-length keys needs a third of
 /// this.
-const MAX_DOCUMENT: usize = 16 << 20;
+pub(super) const MAX_DOCUMENT: usize = 16 << 20;
+/// The 2 KiB of user metadata that S3 allows fit in this many response headers. hyper's default is 100.
+const MAX_HEADERS: usize = 1100;
 
 /// Sends signed requests. Clones share the connection pool.
 #[derive(Debug, Clone)]
@@ -84,6 +86,7 @@ impl Connector {
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(MAX_IDLE)
             .http1_max_buf_size(MAX_BUFFER)
+            .http1_max_headers(MAX_HEADERS)
             .build(schemes.enable_http1().wrap_connector(tcp));
         Ok(Self {
             pool,
@@ -143,14 +146,10 @@ impl HttpConnector for Connector {
                 }
             });
         }
-        let is_ranged = request.headers().contains_key(http::header::RANGE);
         let response = self.send(request);
         HttpConnectorFuture::new(async move {
             let response = response.await.map_err(|cause| ConnectorError::io(cause.into()))?;
-            // The SDK streams object data, which is always requested by range.
-            let is_object = is_ranged && response.status().is_success();
-            let limit = if is_object { usize::MAX } else { MAX_DOCUMENT };
-            let response = response.map(|body| SdkBody::from_body_1_x(Limited::new(body, limit)));
+            let response = response.map(|body| SdkBody::from_body_1_x(Limited::new(body, MAX_DOCUMENT)));
             HttpResponse::try_from(response).map_err(|cause| ConnectorError::io(cause.into()))
         })
     }

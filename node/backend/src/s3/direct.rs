@@ -2,6 +2,7 @@
 //!
 //! Endpoint resolution and request signing still use the SDK.
 
+use std::fmt::Display;
 use std::time::SystemTime;
 
 use aws_sdk_s3::config::endpoint::{DefaultResolver, Params, ResolveEndpoint};
@@ -32,7 +33,7 @@ const MAX_REFUSAL: usize = 64 << 10;
 pub(super) const AGENT: HeaderValue =
     HeaderValue::from_static(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
 /// The characters that SigV4 escapes in a path.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+pub(super) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
     .remove(b'-')
     .remove(b'.')
@@ -65,7 +66,7 @@ impl Signer {
         let params = Params::builder()
             .endpoint(options.endpoint.url(options.endpoint.scheme()))
             .region(&options.region)
-            .bucket(&options.bucket)
+            .set_bucket((!options.bucket.is_empty()).then(|| options.bucket.clone()))
             .force_path_style(options.is_path_style())
             .disable_s3_express_session_auth(true)
             .build()?;
@@ -85,17 +86,34 @@ impl Signer {
         })
     }
 
+    /// A signer with the same credentials.
+    pub(super) async fn for_bucket(&self, options: &S3Options) -> Result<Self, BoxError> {
+        Self::new(options, self.keys.clone()).await
+    }
+
     pub(super) async fn request(&self, call: Call<'_>) -> Result<Request<SdkBody>, BoxError> {
+        self.sign(call.method, escaped(call.key), call.headers, call.body)
+            .await
+    }
+
+    /// `target` is an encoded key, which a query may follow.
+    pub(super) async fn sign(
+        &self,
+        method: Method,
+        target: impl Display,
+        headers: &[(&'static str, Option<&str>)],
+        content: Bytes,
+    ) -> Result<Request<SdkBody>, BoxError> {
         let identity = self.keys.credentials().await?.into();
-        let url = format!("{}/{}", self.bucket, escaped(call.key));
+        let url = format!("{}/{target}", self.bucket);
         let headers = || {
-            call.headers
+            headers
                 .iter()
                 .filter_map(|(name, value)| Some((*name, (*value)?)))
         };
         let body = match self.payload {
-            Payload::Unsigned if call.method == Method::PUT => SignableBody::UnsignedPayload,
-            _ => SignableBody::Bytes(&call.body),
+            Payload::Unsigned if method == Method::PUT => SignableBody::UnsignedPayload,
+            _ => SignableBody::Bytes(&content),
         };
         let params = SigningParams::builder()
             .identity(&identity)
@@ -104,16 +122,16 @@ impl Signer {
             .time(SystemTime::now())
             .settings(settings())
             .build()?;
-        let signable = SignableRequest::new(call.method.as_str(), url.as_str(), headers(), body)?;
+        let signable = SignableRequest::new(method.as_str(), url.as_str(), headers(), body)?;
         let (signature, _) = sign(signable, &params.into())?.into_parts();
 
         let mut request = Request::builder().uri(&url).header(USER_AGENT, AGENT);
-        if call.method == Method::PUT {
+        if method == Method::PUT {
             // hyper names no length for an empty body, and S3 answers that with 411.
-            request = request.header(CONTENT_LENGTH, call.body.len());
+            request = request.header(CONTENT_LENGTH, content.len());
         }
         let request = headers().fold(request, |request, (name, value)| request.header(name, value));
-        let mut request = request.method(call.method).body(SdkBody::from(call.body))?;
+        let mut request = request.method(method).body(SdkBody::from(content))?;
         signature.apply_to_request_http1x(&mut request);
         Ok(request)
     }
@@ -124,6 +142,14 @@ impl S3Backend {
     pub(super) async fn call(&self, operation: Operation, call: Call<'_>) -> Result<Response<Incoming>> {
         let request = self.signer.request(call).await;
         let request = request.map_err(|cause| self.unanswered(operation, cause).unsent())?;
+        self.send_signed(operation, request).await
+    }
+
+    pub(super) async fn send_signed(
+        &self,
+        operation: Operation,
+        request: Request<SdkBody>,
+    ) -> Result<Response<Incoming>> {
         let response = self.connector.send(request).await;
         let response = response.map_err(|cause| self.unanswered(operation, cause.into()))?;
         if response.status().is_success() {

@@ -26,7 +26,7 @@ pub(super) struct Refusal {
     pub(super) status: u16,
     pub(super) code: String,
     message: String,
-    retry_after: Option<Duration>,
+    pub(super) retry_after: Option<Duration>,
     /// Where the provider says that the bucket is; empty if it does not say.
     region: String,
     endpoint: String,

@@ -15,7 +15,7 @@ pub struct S3Options {
     pub endpoint: Endpoint,
     /// The region used for signing.
     pub region: String,
-    /// The bucket; it must exist.
+    /// The bucket; it must exist. Empty for a remote that stands for a whole account.
     pub bucket: String,
     /// The prefix that callers add to every key. The probe uses it for its own keys too.
     pub prefix: KeyPrefix,
@@ -103,6 +103,20 @@ impl Endpoint {
     pub fn is_loopback(&self) -> bool {
         let host = self.authority.host().trim_matches(['[', ']']);
         host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+    }
+
+    /// Host, port and path, spelled alike for URLs that are known to reach the same buckets.
+    pub(super) fn canonical(&self) -> String {
+        let host = self.host().to_ascii_lowercase();
+        let host = match host.trim_end_matches('.') {
+            "127.0.0.1" | "[::1]" => "localhost",
+            host if host.starts_with("s3") && host.ends_with(".amazonaws.com") => "s3.amazonaws.com",
+            host => host,
+        };
+        match self.authority.port_u16() {
+            Some(port) => format!("{host}:{port}{}", self.path),
+            None => format!("{host}{}", self.path),
+        }
     }
 
     pub(super) fn scheme(&self) -> &Scheme {

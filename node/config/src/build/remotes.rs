@@ -59,7 +59,6 @@ fn remote(root: &RootKeys, section: &Entry<RemoteKeys>, findings: &mut Diagnosti
         return Some(Remote::Directory(path));
     }
     let required = [
-        section.bucket.missing_at(),
         section.access_key_id.missing_at(),
         section.secret_access_key.missing_at(),
     ];
@@ -82,7 +81,7 @@ fn remote(root: &RootKeys, section: &Entry<RemoteKeys>, findings: &mut Diagnosti
     let options = S3Options {
         endpoint: s3::endpoint(&section.endpoint, findings)?,
         region: section.region.value(),
-        bucket: section.bucket.value()?,
+        bucket: section.bucket.value().unwrap_or_default(),
         prefix: KeyPrefix::parse("").ok()?,
         addressing: if *section.force_path_style {
             Addressing::Path

@@ -14,7 +14,7 @@ section! {
         path: Option<PathBuf> = key(Form::Path).local().live();
         /// URL of an S3 endpoint, instead of `path`.
         endpoint: Option<String> = key(Form::Url).local().live();
-        /// The bucket there.
+        /// The bucket there. Without it, `admin migrate` needs `--source-bucket` or `--all-buckets`.
         bucket: Option<String> = key(Form::Text).local().live();
         /// Signing region.
         region: String = key(Form::Text).default("us-east-1").local().live();

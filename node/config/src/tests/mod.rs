@@ -9,6 +9,7 @@ mod peers;
 mod print;
 mod problems;
 mod redacted_urls;
+mod remotes;
 mod s3;
 mod seeds;
 mod settings;

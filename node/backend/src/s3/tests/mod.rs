@@ -1,5 +1,6 @@
 mod answers;
 mod dialects;
+mod plain;
 mod probing;
 mod requests;
 mod servers;

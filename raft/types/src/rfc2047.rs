@@ -12,7 +12,7 @@ const CLOSE: &str = "?=";
 
 /// `text` with its encoded-words decoded. Only whole words count, set apart by white space; white space
 /// between two of them is dropped. What is not understood stays as it is.
-pub(super) fn decode(text: &str) -> Cow<'_, str> {
+pub fn decode(text: &str) -> Cow<'_, str> {
     if !text.contains(OPEN) {
         return Cow::Borrowed(text);
     }
@@ -43,7 +43,7 @@ pub(super) fn decode(text: &str) -> Cow<'_, str> {
 }
 
 /// A value that [`decode`] turns back into `text` and that may stand in a header.
-pub(super) fn encode(text: &str) -> Cow<'_, str> {
+pub fn encode(text: &str) -> Cow<'_, str> {
     let plain = text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
         && !text.starts_with(' ')
         && !text.ends_with(' ')
@@ -143,7 +143,7 @@ mod tests {
         #[test]
         fn what_is_encoded_is_a_header_value_and_decodes_to_itself(text in any::<String>()) {
             let encoded = encode(&text).into_owned();
-            prop_assert!(http::HeaderValue::from_str(&encoded).is_ok());
+            prop_assert!(encoded.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()));
             prop_assert_eq!(decode(&encoded).into_owned(), text);
         }
 
