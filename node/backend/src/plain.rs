@@ -52,11 +52,6 @@ pub trait PlainStore: Debug + Send + Sync {
     /// older ones behind a delete marker.
     fn delete<'a>(&'a self, key: &'a str, tag: &'a str) -> Reply<'a, ()>;
 
-    /// Like [`delete`](Self::delete), but a versioned bucket keeps the version behind a delete marker.
-    fn delete_current<'a>(&'a self, key: &'a str, tag: &'a str) -> Reply<'a, ()> {
-        self.delete(key, tag)
-    }
-
     /// Makes earlier puts durable.
     fn flush(&self) -> Reply<'_, ()> {
         Box::pin(async { Ok(()) })

@@ -142,13 +142,6 @@ impl PlainStore for S3Backend {
         Box::pin(self.delete_permanently(key, tag))
     }
 
-    fn delete_current<'a>(&'a self, key: &'a str, tag: &'a str) -> Reply<'a, ()> {
-        Box::pin(async move {
-            self.current_version(key, tag).await?;
-            self.delete_by_key(key, tag).await.map(drop)
-        })
-    }
-
     fn scan<'a>(&'a self, query: &'a ScanQuery) -> Reply<'a, ScanPage> {
         Box::pin(self.scan_objects(query))
     }

@@ -9,7 +9,7 @@ use crate::s3::versions::NULL;
 
 impl S3Backend {
     /// The id of the current version, which must have this tag. MinIO ignores `If-Match` on a delete.
-    pub(super) async fn current_version(&self, key: &str, tag: &str) -> Result<String> {
+    async fn current_version(&self, key: &str, tag: &str) -> Result<String> {
         let head = self.fetch_headers(key, &[]).await?;
         if headers::tag(&head).as_deref() != Some(tag) {
             return Err(self.changed(Operation::Delete));
@@ -53,7 +53,7 @@ impl S3Backend {
     }
 
     /// Returns the id of the delete marker, if the bucket is versioned.
-    pub(super) async fn delete_by_key(&self, key: &str, tag: &str) -> Result<Option<String>> {
+    async fn delete_by_key(&self, key: &str, tag: &str) -> Result<Option<String>> {
         let request = self.client.delete_object().bucket(&self.options.bucket).key(key);
         let conditional = request.clone().if_match(format!("\"{tag}\""));
         let response = match self.charged(Operation::Delete, conditional.send()).await {

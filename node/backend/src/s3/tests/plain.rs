@@ -212,8 +212,7 @@ async fn delete_names_the_only_version() {
     rig.on("DeleteObject", Treatment::Answer(204, String::new()));
     assert_eq!(label(rig.plain().delete("k", "other").await), "not_found");
     rig.plain().delete("k", &tag).await.unwrap();
-    rig.plain().delete_current("k", &tag).await.unwrap();
-    assert_eq!(rig.deleted_versions(), ["v1", ""]);
+    assert_eq!(rig.deleted_versions(), ["v1"]);
 }
 
 #[tokio::test]
