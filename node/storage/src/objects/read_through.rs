@@ -1,15 +1,16 @@
 //! Serves the keys that an import or migration has not listed yet.
 //!
 //! A request for such a key imports it first and then proceeds as usual. A listing merges the store's page into the
-//! bucket's.
+//! bucket's. A migration of all versions does not read through, because it has to add the oldest version first.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use api::port::{
     Error, ListCursor, ListEntry, ListObjects, ListPage, ObjectKey, UnixMillis, WriteConditions,
 };
 use node_backend::ErrorKind;
-use node_backend::plain::{Entry, ListQuery, past};
+use node_backend::plain::{Entry, ListQuery, Page, past};
 use raft_machine::queries::{self, Lookup};
 use raft_machine::{Fault, ReadTables};
 use raft_types::BucketId;
@@ -20,8 +21,14 @@ use super::errors::{state_fault, store_failed, unavailable};
 use super::external::{Source, shown_etag};
 use super::gateway::Gateway;
 use super::rewrite::RewriteError;
+use super::store_backoff::with_backoff;
 use super::translate;
 use crate::metadata::RequestView;
+
+/// The total backoff for one request that the store throttles, while a client waits.
+const THROTTLE_LIMIT: Duration = Duration::from_secs(5);
+/// How many pages of earlier names a listing passes at a store with another order.
+const EARLIER_PAGES: usize = 100;
 
 impl Gateway {
     /// Imports a key that a write's conditions, or the bucket's version history, depend on. Returns whether it has.
@@ -60,7 +67,7 @@ impl Gateway {
             return Ok(false);
         }
         for (source, _) in sources {
-            match source.import(&key).await {
+            match with_backoff(THROTTLE_LIMIT, || source.import(&key)).await {
                 Ok(true) => return Ok(true),
                 Ok(false) | Err(RewriteError::Impossible(_)) => {}
                 Err(RewriteError::Store(error)) if matches!(error.kind(), ErrorKind::Invalid { .. }) => {}
@@ -83,7 +90,7 @@ impl Gateway {
             .await?
             .1
             .into_iter()
-            .filter(|(_, row)| row.progress.reads_through);
+            .filter(|(_, row)| row.progress.reads_through && !row.spec.copies_versions);
         Ok(rows
             .map(|(transfer, row)| {
                 (
@@ -144,9 +151,7 @@ impl Gateway {
                 after: row.spec.store_key(&after),
                 limit: request.limit as usize,
             };
-            let listed = async { source.store().await?.list(&query).await }
-                .await
-                .map_err(|error| store_failed(&error))?;
+            let listed = list_onward(&source, query).await?;
             let in_bucket = |key: &str| key.strip_prefix(stripped).unwrap_or_default().to_owned();
             let last = listed
                 .next
@@ -192,6 +197,31 @@ impl Gateway {
         page.next = end.map(ListCursor);
         Ok(page)
     }
+}
+
+/// A page that ends after `query.after`, so that a client's listing advances whatever the store's order is.
+async fn list_onward(source: &Source, mut query: ListQuery) -> Result<Page, Error> {
+    let start = query.after.clone();
+    let mut entries = Vec::new();
+    for _ in 0..EARLIER_PAGES {
+        let page = match with_backoff(THROTTLE_LIMIT, || list_once(source, &query)).await {
+            Ok(page) => page,
+            Err(RewriteError::Store(error)) => return Err(store_failed(&error)),
+            Err(_) => return Err(unavailable()),
+        };
+        entries.extend(page.entries.into_iter().filter(|entry| entry.key > start));
+        match page.next {
+            Some(next) if next == query.after => break,
+            Some(next) if next <= start => query.after = next,
+            next => return Ok(Page { entries, next }),
+        }
+        query.limit = 1000;
+    }
+    Ok(Page { entries, next: None })
+}
+
+async fn list_once(source: &Source, query: &ListQuery) -> Result<Page, RewriteError> {
+    Ok(source.store().await?.list(query).await?)
 }
 
 /// Whether the bucket neither has the key nor remembers it.

@@ -1,17 +1,68 @@
-//! Tests of the `transfer` job, with a directory as its source.
+//! Tests of the `transfer` job, with a directory as its store.
 
+use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, UNIX_EPOCH};
 
-use node_backend::Reply;
-use node_backend::plain::{Directory, PlainStore};
+use node_backend::plain::{Directory, Head, ListQuery, Page, PlainStore, ScanPage, ScanQuery};
+use node_backend::{ByteRange, Error, ErrorKind, Operation, ReadBody, Reply};
 use raft_machine::queries;
 use raft_types::commands::TransferChange;
-use raft_types::records::{TransferPhase, TransferSpec};
+use raft_types::records::{TransferPhase, TransferProgress, TransferSpec};
 use raft_types::{BackendName, TransferId};
 
 use crate::jobs::Jobs;
 use crate::objects::{Source, Stores};
 use crate::testing::{World, until};
+
+fn store_name() -> BackendName {
+    BackendName::new("memory-1").unwrap()
+}
+
+/// Lists in reverse order, and throttles every tenth HEAD. Opening an object takes a HEAD too.
+#[derive(Debug)]
+struct TestStore {
+    directory: Directory,
+    heads: AtomicUsize,
+}
+
+impl PlainStore for TestStore {
+    fn list<'a>(&'a self, query: &'a ListQuery) -> Reply<'a, Page> {
+        self.directory.list(query)
+    }
+
+    fn scan<'a>(&'a self, query: &'a ScanQuery) -> Reply<'a, ScanPage> {
+        Box::pin(async move {
+            let mut page = self.directory.scan(query).await?;
+            page.entries.reverse();
+            Ok(page)
+        })
+    }
+
+    fn head<'a>(&'a self, key: &'a str) -> Reply<'a, Head> {
+        Box::pin(async move {
+            if self.heads.fetch_add(1, Ordering::Relaxed) % 10 == 9 {
+                let kind = ErrorKind::Throttled { retry_after: None };
+                return Err(Error::new(kind, Operation::Head, &Arc::new(store_name())));
+            }
+            self.directory.head(key).await
+        })
+    }
+
+    fn get<'a>(&'a self, key: &'a str, tag: &'a str, range: ByteRange) -> Reply<'a, ReadBody> {
+        self.directory.get(key, tag, range)
+    }
+
+    fn put<'a>(&'a self, key: &'a str, head: &'a Head, body: ReadBody) -> Reply<'a, ()> {
+        self.directory.put(key, head, body)
+    }
+
+    fn delete<'a>(&'a self, key: &'a str, tag: &'a str) -> Reply<'a, ()> {
+        self.directory.delete(key, tag)
+    }
+}
 
 #[derive(Debug)]
 struct OneStore(Arc<dyn PlainStore>);
@@ -22,54 +73,200 @@ impl Stores for OneStore {
     }
 }
 
-/// Changes the transfer and waits for the run that this starts.
-async fn run(world: &World, source: &Source, change: TransferChange) {
-    assert!(source.change(None, change).await.unwrap());
-    until("the end of the run", || async {
-        let view = world.view().await;
-        let row = queries::transfer(view.tables(), source.bucket, source.transfer);
-        let progress = row.unwrap().unwrap().progress;
-        let is_done = progress.phase == TransferPhase::Done;
-        is_done.then_some(()).ok_or(progress.waits_for)
-    })
-    .await;
+struct Fixture {
+    folder: tempfile::TempDir,
+    store: Arc<TestStore>,
+    world: World,
+    jobs: Jobs,
+    source: Source,
+}
+
+impl Fixture {
+    async fn migration() -> Self {
+        Self::with_min_age(Duration::ZERO).await
+    }
+
+    async fn import(min_age: Duration) -> Self {
+        let mut fixture = Self::with_min_age(min_age).await;
+        fixture.source.spec.backend = Some(fixture.world.backends[0].id);
+        fixture
+    }
+
+    async fn with_min_age(min_age: Duration) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Arc::new(TestStore {
+            directory: Directory::new(store_name(), folder.path().to_owned()),
+            heads: AtomicUsize::new(0),
+        });
+        let mut world = World::new().await;
+        let parts = Arc::get_mut(&mut world.jobs.shared.gateway.parts).unwrap();
+        parts.stores = Arc::new(OneStore(Arc::<TestStore>::clone(&store)));
+        let mut job_parts = world.take_jobs();
+        job_parts.times.min_age = min_age;
+        let jobs = Jobs::start(job_parts);
+        let found = queries::bucket_by_name(&world.metadata.local(), &"bucket".parse().unwrap());
+        let source = Source {
+            gateway: world.gateway.clone(),
+            bucket: found.unwrap().unwrap().0,
+            transfer: TransferId(1),
+            spec: TransferSpec {
+                copies_all: true,
+                ..TransferSpec::new(store_name())
+            },
+        };
+        Self {
+            folder,
+            store,
+            world,
+            jobs,
+            source,
+        }
+    }
+
+    fn path(&self, key: &str) -> PathBuf {
+        self.folder.path().join(key)
+    }
+
+    /// Writes a file, always with the same old time.
+    fn write(&self, key: &str, text: &str) {
+        fs::write(self.path(key), text).unwrap();
+        let file = fs::File::open(self.path(key)).unwrap();
+        file.set_modified(UNIX_EPOCH + Duration::from_secs(1_000_000_000))
+            .unwrap();
+    }
+
+    async fn start(&self) -> TransferProgress {
+        self.run(TransferChange::Start(self.source.spec.clone())).await
+    }
+
+    /// Changes the transfer and waits for the run that this starts.
+    async fn run(&self, change: TransferChange) -> TransferProgress {
+        assert!(self.source.change(None, change).await.unwrap());
+        until("the end of the run", || async {
+            let progress = self.progress().await;
+            let is_done = progress.phase == TransferPhase::Done;
+            is_done.then_some(()).ok_or(progress.waits_for)
+        })
+        .await;
+        self.progress().await
+    }
+
+    async fn progress(&self) -> TransferProgress {
+        let view = self.world.view().await;
+        let row = queries::transfer(view.tables(), self.source.bucket, self.source.transfer);
+        row.unwrap().unwrap().progress
+    }
+
+    fn skipped(&self) -> Vec<String> {
+        let view = self.world.metadata.local();
+        let rows = queries::skipped(&view, self.source.bucket, self.source.transfer, 0, 1000);
+        rows.unwrap().into_iter().map(|row| row.key).collect()
+    }
+
+    async fn finish(self) {
+        self.jobs.stop().await;
+        Box::pin(self.world.finish()).await;
+    }
 }
 
 #[tokio::test]
 async fn originals_stay_until_the_commit() {
-    let folder = tempfile::tempdir().unwrap();
-    let original = folder.path().join("k");
-    std::fs::write(&original, "text").unwrap();
-    let store = BackendName::new("memory-1").unwrap();
-    let directory = Directory::new(store.clone(), folder.path().to_owned());
-    let mut world = World::new().await;
-    let parts = Arc::get_mut(&mut world.jobs.shared.gateway.parts).unwrap();
-    parts.stores = Arc::new(OneStore(Arc::new(directory)));
-    let jobs = Jobs::start(world.take_jobs());
-    let found = queries::bucket_by_name(&world.metadata.local(), &"bucket".parse().unwrap());
-    let (bucket, _) = found.unwrap().unwrap();
-    let source = Source {
-        gateway: world.gateway.clone(),
-        bucket,
-        transfer: TransferId(1),
-        spec: TransferSpec {
-            is_export: false,
-            store,
-            backend: Some(world.backends[0].id),
-            prefix: String::new(),
-            strips_prefix: false,
-            has_opaque_etags: false,
-            copies_all: true,
-        },
-    };
+    let fixture = Fixture::import(Duration::ZERO).await;
+    fixture.write("k", "text");
+    fixture.start().await;
+    assert_eq!(fixture.world.rows().blobs.len(), 1);
+    assert!(fixture.path("k").exists());
 
-    run(&world, &source, TransferChange::Start(source.spec.clone())).await;
-    assert_eq!(world.rows().blobs.len(), 1);
-    assert!(original.exists());
+    fixture.run(TransferChange::Commit).await;
+    assert!(!fixture.path("k").exists());
+    assert_eq!(fixture.world.get("k").await.unwrap(), "text");
+    fixture.finish().await;
+}
 
-    run(&world, &source, TransferChange::Commit).await;
-    assert!(!original.exists());
-    assert_eq!(world.get("k").await.unwrap(), "text");
-    jobs.stop().await;
-    world.finish().await;
+#[tokio::test]
+async fn commit_keeps_recent_and_altered_files() {
+    let fixture = Fixture::import(Duration::from_secs(3600)).await;
+    fixture.write("altered", "AAAA");
+    fs::write(fixture.path("recent"), "text").unwrap();
+    fixture.start().await;
+    fixture.write("altered", "BBBB");
+    fixture.run(TransferChange::Commit).await;
+    assert_eq!(fixture.skipped(), ["altered", "recent"]);
+    assert!(fixture.path("altered").exists() && fixture.path("recent").exists());
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn every_run_reports_a_changed_object() {
+    let mut fixture = Fixture::migration().await;
+    fixture.write("k", "old");
+    let first = fixture.start().await;
+    fixture.write("k", "newer");
+    for _ in 0..2 {
+        assert_eq!(fixture.start().await.current_as_of, first.run_began);
+        assert_eq!(fixture.skipped(), ["k"]);
+    }
+    fixture.source.spec.updates = true;
+    assert_eq!(fixture.start().await.skipped, 0);
+    assert_eq!(fixture.world.get("k").await.unwrap(), "newer");
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn throttled_objects_are_copied_once() {
+    let fixture = Fixture::migration().await;
+    for number in 0..20 {
+        fixture.write(&number.to_string(), "text");
+    }
+    assert_eq!(fixture.start().await.copied.objects, 20);
+    fixture.store.heads.store(0, Ordering::Relaxed);
+    assert_eq!(fixture.start().await.listed.objects, 20);
+    assert_eq!(fixture.store.heads.load(Ordering::Relaxed), 0);
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn all_symlinks_of_a_page_are_reported() {
+    let fixture = Fixture::migration().await;
+    let names: Vec<_> = (0..250).map(|number| format!("{number:03}")).collect();
+    for name in &names {
+        std::os::unix::fs::symlink("elsewhere", fixture.path(name)).unwrap();
+    }
+    fixture.start().await;
+    assert_eq!(fixture.skipped(), names);
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn deletes_need_a_recognized_source() {
+    let mut fixture = Fixture::migration().await;
+    fixture.source.spec.deletes = true;
+    fixture.write("a", "text");
+    fixture.write("b", "text");
+    fixture.start().await;
+    fs::remove_file(fixture.path("a")).unwrap();
+    fs::remove_file(fixture.path("b")).unwrap();
+    assert_eq!(fixture.start().await.deleted, 0);
+    assert_eq!(fixture.skipped(), ["a", "b"]);
+
+    fixture.write("a", "text");
+    assert_eq!(fixture.start().await.deleted, 1);
+    assert_eq!(fixture.world.get("a").await.unwrap(), "text");
+    fixture.world.get("b").await.unwrap_err();
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn export_follows_the_bucket() {
+    let mut fixture = Fixture::migration().await;
+    fixture.source.spec.is_export = true;
+    fixture.source.spec.follow_ms = 1;
+    assert!(fixture.start().await.current_as_of.0 > 0);
+    fixture.world.put("k", &"text".into()).await.unwrap();
+    until("the next run", || async {
+        fixture.path("k").exists().then_some(()).ok_or(String::new())
+    })
+    .await;
+    assert_eq!(fs::read_to_string(fixture.path("k")).unwrap(), "text");
+    fixture.finish().await;
 }

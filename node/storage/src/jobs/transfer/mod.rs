@@ -1,7 +1,12 @@
 //! The `transfer` job: runs each import, migration and export in a task of its own, and starts scheduled runs.
 
+mod absence;
+mod copying;
+mod history;
+mod listing;
+mod originals;
+mod retry;
 mod run;
-mod steps;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +14,7 @@ use std::time::Duration;
 use node_backend::meter::housekeeping;
 use raft_machine::{Fault, queries};
 use raft_types::keys::TransferKey;
-use raft_types::records::{BackendState, TransferPhase, TransferRecord};
+use raft_types::records::{BackendState, Tally, TransferPhase, TransferRecord};
 use tokio::task::JoinSet;
 
 use super::runner::{Job, Scope, Turn};
@@ -23,7 +28,18 @@ const AFTER_SKIPS: Duration = Duration::from_secs(6 * 3600);
 #[derive(Default)]
 pub(super) struct Transfers {
     /// Dropping a set ends its task.
-    running: BTreeMap<TransferKey, JoinSet<()>>,
+    running: BTreeMap<TransferKey, JoinSet<Option<Counts>>>,
+    /// The counts at the start of a transfer's last run, if that left nothing to retry.
+    settled: BTreeMap<TransferKey, Counts>,
+}
+
+/// While these are unchanged, no further original of an import becomes unneeded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Counts {
+    originals: Tally,
+    external: Tally,
+    /// The external versions of all transfers, whose duplicates are kept.
+    all_external: u64,
 }
 
 impl Job for Transfers {
@@ -40,17 +56,30 @@ impl Job for Transfers {
             shared, requested, ..
         }: &mut Turn,
     ) -> Result<(), JobError> {
-        self.running.retain(|_, task| task.try_join_next().is_none());
-        for (key, row) in queries::transfers(&shared.metadata.local())? {
+        self.running.retain(|key, task| {
+            if let Some(Ok(Some(counts))) = task.try_join_next() {
+                self.settled.insert(key.clone(), counts);
+            }
+            !task.is_empty()
+        });
+        let transfers = queries::transfers(&shared.metadata.local())?;
+        let all_external: u64 = transfers.iter().map(|(_, row)| row.external.objects).sum();
+        for (key, row) in transfers {
             shared.imports.unchanged_since(&shared.metadata.local(), &key)?;
+            let counts = Counts {
+                originals: row.originals,
+                external: row.external,
+                all_external,
+            };
+            let is_settled = self.settled.get(&key) == Some(&counts);
             if !self.running.contains_key(&key)
-                && let Some(phase) = due(shared, &key, &row, *requested)?
+                && let Some(phase) = due(shared, &key, &row, *requested, is_settled)?
             {
+                self.settled.remove(&key);
                 let run = Run::new(shared, &key, row, phase)?;
-                self.running
-                    .entry(key)
-                    .or_default()
-                    .spawn(housekeeping(Box::pin(run.finish())));
+                let run = housekeeping(Box::pin(run.finish()));
+                let task = self.running.entry(key).or_default();
+                task.spawn(async move { matches!(run.await, Ok(true)).then_some(counts) });
             }
         }
         Ok(())
@@ -79,25 +108,35 @@ impl Job for Transfers {
 
     async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
         self.running.clear();
+        self.settled.clear();
         Ok(())
     }
 }
 
-/// The phase that is in progress, or that an import should begin again. `is_requested` overrides the schedule.
+/// The phase that is in progress, or that a transfer should begin again. `is_requested` overrides the schedule.
 fn due(
     shared: &Shared,
     key: &TransferKey,
     row: &TransferRecord,
     is_requested: bool,
+    is_settled: bool,
 ) -> Result<Option<TransferPhase>, Fault> {
     let progress = &row.progress;
     if progress.phase != TransferPhase::Done {
         return Ok(Some(progress.phase));
     }
+    let since = |time: raft_types::MillisUtc| now().0.saturating_sub(time.0);
+    if row.spec.follow_ms > 0 && !row.is_cancelled {
+        let first = if row.spec.is_export {
+            TransferPhase::Copying
+        } else {
+            TransferPhase::Listing
+        };
+        return Ok((is_requested || since(progress.saved) >= row.spec.follow_ms).then_some(first));
+    }
     if row.is_cancelled || backend_state(shared, row)?.is_none_or(|state| state == BackendState::Removed) {
         return Ok(None);
     }
-    let since = |time: raft_types::MillisUtc| now().0.saturating_sub(time.0);
     if is_requested
         || shared
             .times
@@ -106,7 +145,7 @@ fn due(
     {
         return Ok(Some(TransferPhase::Listing));
     }
-    let has_work = (row.is_committed && row.originals.objects > row.external.objects)
+    let has_work = (row.is_committed && !is_settled && row.originals.objects > row.external.objects)
         || (row.external.objects > 0 && wants_copies(shared, key, row)?);
     let delay = millis(if progress.skipped > 0 {
         AFTER_SKIPS

@@ -1,39 +1,51 @@
-//! One run of a transfer: its phases, retries and saved progress.
+//! One run of a transfer: its phases and its saved progress.
 
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use api::port::Error;
-use futures_util::{StreamExt, TryStreamExt, stream};
-use node_backend::ErrorKind;
-use node_backend::plain::ListQuery;
+use futures_util::future::try_join;
 use node_common::chain;
-use raft_machine::{Fault, queries};
+use parking_lot::Mutex;
+use raft_machine::Fault;
+use raft_machine::queries::{self, KeyWriter};
+use raft_types::ObjectKey;
 use raft_types::commands::{SaveTransfer, TransferChange};
 use raft_types::keys::TransferKey;
-use raft_types::records::{SkippedRecord, TransferPhase, TransferProgress, TransferRecord};
-use tokio::time::sleep;
+use raft_types::limits::TRANSFER_KEYS;
+use raft_types::records::{
+    Content, ObjectRecord, Original, SkippedRecord, Tally, TransferPhase, TransferProgress, TransferRecord,
+};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
+use super::absence::ListedKeys;
 use crate::jobs::{JobId, Pass, Shared, now};
 use crate::objects::{RewriteError, Source};
 
-/// Objects in flight.
-const CONCURRENCY: usize = 8;
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a run checks whether an operator has changed its transfer.
 const POLL: Duration = Duration::from_millis(250);
 /// The bounds of the backoff after a failed page.
 const FIRST_DELAY: Duration = Duration::from_secs(1);
 const LONGEST_DELAY: Duration = Duration::from_secs(120);
-/// Tries of one object while its store responds to other requests.
-const TRIES: u32 = 3;
+
+pub(super) const CHANGED: RewriteError = RewriteError::Wait("the transfer has been changed");
 
 pub(super) struct Run {
     pub(super) shared: Shared,
     pub(super) source: Source,
     pub(super) key: TransferKey,
-    /// With the progress that has not been saved yet.
+    /// As it was when the task began, with the progress up to the last finished page.
     pub(super) row: TransferRecord,
-    pass: Pass,
+    pub(super) pass: Pass,
+    pub(super) listed: Mutex<ListedKeys>,
+    /// Whether an operator's command has started the run, which is neither scheduled nor resumed.
+    pub(super) is_attended: bool,
+    /// Whether an original was kept for a reason that passes.
+    pub(super) has_postponed: AtomicBool,
+    revision: AtomicU64,
+    /// Counted per object, because a page that is repeated does not copy them again.
+    copied: Mutex<Tally>,
     /// This node's name.
     node: String,
 }
@@ -46,6 +58,36 @@ pub(super) struct Step {
     pub(super) next: Option<String>,
 }
 
+/// The transfer has changed, or its progress could not be saved. The next task resumes from what is stored.
+pub(super) struct Interrupted;
+
+pub(super) fn object_key(key: &str) -> Result<ObjectKey, RewriteError> {
+    key.parse()
+        .map_err(|_| RewriteError::Impossible("it is not a valid S3 key; rename it at the source"))
+}
+
+pub(super) fn source_of(shared: &Shared, key: &TransferKey, row: &TransferRecord) -> Source {
+    Source {
+        gateway: shared.gateway.clone(),
+        bucket: key.bucket,
+        transfer: key.transfer,
+        spec: row.spec.clone(),
+    }
+}
+
+/// The progress of a run that starts from the first key.
+fn restarted(earlier: &TransferProgress, phase: TransferPhase) -> TransferProgress {
+    TransferProgress {
+        phase,
+        began: now(),
+        run_began: now(),
+        reads_through: earlier.reads_through,
+        last_listed: earlier.last_listed,
+        current_as_of: earlier.current_as_of,
+        ..Default::default()
+    }
+}
+
 impl Run {
     /// Resumes the run in progress, or begins a scheduled one in `phase`.
     pub(super) fn new(
@@ -54,57 +96,49 @@ impl Run {
         mut row: TransferRecord,
         phase: TransferPhase,
     ) -> Result<Self, Fault> {
-        if row.progress.phase == TransferPhase::Done {
-            row.progress = match phase {
-                TransferPhase::Listing => TransferProgress {
-                    phase,
-                    began: now(),
-                    ..Default::default()
-                },
-                // The figures and the skipped objects of the listing still hold.
-                _ => TransferProgress {
-                    phase,
-                    began: now(),
-                    skipped: row.progress.skipped_in_listing,
-                    ..row.progress
-                },
-            };
+        let progress = &mut row.progress;
+        let is_scheduled = progress.phase == TransferPhase::Done;
+        let is_attended = !is_scheduled && progress.node.is_empty();
+        // Below feature level 6 the cursor is not saved, so an interrupted listing starts again.
+        let starts_listing = phase == TransferPhase::Listing && progress.cursor.is_empty();
+        if starts_listing || (row.spec.is_export && progress.after.is_empty()) {
+            *progress = restarted(progress, phase);
+        } else if is_scheduled {
+            // The figures and the skipped objects of the listing still hold.
+            progress.phase = phase;
+            progress.began = now();
+            progress.skipped = progress.skipped_in_listing;
         }
+        progress.waits_for.clear();
         let node = queries::node(&shared.metadata.local(), shared.metadata.handle().identity().node)?;
-        let node = node.map(|node| node.name.to_string()).unwrap_or_default();
-        let source = Source {
-            gateway: shared.gateway.clone(),
-            bucket: key.bucket,
-            transfer: key.transfer,
-            spec: row.spec.clone(),
-        };
-        row.progress.waits_for.clear();
         Ok(Self {
             shared: shared.clone(),
-            source,
+            source: source_of(shared, key, &row),
             key: key.clone(),
-            row,
             pass: shared.begin_pass(JobId::Transfer, None),
-            node,
+            listed: Mutex::default(),
+            is_attended,
+            // An earlier task may have postponed something.
+            has_postponed: AtomicBool::new(!is_scheduled && !is_attended),
+            revision: AtomicU64::new(row.revision),
+            copied: Mutex::new(row.progress.copied),
+            node: node.map(|node| node.name.to_string()).unwrap_or_default(),
+            row,
         })
     }
 
-    /// Returns when the run is done, or the transfer was changed by someone else.
-    pub(super) async fn finish(mut self) {
-        let (mut delay, mut saved) = (Duration::ZERO, Instant::now());
+    /// Runs to the end. Returns whether the copying phase has left nothing that a repetition could do.
+    pub(super) async fn finish(mut self) -> Result<bool, Interrupted> {
+        let mut delay = Duration::ZERO;
+        let mut saved = Instant::now();
         while self.row.progress.phase != TransferPhase::Done {
-            let page = async {
-                sleep(delay).await;
-                self.page().await
-            };
-            let page = tokio::select! {
-                page = page => page,
-                () = self.changed() => return,
-            };
-            let (before, mut skipped) = (self.row.progress.clone(), Vec::new());
+            let page = self.watched_page(delay).await?;
+            let before = self.row.progress.clone();
+            let mut skipped = Vec::new();
             delay = match page {
-                Ok(step) => {
-                    skipped = self.advance(step);
+                Ok(mut step) => {
+                    skipped = self.report_skipped(&mut step).await?;
+                    self.advance(step);
                     Duration::ZERO
                 }
                 Err(error) => {
@@ -116,39 +150,58 @@ impl Run {
                     (2 * delay).clamp(FIRST_DELAY, LONGEST_DELAY)
                 }
             };
-            let progress = &mut self.row.progress;
+            let progress = &self.row.progress;
             let is_news = (progress.phase, &progress.waits_for) != (before.phase, &before.waits_for)
                 || !skipped.is_empty();
             if is_news || (delay.is_zero() && saved.elapsed() >= SAVE_INTERVAL) {
-                progress.saved = now();
-                let save = TransferChange::Save(SaveTransfer {
-                    progress: progress.clone(),
-                    skipped,
-                });
-                // After a failure the next task resumes from what is stored.
-                if !matches!(self.source.change(Some(self.row.revision), save).await, Ok(true)) {
-                    return;
-                }
-                (self.row.revision, saved) = (self.row.revision + 1, Instant::now());
+                self.save(progress.clone(), skipped).await?;
+                saved = Instant::now();
             }
         }
         let TransferProgress {
             listed,
-            copied,
             skipped,
+            skipped_in_listing,
             ..
         } = self.row.progress;
+        let copied = self.copied();
         tracing::info!(store = %self.row.spec.store, listed = listed.objects, copied = copied.objects, skipped, "transfer finished");
+        Ok(skipped == skipped_in_listing && !self.has_postponed.load(Ordering::Relaxed))
     }
 
-    async fn changed(&self) {
-        loop {
-            sleep(POLL).await;
+    async fn watched_page(&self, delay: Duration) -> Result<Result<Step, RewriteError>, Interrupted> {
+        let finished = Notify::new();
+        let page = async {
+            if !delay.is_zero() {
+                sleep(delay).await;
+            }
+            let step = Box::pin(self.page()).await;
+            finished.notify_one();
+            Ok::<_, Interrupted>(step)
+        };
+        let (step, ()) = try_join(page, self.watch(&finished)).await?;
+        Ok(step)
+    }
+
+    /// Until the page has finished, checks for changes of the transfer and saves the count of copies.
+    async fn watch(&self, finished: &Notify) -> Result<(), Interrupted> {
+        let mut saved = Instant::now();
+        while timeout(POLL, finished.notified()).await.is_err() {
             let row = queries::transfer(&self.shared.metadata.local(), self.key.bucket, self.key.transfer);
-            if !matches!(row, Ok(Some(row)) if row.revision <= self.row.revision) {
-                return;
+            let row = row.ok().flatten().filter(|row| row.revision <= self.revision());
+            let has_copied = row.ok_or(Interrupted)?.progress.copied != self.copied();
+            // The commands of the copying phase name the revision, which a save would raise under them.
+            if has_copied
+                && self.row.progress.phase == TransferPhase::Listing
+                && saved.elapsed() >= SAVE_INTERVAL
+            {
+                let mut progress = self.row.progress.clone();
+                progress.node.clone_from(&self.node);
+                self.save(progress, Vec::new()).await?;
+                saved = Instant::now();
             }
         }
+        Ok(())
     }
 
     async fn page(&self) -> Result<Step, RewriteError> {
@@ -157,127 +210,124 @@ impl Run {
             skipped: Vec::new(),
             next: None,
         };
-        let previous_node = std::mem::replace(&mut step.progress.node, self.node.clone());
         match step.progress.phase {
             TransferPhase::Listing => self.list(&mut step).await?,
             _ if !self.row.spec.is_export => self.settle(&mut step).await?,
-            _ => {
+            phase => {
                 // This node's directory may lack what another node has exported to its own.
-                if previous_node != self.node && self.source.store().await?.is_local() {
-                    let TransferProgress {
-                        phase, began, node, ..
-                    } = step.progress;
-                    step.progress = TransferProgress {
-                        phase,
-                        began,
-                        node,
-                        ..Default::default()
-                    };
+                let has_moved = !step.progress.after.is_empty() && step.progress.node != self.node;
+                if has_moved && self.source.store().await?.is_local() {
+                    step.progress = restarted(&step.progress, phase);
+                    *self.copied.lock() = Tally::default();
                 }
                 self.export(&mut step).await?;
             }
         }
+        step.progress.node.clone_from(&self.node);
         Ok(step)
+    }
+
+    /// Logs and counts the skipped objects of a page. Returns those that fit into the command that ends the page, and
+    /// saves the others ahead of it.
+    async fn report_skipped(&self, step: &mut Step) -> Result<Vec<SkippedRecord>, Interrupted> {
+        let mut skipped = std::mem::take(&mut step.skipped);
+        skipped.sort_by(|one, other| one.key.cmp(&other.key));
+        for SkippedRecord { key, reason } in &skipped {
+            let key = Some(key.as_str()).filter(|_| self.shared.times.logs_object_keys);
+            tracing::warn!(store = %self.row.spec.store, key, reason = reason.as_str(), "a transfer has skipped an object");
+        }
+        while skipped.len() > TRANSFER_KEYS {
+            let rest = skipped.split_off(TRANSFER_KEYS);
+            step.progress.skipped += skipped.len() as u64;
+            let mut progress = self.row.progress.clone();
+            progress.skipped = step.progress.skipped;
+            self.save(progress, skipped).await?;
+            skipped = rest;
+        }
+        step.progress.skipped += skipped.len() as u64;
+        Ok(skipped)
     }
 
     fn advance(
         &mut self,
         Step {
-            mut progress,
-            skipped,
-            next,
+            mut progress, next, ..
         }: Step,
-    ) -> Vec<SkippedRecord> {
-        let before = self.row.progress.copied;
-        self.pass.advance(
-            progress.copied.objects.saturating_sub(before.objects),
-            progress.copied.bytes.saturating_sub(before.bytes),
-        );
-        progress.skipped += skipped.len() as u64;
+    ) {
         progress.waits_for.clear();
-        match (&next, progress.phase) {
-            (Some(_), _) => {}
+        match (next, progress.phase) {
+            // The store's order is unknown, so `after` stays empty and requests for any key read through.
+            (Some(cursor), TransferPhase::Listing) => progress.cursor = cursor,
+            (Some(after), _) => progress.after = after,
             (None, TransferPhase::Listing) => {
-                (progress.phase, progress.reads_through) = (TransferPhase::Copying, false);
-                (progress.began, progress.last_listed, progress.skipped_in_listing) =
-                    (now(), now(), progress.skipped);
+                progress.phase = TransferPhase::Copying;
+                progress.cursor.clear();
+                progress.reads_through = false;
+                progress.began = now();
+                progress.last_listed = now();
+                progress.skipped_in_listing = progress.skipped;
             }
-            (None, _) => progress.phase = TransferPhase::Done,
+            (None, _) => {
+                progress.phase = TransferPhase::Done;
+                progress.after.clear();
+                if progress.skipped == 0 {
+                    progress.current_as_of = progress.current_as_of.max(progress.run_began);
+                }
+            }
         }
-        progress.after = next.unwrap_or_default();
         self.row.progress = progress;
-        skipped
     }
 
-    /// Does `work` for each key, and adds those that it fails for to `skipped`. Fails if the cause is not one object.
-    pub(super) async fn for_each<T, F>(
+    async fn save(
         &self,
-        keys: Vec<String>,
-        skipped: &mut Vec<SkippedRecord>,
-        work: impl Fn(String) -> F,
-    ) -> Result<Vec<T>, RewriteError>
-    where
-        F: Future<Output = Result<T, RewriteError>>,
-    {
-        let tries: Vec<_> = keys.into_iter().map(|key| self.persist(key, &work)).collect();
-        let outcomes: Vec<_> = stream::iter(tries).buffered(CONCURRENCY).try_collect().await?;
-        Ok(outcomes
-            .into_iter()
-            .filter_map(|outcome| outcome.map_err(|skip| skipped.push(skip)).ok())
-            .collect())
-    }
-
-    async fn persist<T, F>(
-        &self,
-        key: String,
-        work: &impl Fn(String) -> F,
-    ) -> Result<Result<T, SkippedRecord>, RewriteError>
-    where
-        F: Future<Output = Result<T, RewriteError>>,
-    {
-        let mut tries = 0;
-        loop {
-            let error = match work(key.clone()).await {
-                Ok(done) => return Ok(Ok(done)),
-                Err(error) => error,
-            };
-            tries += 1;
-            let is_final = match &error {
-                RewriteError::Wait(_) | RewriteError::Failed(Error::BudgetSpent | Error::SlowDown { .. }) => {
-                    return Err(error);
-                }
-                RewriteError::Store(cause)
-                    if matches!(cause.kind(), ErrorKind::Full | ErrorKind::Throttled { .. }) =>
-                {
-                    return Err(error);
-                }
-                RewriteError::Store(cause) if matches!(cause.kind(), ErrorKind::Invalid { .. }) => true,
-                RewriteError::Impossible(_) => true,
-                RewriteError::Store(_) | RewriteError::Failed(_) => false,
-            };
-            if !is_final && tries < TRIES {
-                sleep(FIRST_DELAY / 4 * tries).await;
-                continue;
-            }
-            if !is_final {
-                // The failure counts against the object only if the cluster and the store work otherwise.
-                self.shared.metadata.view(self.shared.metadata.barrier()).await?;
-                self.source
-                    .store()
-                    .await?
-                    .list(&ListQuery {
-                        prefix: self.row.spec.prefix.clone(),
-                        limit: 1,
-                        ..Default::default()
-                    })
-                    .await?;
-            }
-            let (reason, shown) = (
-                chain(&error),
-                Some(key.as_str()).filter(|_| self.shared.times.logs_object_keys),
-            );
-            tracing::warn!(store = %self.row.spec.store, key = shown, reason, "a transfer has skipped an object");
-            return Ok(Err(SkippedRecord { key, reason }));
+        mut progress: TransferProgress,
+        skipped: Vec<SkippedRecord>,
+    ) -> Result<(), Interrupted> {
+        progress.saved = now();
+        progress.copied = self.copied();
+        let save = TransferChange::Save(SaveTransfer { progress, skipped });
+        if !matches!(self.source.change(Some(self.revision()), save).await, Ok(true)) {
+            return Err(Interrupted);
         }
+        self.revision.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    pub(super) fn revision(&self) -> u64 {
+        self.revision.load(Ordering::Relaxed)
+    }
+
+    fn copied(&self) -> Tally {
+        *self.copied.lock()
+    }
+
+    pub(super) fn count_copy(&self, size: u64) {
+        self.copied.lock().add(size);
+        self.pass.advance(1, size);
+    }
+
+    /// What this transfer has recorded of a key.
+    pub(super) fn original(&self, key: &str) -> Result<Option<Original>, RewriteError> {
+        let origin = queries::origin(&self.shared.metadata.local(), self.key.bucket, key)?;
+        Ok(origin.and_then(|origin| origin.of(self.key.transfer).cloned()))
+    }
+
+    /// The version of a key whose bytes are only at this transfer's store.
+    pub(super) fn external(&self, key: &ObjectKey) -> Result<Option<ObjectRecord>, RewriteError> {
+        let object = queries::external_version(&self.shared.metadata.local(), self.key.bucket, key)?;
+        Ok(object.filter(|object| object.content == Content::External(self.key.transfer)))
+    }
+
+    pub(super) fn writer(&self, key: &ObjectKey) -> Result<KeyWriter, RewriteError> {
+        Ok(queries::key_writer(
+            &self.shared.metadata.local(),
+            self.key.bucket,
+            key,
+        )?)
+    }
+
+    /// Whether the newest entry of a key is this transfer's, and no longer needs the store.
+    pub(super) fn is_copied(&self, key: &ObjectKey) -> Result<bool, RewriteError> {
+        Ok(self.writer(key)? == KeyWriter::Transfer(self.key.transfer) && self.external(key)?.is_none())
     }
 }

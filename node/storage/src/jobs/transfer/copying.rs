@@ -1,0 +1,161 @@
+//! One page of the copying phase. A page can be repeated.
+
+use bytes::Bytes;
+use raft_machine::queries::{self, KeyWriter, ListEntry, ListStart};
+use raft_types::ObjectKey;
+use raft_types::commands::{ObjectKeys, TransferChange};
+use raft_types::limits::TRANSFER_KEYS;
+
+use super::run::{CHANGED, Run, Step, object_key};
+use crate::objects::{RewriteError, TakenOver};
+
+impl Run {
+    /// Repeats deletions, copies external content into blobs and deletes originals, as far as the transfer asks for it.
+    pub(super) async fn settle(&self, step: &mut Step) -> Result<(), RewriteError> {
+        let row = &self.row;
+        let stored = queries::transfer(&self.shared.metadata.local(), self.key.bucket, self.key.transfer)?;
+        let has_external = stored.is_some_and(|stored| stored.external.objects > 0);
+        let copies = has_external && super::wants_copies(&self.shared, &self.key, row)?;
+        if !(copies || row.spec.deletes || row.is_committed || row.is_cancelled) {
+            return Ok(());
+        }
+        let (view, bucket, after) = (
+            self.shared.metadata.local(),
+            self.key.bucket,
+            step.progress.after.clone(),
+        );
+        let page =
+            tokio::task::spawn_blocking(move || queries::origins_after(&view, bucket, &after, TRANSFER_KEYS));
+        let page = page.await.map_err(|_| api::port::Error::Internal)??;
+        step.next = page
+            .last()
+            .filter(|_| page.len() == TRANSFER_KEYS)
+            .map(|(last, _)| last.key.clone());
+        let keys: Vec<_> = page
+            .into_iter()
+            .filter(|(_, origin)| origin.of(self.key.transfer).is_some())
+            .map(|(origin, _)| origin.key)
+            .collect();
+        if row.is_cancelled {
+            return self.cancel(keys).await;
+        }
+        let settled = self.for_each(keys.clone(), &mut step.skipped, |key| async move {
+            let key = object_key(&key)?;
+            let is_deleted = row.spec.deletes && self.repeat_deletion(&key).await?;
+            if copies {
+                self.copy(&key).await?;
+            }
+            Ok(u64::from(is_deleted))
+        });
+        let deleted = settled.await;
+        // Also after a failure, because the rest may be waiting for the quota that this frees.
+        if row.is_committed {
+            self.delete_originals(keys, &mut step.skipped).await?;
+        }
+        step.progress.deleted += deleted?.into_iter().sum::<u64>();
+        Ok(())
+    }
+
+    /// A migration remembers what it has copied. A restart would otherwise take those objects for a client's.
+    async fn cancel(&self, keys: Vec<String>) -> Result<(), RewriteError> {
+        let mut removed = Vec::new();
+        for key in keys {
+            if self.row.spec.backend.is_some() || !self.is_copied(&object_key(&key)?)? {
+                removed.push(key);
+            }
+        }
+        self.forget(removed, TransferChange::Remove).await
+    }
+
+    /// Deletes this transfer's object if the source has deleted it. Returns whether it did.
+    async fn repeat_deletion(&self, key: &ObjectKey) -> Result<bool, RewriteError> {
+        let is_listed = self.listed.lock().contains(key.as_str());
+        if is_listed
+            || self.original(key.as_str())?.is_none_or(|known| known.is_deleted)
+            || self.writer(key)? != KeyWriter::Transfer(self.key.transfer)
+        {
+            return Ok(false);
+        }
+        if !self.is_gone(key).await? {
+            return Ok(false);
+        }
+        let outcome = self.source.take_over_deletion(key, None).await?;
+        Ok(matches!(outcome, TakenOver::Done(_)))
+    }
+
+    pub(super) async fn forget(
+        &self,
+        keys: Vec<String>,
+        how: fn(ObjectKeys) -> TransferChange,
+    ) -> Result<(), RewriteError> {
+        let keys: Vec<_> = keys.iter().map(|key| object_key(key)).collect::<Result<_, _>>()?;
+        let is_done = keys.is_empty()
+            || self
+                .source
+                .change(Some(self.revision()), how(ObjectKeys { keys }))
+                .await?;
+        if is_done { Ok(()) } else { Err(CHANGED) }
+    }
+
+    /// Copies the key's external content, if it has any, into blobs.
+    async fn copy(&self, key: &ObjectKey) -> Result<(), RewriteError> {
+        loop {
+            let Some(object) = self.external(key)? else {
+                return Ok(());
+            };
+            let copy = |throttle| {
+                self.shared
+                    .gateway
+                    .copy_external((self.key.bucket, key, &object), throttle)
+            };
+            match self.shared.backends.pace().run(copy).await {
+                Ok(true) => {
+                    self.count_copy(object.size);
+                    return Ok(());
+                }
+                Ok(false) => {}
+                Err(RewriteError::Store(error)) if error.is_not_found() && self.is_gone(key).await? => {
+                    self.forget(vec![key.as_str().to_owned()], TransferChange::Remove)
+                        .await?;
+                    return Err(RewriteError::Impossible(
+                        "it was deleted at the source, and so removed from the bucket",
+                    ));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Writes the current versions to the store.
+    pub(super) async fn export(&self, step: &mut Step) -> Result<(), RewriteError> {
+        let start = ListStart::from_marker(step.progress.after.clone().into(), b"", b"");
+        let query = queries::ListQuery {
+            bucket: self.key.bucket,
+            prefix: Bytes::new(),
+            delimiter: Bytes::new(),
+            start,
+            limit: TRANSFER_KEYS,
+        };
+        let view = self.shared.metadata.local();
+        let page = tokio::task::spawn_blocking(move || queries::list_objects(&view, &query));
+        let page = page.await.map_err(|_| api::port::Error::Internal)??;
+        let mut keys = Vec::new();
+        for entry in page.entries {
+            if let ListEntry::Object(key, object) = entry {
+                step.progress.listed.add(object.size);
+                keys.push(key.as_str().to_owned());
+            }
+        }
+        step.next = page.next.and(keys.last().cloned());
+        let written = self.for_each(keys, &mut step.skipped, |key| async move {
+            let key = object_key(&key)?;
+            let export = |throttle| self.source.export(&key, throttle);
+            if let Some(size) = self.shared.backends.pace().run(export).await? {
+                self.count_copy(size);
+            }
+            Ok(())
+        });
+        written.await?;
+        Ok(self.source.store().await?.flush().await?)
+    }
+}
