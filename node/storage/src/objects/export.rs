@@ -31,7 +31,11 @@ fn is_current(there: &Head, head: &Head) -> bool {
         && head
             .headers
             .iter()
-            .all(|(name, value)| there.headers.get(name) == Some(value))
+            .all(|(name, value)| match there.headers.get(name) {
+                Some(stored) => stored == value,
+                // MinIO drops a value that is not a date, such as `0`.
+                None => name == "expires" && !value.ends_with("GMT"),
+            })
 }
 
 /// Adds the ETag to the user metadata if it fits.
@@ -119,6 +123,15 @@ impl Source {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_store_may_drop_an_invalid_expires() {
+        for (value, expected) in [("0", true), ("Thu, 01 Jan 2026 00:00:00 GMT", false)] {
+            let mut head = Head::default();
+            head.headers.insert("expires".to_owned(), value.to_owned());
+            assert_eq!(is_current(&Head::default(), &head), expected);
+        }
+    }
 
     #[test]
     fn noted_etag_identifies_an_export() {
