@@ -108,6 +108,11 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
 /// What tests may import beyond that, and why.
 const MAY_IMPORT_FOR_TESTS: &[(&str, &str, &str)] = &[
     (
+        "node",
+        "cluster-tests-provider",
+        "migrations are tested against providers with quirks",
+    ),
+    (
         "node-backend",
         "cluster-tests-provider",
         "the conformance suite runs against a server that others wrote",

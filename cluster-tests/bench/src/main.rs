@@ -61,7 +61,7 @@ enum Command {
         /// Number of objects in the large bucket.
         #[arg(long, default_value_t = 1_000_000)]
         objects: usize,
-        /// Size in MiB of a large body sent to a provider, and of the total data moved by repair and drain.
+        /// Size in MiB of a large body sent to a provider, and of the total data moved by repair, drain and migration.
         #[arg(long, default_value_t = 1_024)]
         mebibytes: usize,
         /// Run only these benchmarks (comma-separated).

@@ -49,6 +49,8 @@ pub(crate) enum Part {
     Console,
     /// One and three nodes over MinIO: throughput and CPU per request, compared with direct access.
     Minio,
+    /// Migrations from MinIO compared with rclone, an unchanged repeat, and a folder with a fifth of --objects.
+    Migration,
     /// CPU of idle nodes with every job enabled.
     Idle,
     /// Latency and memory with a tenth of --objects and with all of them.
@@ -155,6 +157,9 @@ pub(crate) enum SuiteError {
     /// The measurement of the state failed.
     #[error("the size of the state was not measured: {0}")]
     StateSize(String),
+    /// A migration gave no valid measurement.
+    #[error("the migration is incomplete: {0}")]
+    Migration(String),
     /// The restore drill gave no valid measurement.
     #[error("the restore drill failed: {0}")]
     RestoreDrill(String),

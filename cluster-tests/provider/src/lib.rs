@@ -5,7 +5,7 @@
 //! | [`Provider`] | a listener in this process that serves unmodified `s3s-fs` or forwards to another server |
 //! | [`Front`] | hooks with which a test observes, delays or falsifies the requests of a `Provider` |
 //! | [`Double`] | a `Front` that imitates a hosted provider's [`Dialect`], injects a [`Fault`] and meters requests |
-//! | [`RealServer`] | MinIO or Garage as a child process |
+//! | [`RealServer`] | MinIO, Garage or SeaweedFS as a child process |
 //!
 //! Nothing here may make a server behave better than it really does.
 

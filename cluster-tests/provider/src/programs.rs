@@ -1,5 +1,6 @@
 //! Locates third-party programs, and reports the tests that are skipped without them.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// Names the Python environment that `make test` prepares.
@@ -42,4 +43,12 @@ pub fn find_or_skip(test: &str, name: &str) -> Option<PathBuf> {
         eprintln!("{test} skipped: {name} is not installed");
     }
     found
+}
+
+/// An S3 server as an rclone remote that needs no configuration file, to be followed by a bucket name.
+pub fn rclone_remote(address: SocketAddr, access_key: &str, secret_key: &str) -> String {
+    format!(
+        ":s3,provider=Other,no_check_bucket,access_key_id={access_key},secret_access_key={secret_key},\
+         endpoint='http://{address}':"
+    )
 }

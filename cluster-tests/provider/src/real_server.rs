@@ -1,4 +1,4 @@
-//! Starts MinIO or Garage from `PATH`, with one empty bucket.
+//! Starts MinIO, Garage or SeaweedFS from `PATH`, with one empty bucket.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::programs::find_or_skip;
+use crate::programs::{find_or_skip, rclone_remote};
 use crate::{BUCKET, REGION};
 
 /// Names the skipped tests in the skip report.
@@ -47,6 +47,8 @@ pub struct RealServer {
     process: Child,
     address: SocketAddr,
     folder: TempDir,
+    /// Unix sockets that the server creates outside its folder.
+    sockets: Vec<String>,
 }
 
 impl RealServer {
@@ -66,6 +68,45 @@ impl RealServer {
     /// Like [`start`](Self::start) for a plain MinIO that keeps its data under `parent`.
     pub fn minio_in(parent: &Path) -> Option<Self> {
         Self::start_in(ServerKind::Minio, parent)
+    }
+
+    /// Like [`start`](Self::start) for SeaweedFS, which delays writes during its first 15 seconds.
+    pub fn seaweedfs() -> Option<Self> {
+        find_or_skip(TESTS, "curl")?;
+        let program = find_or_skip(TESTS, "weed")?;
+        let folder = TempDir::new().expect("a folder");
+        let addresses = free_addresses::<8>();
+        let mut serve = isolated(&program, folder.path());
+        serve
+            .args(["server", "-s3", "-dir=.", &format!("-ip={}", addresses[0].ip())])
+            .args([
+                "-master.peers=none",
+                "-master.telemetry=false",
+                "-s3.port.iceberg=0",
+            ])
+            .args([
+                "-master.volumeSizeLimitMB=64",
+                "-volume.max=32",
+                "-volume.minFreeSpace=0",
+            ])
+            .args(["-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock"])
+            .env("AWS_ACCESS_KEY_ID", Self::ACCESS_KEY)
+            .env("AWS_SECRET_ACCESS_KEY", Self::SECRET_KEY);
+        let mut sockets = Vec::new();
+        for (service, pair) in ["s3", "master", "volume", "filer"]
+            .iter()
+            .zip(addresses.chunks(2))
+        {
+            let grpc_port = pair[1].port();
+            serve.arg(format!("-{service}.port={}", pair[0].port()));
+            serve.arg(format!("-{service}.port.grpc={grpc_port}"));
+            sockets.push(format!("/tmp/seaweedfs-{service}-grpc-{grpc_port}.sock"));
+        }
+        let mut server = Self::spawn(&mut serve, addresses[0], folder);
+        server.sockets = sockets;
+        server.wait_until_succeeds(&mut server.curl(""));
+        server.run(server.curl(BUCKET).args(["--request", "PUT", "--data", ""]));
+        Some(server)
     }
 
     fn start_in(kind: ServerKind, parent: &Path) -> Option<Self> {
@@ -93,6 +134,11 @@ impl RealServer {
     /// The address of the S3 API.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The server as an rclone remote, to be followed by a bucket name.
+    pub fn rclone_remote(&self) -> String {
+        rclone_remote(self.address, Self::ACCESS_KEY, Self::SECRET_KEY)
     }
 
     /// Enables versioning on MinIO's bucket.
@@ -171,6 +217,7 @@ impl RealServer {
             process,
             address,
             folder,
+            sockets: Vec::new(),
         }
     }
 
@@ -227,6 +274,9 @@ impl Drop for RealServer {
         // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
+        for socket in &self.sockets {
+            let _ = fs::remove_file(socket);
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cluster_tests::{Client, Cluster, Store, tools, wait};
+use cluster_tests::{Client, Cluster, Store, backend, tools, wait};
 use cluster_tests_provider::{RealServer, ServerKind};
 use futures_util::{StreamExt, stream};
 use http::Method;
@@ -14,22 +14,22 @@ use serde_json::{Value, json};
 use crate::job_board::admin;
 use crate::pass_through::direct;
 
-const PATIENCE: Duration = Duration::from_secs(600);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(600);
 
-fn remote(name: &str, server: &RealServer, bucket: &str) -> String {
+pub(crate) fn remote(name: &str, server: &RealServer, bucket: &str) -> String {
     let (address, key, secret) = (server.address(), RealServer::ACCESS_KEY, RealServer::SECRET_KEY);
     format!(
         "  - {{name: {name}, endpoint: 'http://{address}', bucket: {bucket}, access_key_id: {key}, secret_access_key: {secret}}}\n"
     )
 }
 
-async fn with_bucket(size: usize, stores: &[&Store], extra: &str) -> Cluster {
+pub(crate) async fn with_bucket(size: usize, stores: &[&Store], extra: &str) -> Cluster {
     let cluster = Cluster::start_over(size, stores, extra).await;
     cluster.client(0).put("/bucket", "").await.expect(200);
     cluster
 }
 
-fn run(cluster: &Cluster, words: &str) -> Value {
+pub(crate) fn run(cluster: &Cluster, words: &str) -> Value {
     admin(cluster, 0, &format!("--json {words}")).expect(0).json()
 }
 
@@ -173,6 +173,25 @@ async fn an_import_moves_no_bytes_and_deletes_originals_only_after_its_commit() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn commit_deletes_the_version_of_an_original() {
+    let Some(server) = RealServer::start(ServerKind::MinioVersioned) else {
+        return;
+    };
+    let provider = direct(&server);
+    let store = Store::real("real", &server);
+    provider.put("/store/app/k", "plaintext").await.expect(200);
+    let cluster = with_bucket(1, &[&store], "").await;
+    run(&cluster, "import real --bucket bucket --prefix app/ --copy");
+    run(&cluster, "import commit --bucket bucket --yes");
+    let query = [("prefix", "app/"), ("versions", "")];
+    let listing = provider.send(Method::GET, "/store", &query, &[], "").await;
+    assert_eq!(listing.expect(200).element("Version"), None);
+    assert_eq!(cluster.client(0).get("/bucket/app/k").await.text(), "plaintext");
+    backend::mirror(&server, store.folder()).await;
+    cluster.assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn imported_files_are_replicated_and_a_deleted_one_stays_deleted() {
     let stores = [Store::fs("one"), Store::fs("two")];
     let cluster = with_bucket(1, &[&stores[0], &stores[1]], "replication: {factor: 2}\n").await;
@@ -196,14 +215,14 @@ async fn imported_files_are_replicated_and_a_deleted_one_stays_deleted() {
     );
     run(&cluster, "import commit --bucket bucket --yes");
     assert!(!stores[0].folder().join("kept").exists());
+    assert!(!stores[1].folder().join("kept").exists());
     assert_eq!(s3.get("/bucket/kept").await.expect(200).text(), "kept");
 
     s3.delete("/bucket/kept").await.expect(204);
     s3.delete("/bucket").await.expect(204);
     assert_eq!(run(&cluster, "transfers"), json!([]));
-    for name in ["kept", "deleted"] {
-        let _ = fs::remove_file(stores[1].folder().join(name));
-    }
+    // Its bytes were never compared with the object that the client deleted.
+    fs::remove_file(stores[1].folder().join("deleted")).unwrap();
     cluster.assert_no_orphans().await;
 }
 

@@ -2,6 +2,7 @@
 //! recovery from a node failure.
 
 mod faults;
+mod migration;
 mod minio;
 mod nodes;
 mod providers;
@@ -36,6 +37,9 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     let wanted = |part| plan.parts.contains(&part);
     if wanted(Part::Minio) {
         minio::measure(plan, report)?;
+    }
+    if wanted(Part::Migration) {
+        migration::measure(plan, report)?;
     }
     if wanted(Part::Idle) {
         scale::idle(plan, report)?;

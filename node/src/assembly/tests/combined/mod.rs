@@ -10,6 +10,7 @@ mod accidents;
 mod audit;
 mod clients;
 mod history;
+mod live_transfers;
 mod model;
 mod node;
 mod observe;
@@ -17,6 +18,7 @@ mod operators;
 mod recoveries;
 mod rules;
 mod scenarios;
+mod transfer_rules;
 mod transfers;
 mod world;
 
@@ -61,6 +63,9 @@ const ACTIONS: &[Action] = actions! {
     2 transfers::commit_imports,
     2 transfers::migrate,
     1 transfers::export,
+    2 live_transfers::follow_source,
+    1 live_transfers::unmount_source,
+    1 live_transfers::follow_bucket,
     1 accidents::restart,
     1 accidents::take_backend_away,
     1 accidents::fill_backend,

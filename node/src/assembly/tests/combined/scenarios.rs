@@ -21,5 +21,7 @@ scenarios! {
     footers_carry_attributes: (1, "enable_lock put put put put put put put put put put put put rebuild_without_backup"),
     rebuild_adopts_rewrites: (0, "toggle_versioning put:1 upload_in_parts:1 back_up_to_file toggle_encryption:1 wait_a_month rebuild_from_file"),
     order_survives_two_rebuilds: (0, "toggle_versioning put:1 rebuild_without_backup put:1 toggle_encryption:1 rebuild_without_backup"),
+    sources_change_and_vanish: (1, "follow_source unmount_source wait restore_after_crash follow_bucket rebuild_without_backup"),
+    updates_become_versions: (2, "toggle_versioning follow_source unmount_source toggle_versioning follow_source rebuild"),
     restore_can_be_undone: (3, "put put upload_in_parts create_bucket put put undo_restore"),
 }

@@ -64,7 +64,13 @@ pub(super) fn export(world: &mut World) -> Option<()> {
         "export {bucket} --to remote --prefix {folder}/ --detach"
     ));
     world.settle();
-    for (key, versions) in &world.model.buckets[&bucket].keys {
+    check_export(world, &bucket, &folder);
+    Some(())
+}
+
+/// Compares a folder of the remote with the current versions of a bucket.
+pub(super) fn check_export(world: &World, bucket: &str, folder: &str) {
+    for (key, versions) in &world.model.buckets[bucket].keys {
         let current = versions[0]
             .object
             .as_ref()
@@ -76,5 +82,4 @@ pub(super) fn export(world: &mut World) -> Option<()> {
             "{key}"
         );
     }
-    Some(())
 }

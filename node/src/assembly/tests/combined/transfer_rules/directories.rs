@@ -1,0 +1,75 @@
+//! Migrations from a directory.
+
+use super::with_bucket;
+
+#[test]
+fn every_run_reports_stale_bytes() {
+    let mut world = with_bucket();
+    world.write_file("remote/k", "old");
+    world.transfer("migrate remote").unwrap();
+    world.write_file("remote/k", "newer");
+    for _ in 0..2 {
+        world.transfer("migrate remote").unwrap_err();
+        world.assert_skipped(1, "k", "--update");
+    }
+    world.transfer("migrate remote --update").unwrap();
+    assert_eq!(world.text_of("k"), "newer");
+}
+
+#[test]
+fn a_client_write_outlasts_updates_and_deletes() {
+    let mut world = with_bucket();
+    world.write_file("remote/changed", "old");
+    let deleted = world.write_file("remote/deleted", "old");
+    world.transfer("migrate remote").unwrap();
+    world.send("PUT /data/changed", &[], b"client").ok();
+    world.send("PUT /data/deleted", &[], b"client").ok();
+    world.write_file("remote/changed", "newer");
+    std::fs::remove_file(deleted).unwrap();
+    world.transfer("migrate remote --deletes").unwrap();
+    assert_eq!(world.text_of("changed"), "client");
+    assert_eq!(world.text_of("deleted"), "client");
+}
+
+#[test]
+fn a_symlink_is_reported() {
+    let mut world = with_bucket();
+    let file = world.write_file("remote/k", "x");
+    std::os::unix::fs::symlink(file, world.path("remote/l")).unwrap();
+    world.transfer("migrate remote").unwrap_err();
+    world.assert_skipped(1, "l", "link");
+    assert_eq!(world.text_of("k"), "x");
+}
+
+#[test]
+fn default_retention_applies() {
+    let mut world = with_bucket();
+    world.enable_versions();
+    let lock = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
+        <Mode>COMPLIANCE</Mode><Days>30</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
+    world.send("PUT /data?object-lock", &[], lock.as_bytes()).ok();
+    world.write_file("remote/listed", "x");
+    world.write_file("remote/read-through", "x");
+    world.admin("migrate remote --bucket data --detach");
+    assert_eq!(world.text_of("read-through"), "x");
+    world.settle();
+    for key in ["listed", "read-through"] {
+        let delete = format!("DELETE /data/{}", world.current_version(key));
+        assert_eq!(world.send(&delete, &[], b"").status, 403, "{key}");
+    }
+}
+
+#[test]
+fn verify_does_not_trust_size_and_time() {
+    let mut world = with_bucket();
+    world.write_file("remote/k", "AAAA");
+    world.transfer("migrate remote").unwrap();
+    assert_eq!(
+        world.admin("transfers verify data 1 --bytes")[0]["can_drop_source"],
+        true
+    );
+    world.write_file("remote/k", "BBBB");
+    for verify in ["transfers verify data 1", "transfers verify data 1 --bytes"] {
+        world.admin_beside("transfer", verify).unwrap_err();
+    }
+}

@@ -1,0 +1,120 @@
+//! Imported objects and their originals.
+
+use std::fs::{self, File};
+use std::io::Write;
+
+use super::super::operators::back_up_to_file;
+use super::super::world::DAY;
+use super::{LONG_AGO_MS, set_modified, with_bucket};
+
+const COMMIT: &str = "import commit --yes";
+
+#[test]
+fn an_unmounted_disk_removes_nothing() {
+    let mut world = with_bucket();
+    world.write_file("disk1/k", "x");
+    world.transfer("import disk1").unwrap();
+    world.admin("backends drain disk1 --detach");
+    fs::rename(world.path("disk1"), world.path("away")).unwrap();
+    world.new_folder("disk1");
+    world.advance(DAY);
+    world.node().run_job("transfer");
+    let import = world.admin("transfers")[0].take();
+    assert!(
+        import["waits_for"].is_string() || import["skipped"] == 1,
+        "{import}"
+    );
+
+    world.node = None;
+    fs::rename(world.path("away"), world.path("disk1")).unwrap();
+    world.start();
+    assert_eq!(world.text_of("k"), "x");
+}
+
+#[test]
+fn a_growing_file_is_kept() {
+    let mut world = with_bucket();
+    world.transfer("import disk1 --copy").unwrap();
+    world.transfer(COMMIT).unwrap();
+    let finished = world.write_file("disk1/finished", "x");
+    let path = world.path("disk1/k");
+    let mut file = File::create(&path).unwrap();
+    for piece in ["first", " second"] {
+        file.write_all(piece.as_bytes()).unwrap();
+        set_modified(&path, world.now());
+        world.admin("jobs run transfer");
+        world.settle();
+    }
+    world.advance(DAY);
+    world.settle();
+    assert!(!finished.exists());
+    assert_eq!(fs::read_to_string(path).unwrap(), "first second");
+}
+
+#[test]
+fn a_backup_after_the_commit_is_restorable() {
+    let mut world = with_bucket();
+    world.write_file("disk1/k", "x");
+    world.transfer("import disk1").unwrap();
+    world.transfer(COMMIT).unwrap();
+    back_up_to_file(&mut world).unwrap();
+    assert_eq!(world.transfer("import disk1 --copy").unwrap()["left_objects"], 0);
+    let drill = format!("restore --dry-run {}", world.path("backup").display());
+    let report = world.offline(&drill).unwrap();
+    assert!(report.contains("1 restorable"), "{report}");
+}
+
+#[test]
+fn size_and_time_make_no_duplicate() {
+    let mut world = with_bucket();
+    let first = world.write_file("disk1/k", "AAAA");
+    let second = world.write_file("disk2/k", "BBBB");
+    world.transfer("import disk1 --copy").unwrap();
+    world.transfer("import disk2 --copy").unwrap_err();
+    world.assert_skipped(2, "k", "other bytes");
+    world.transfer(COMMIT).unwrap();
+    assert!(!first.exists());
+    assert!(second.exists());
+    assert_eq!(world.text_of("k"), "AAAA");
+}
+
+#[test]
+fn a_file_changed_in_place_is_kept() {
+    let mut world = with_bucket();
+    world.write_file("disk1/k", "AAAA");
+    world.transfer("import disk1 --copy").unwrap();
+    let path = world.write_file("disk1/k", "BBBB");
+    world.transfer(COMMIT).unwrap_err();
+    world.assert_skipped(1, "k", "differs");
+    assert!(path.exists());
+}
+
+#[test]
+fn a_restored_original_is_readable_again() {
+    let mut world = with_bucket();
+    world.enable_versions();
+    let path = world.write_file("disk1/k", "old");
+    world.transfer("import disk1").unwrap();
+    let version = world.current_version("k");
+    world.send("PUT /data/k", &[], b"client").ok();
+    set_modified(&path, LONG_AGO_MS + 5_000);
+    assert_ne!(world.get(&format!("/data/{version}")).status, 200);
+    set_modified(&path, LONG_AGO_MS);
+    world.transfer("import disk1").unwrap();
+    assert_eq!(world.text_of(&version), "old");
+}
+
+#[test]
+fn a_touch_keeps_tags_and_version_id() {
+    let mut world = with_bucket();
+    world.enable_versions();
+    let path = world.write_file("disk1/k", "x");
+    world.transfer("import disk1").unwrap();
+    let version = world.current_version("k");
+    let tags = b"<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
+    world.send("PUT /data/k?tagging", &[], tags).ok();
+    set_modified(&path, LONG_AGO_MS + 5_000);
+    world.transfer("import disk1").unwrap();
+    assert_eq!(world.current_version("k"), version);
+    assert!(world.text_of("k?tagging").contains("<Value>b</Value>"));
+}
