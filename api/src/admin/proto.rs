@@ -29,3 +29,12 @@ impl std::fmt::Debug for RecoveryKit {
         f.debug_struct("RecoveryKit").finish_non_exhaustive()
     }
 }
+
+/// Omits the secret.
+impl std::fmt::Debug for ImportedKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ImportedKey")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
+    }
+}

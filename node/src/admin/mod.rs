@@ -15,6 +15,7 @@
 //! `Administrator` also implements the topic services of [`api::admin::proto`], one module each, such as `buckets`.
 //! `servers` registers them, behind the check of `roles`. `http_api` and `console` call the same services.
 
+mod accounts;
 mod backend_changes;
 mod backend_trial;
 mod backends;

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use raft_types::records::Action;
 use tokio::sync::mpsc;
 use zip::write::SimpleFileOptions;
-use zip::{DateTime, ZipWriter};
+use zip::{CompressionMethod, DateTime, ZipWriter};
 
 use super::objects::{attachment, file_name, folder, folder_of};
 use super::store::{ObjectRef, Store};
@@ -101,7 +101,7 @@ impl Archive {
             };
             let path = unique(&mut paths, safe_path(&entry.key.as_str()[self.skipped..]));
             let length = download.info.size;
-            let options = SimpleFileOptions::default().large_file(length >= u32::MAX.into());
+            let options = SimpleFileOptions::default().compression_method(CompressionMethod::Stored).large_file(length >= u32::MAX.into());
             zip.start_file(
                 path,
                 options.last_modified_time(zip_time(download.info.last_modified).unwrap_or_default()),
@@ -114,7 +114,7 @@ impl Archive {
         if !omissions.is_empty() {
             zip.start_file(
                 unique(&mut paths, OMISSIONS.to_owned()),
-                SimpleFileOptions::default(),
+                SimpleFileOptions::default().compression_method(CompressionMethod::Stored),
             )?;
             for line in omissions {
                 zip.write_all(line.as_bytes())?;

@@ -1,5 +1,6 @@
 //! The `Users` service of `api/proto/users.proto`.
 
+mod import;
 mod list;
 mod validate;
 

@@ -10,7 +10,7 @@ use crate::config::OPERATOR;
 use crate::identity_access::split_scope;
 
 const MAX_NAME: usize = 64;
-const MAX_BUCKETS: usize = 100;
+pub(super) const MAX_BUCKETS: usize = 100;
 const MAX_RATE: u32 = 1_000_000;
 const MAX_SCOPES: usize = 20;
 const MAX_PREFIX: usize = 1024;

@@ -14,6 +14,7 @@ use clap::{Args, Subcommand};
 use tonic::Status;
 use tonic::transport::Channel;
 
+use super::import_users::ImportUsersArgs;
 use super::table::{bytes, moment, table, text};
 use super::{AdminError, OutputFormat, consent};
 use crate::config::{parse_duration, parse_size};
@@ -25,6 +26,9 @@ pub(super) enum UsersCommand {
     List,
     /// Create a user. It has no access key until `access-keys create`.
     Create(UserArgs),
+    /// Import the users and access keys of a MinIO server, after its buckets. Lists the rights that cannot be
+    /// expressed, and then exits with 1. Existing users are not changed.
+    Import(ImportUsersArgs),
     /// Change a user. Options that are omitted keep their value.
     Update(UserArgs),
     /// Let the next user of this name inherit the buckets and grants of the deleted one.
@@ -153,6 +157,7 @@ impl UsersCommand {
         };
         let (user, done) = match self {
             Self::List => return form.write(&list(&mut client).await?, |users| show_users(users)),
+            Self::Import(arguments) => return arguments.at(node, form).await,
             Self::Create(arguments) => (client.create_user(UserChange::from(arguments)).await?, "created"),
             Self::Update(arguments) => (client.update_user(UserChange::from(arguments)).await?, "updated"),
             Self::Release { name } => {

@@ -1,0 +1,92 @@
+//! Edits a bucket policy that may hold the statements of imported users beside its own.
+
+use serde_json::{Value, json};
+
+/// Starts the `Sid` of an imported user's statements. The user's name follows.
+const IMPORTED: &str = "imported-user:";
+/// As for PutBucketPolicy, so that an admin can fetch the policy, edit it and put it back.
+const MAX_BYTES: usize = 20 << 10;
+
+/// The statements of a policy.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(in crate::admin) struct BucketPolicy(Vec<Value>);
+
+impl BucketPolicy {
+    /// Reads a validated policy. An empty text has no statements.
+    pub(in crate::admin) fn parse(text: &str) -> Self {
+        let mut document: Value = serde_json::from_str(text).unwrap_or_default();
+        sort_lists(&mut document);
+        Self(items(&document["Statement"]).to_vec())
+    }
+
+    /// Empty if there are no statements.
+    pub(in crate::admin) fn text(&self) -> Result<String, String> {
+        if self.0.is_empty() {
+            return Ok(String::new());
+        }
+        let text = json!({"Version": "2012-10-17", "Statement": self.0}).to_string();
+        if text.len() > MAX_BYTES {
+            return Err(format!(
+                "the bucket's policy would exceed {MAX_BYTES} bytes; combine its statements"
+            ));
+        }
+        Ok(text)
+    }
+
+    /// Replaces the statements of an imported user. Returns whether they differ.
+    pub(in crate::admin) fn set_user(&mut self, user: &str, mut statements: Vec<Value>) -> bool {
+        let sid = Value::from(format!("{IMPORTED}{user}"));
+        for statement in &mut statements {
+            statement["Sid"] = sid.clone();
+        }
+        let differs = !self.0.iter().filter(|old| old["Sid"] == sid).eq(&statements);
+        self.0.retain(|old| old["Sid"] != sid);
+        self.0.extend(statements);
+        differs
+    }
+
+    /// The statements that no import of a user has added.
+    pub(super) fn own(&self) -> Vec<&Value> {
+        let is_imported = |statement: &Value| {
+            statement["Sid"]
+                .as_str()
+                .is_some_and(|sid| sid.starts_with(IMPORTED))
+        };
+        self.0
+            .iter()
+            .filter(|statement| !is_imported(statement))
+            .collect()
+    }
+
+    pub(super) fn add_own(&mut self, other: &Self) {
+        self.0.extend(other.own().into_iter().cloned());
+    }
+
+    /// Whether it allows something to `*`, even if only from one network.
+    pub(super) fn admits_anonymous(&self) -> bool {
+        self.0.iter().any(|statement| {
+            statement["Effect"] == "Allow" && statement["Principal"].to_string().contains('*')
+        })
+    }
+}
+
+/// A policy element is one value or a list.
+pub(super) fn items(value: &Value) -> &[Value] {
+    match value {
+        Value::Null => &[],
+        Value::Array(values) => values,
+        value => std::slice::from_ref(value),
+    }
+}
+
+/// Sorts the lists of strings, which MinIO writes in no fixed order.
+pub(super) fn sort_lists(value: &mut Value) {
+    match value {
+        Value::Array(values) => {
+            values.iter_mut().for_each(sort_lists);
+            values.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
+        }
+        Value::Object(fields) => fields.values_mut().for_each(sort_lists),
+        _ => {}
+    }
+}

@@ -1,0 +1,164 @@
+//! Reads the buckets of a remote and their configuration.
+
+use std::sync::Arc;
+
+use api::documents::{BucketDocuments, parse_lock, tags_document};
+use api::port::admin::Error;
+use node_backend::plain::{BucketDocument as Document, PlainStore};
+use raft_types::records::{BucketDocument, BucketLock, DocumentKind, Versioning};
+use raft_types::{BackendName, limits};
+
+use crate::lifecycle::chain;
+use crate::objects::{Stores, retried};
+
+const MAX_BUCKETS: usize = 10_000;
+
+/// The configuration of a remote's bucket.
+pub(in crate::admin) struct SourceBucket {
+    name: String,
+    pub(super) versioning: Versioning,
+    pub(super) lock: Option<BucketLock>,
+    /// Validated, each with the name of its sub-resource.
+    pub(super) documents: Vec<(&'static str, BucketDocument)>,
+    pub(super) is_encrypted: bool,
+    pub(super) left_out: Vec<String>,
+}
+
+impl SourceBucket {
+    pub(in crate::admin) fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            versioning: Versioning::Off,
+            lock: None,
+            documents: Vec::new(),
+            is_encrypted: false,
+            left_out: Vec::new(),
+        }
+    }
+
+    /// Takes a document, or returns why it cannot be copied.
+    pub(in crate::admin) fn add(&mut self, document: Document, text: &str) -> Result<(), String> {
+        if text.len() > limits::BUCKET_DOCUMENT {
+            return Err(format!("it is larger than {} bytes", limits::BUCKET_DOCUMENT));
+        }
+        let name = document.sub_resource();
+        match document {
+            Document::Versioning => self.add_versioning(text),
+            Document::ObjectLock if text.contains("Enabled<") => {
+                self.lock = Some(parse_lock(text).map_err(|error| error.message)?);
+            }
+            Document::Lifecycle => self.add_stored(name, DocumentKind::Lifecycle, text)?,
+            Document::Cors => self.add_stored(name, DocumentKind::Cors, text)?,
+            Document::Tagging => self.add_stored(name, DocumentKind::Tagging, text)?,
+            Document::Policy => self.add_stored(name, DocumentKind::Policy, text)?,
+            Document::Encryption => self.is_encrypted = text.contains("<SSEAlgorithm>"),
+            Document::Replication if text.contains("<Rule>") => {
+                return Err(
+                    "replication rules are not supported; see `holdfast admin export --follow`".to_owned(),
+                );
+            }
+            Document::Notification if text.contains("<Event>") => {
+                return Err("set `notifications` in the cluster settings instead".to_owned());
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn add_versioning(&mut self, text: &str) {
+        let status = text
+            .split_once("<Status>")
+            .map_or("", |(_, rest)| rest.trim_start());
+        if status.starts_with("Enabled") {
+            self.versioning = Versioning::Enabled;
+        } else if status.starts_with("Suspended") {
+            self.versioning = Versioning::Suspended;
+        }
+        if text.contains("<ExcludedPrefixes>") || text.contains("<ExcludeFolders>true") {
+            self.left_out
+                .push("versioning: exclusions are not supported, so all keys are versioned".to_owned());
+        }
+        if text.contains("<MfaDelete>Enabled") {
+            self.left_out
+                .push("versioning: MFA delete is not supported; use Object Lock".to_owned());
+        }
+    }
+
+    fn add_stored(&mut self, name: &'static str, kind: DocumentKind, text: &str) -> Result<(), String> {
+        let mut document = BucketDocument {
+            kind,
+            text: text.to_owned(),
+        };
+        let parsed =
+            BucketDocuments::parse(&self.name, vec![document.clone()]).map_err(|error| error.message)?;
+        if kind == DocumentKind::Tagging {
+            // Sorts the tags, so that a repeated run finds the same text.
+            document.text = tags_document(&parsed.tags);
+        }
+        if !text.is_empty() {
+            self.documents.push((name, document));
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn buckets(stores: &dyn Stores, remote: &str) -> Result<Vec<String>, Error> {
+    let store = open(stores, remote).await?;
+    let names = retried(|| store.buckets()).await.map_err(refused)?;
+    let names = names.ok_or_else(|| no_buckets(remote))?;
+    if names.len() > MAX_BUCKETS {
+        return Err(Error::Refused(format!(
+            "remote {remote} has more than {MAX_BUCKETS} buckets; migrate them one by one with --bucket"
+        )));
+    }
+    Ok(names)
+}
+
+pub(super) async fn read(stores: &dyn Stores, remote: &str, bucket: &str) -> Result<SourceBucket, Error> {
+    let account = open(stores, remote).await?;
+    let store = account.sibling(bucket).await.map_err(refused)?;
+    let store = store.ok_or_else(|| no_buckets(remote))?;
+    let mut source = SourceBucket::new(bucket);
+    for document in [
+        Document::Versioning,
+        Document::ObjectLock,
+        Document::Lifecycle,
+        Document::Cors,
+        Document::Tagging,
+        Document::Policy,
+        Document::Encryption,
+        Document::Replication,
+        Document::Notification,
+    ] {
+        let added = match retried(|| store.document(document)).await {
+            Ok(None) => Ok(()),
+            Ok(Some(bytes)) => std::str::from_utf8(&bytes)
+                .map_err(|error| error.to_string())
+                .and_then(|text| source.add(document, text)),
+            Err(error) => Err(chain(&error)),
+        };
+        let Err(why) = added else { continue };
+        let why = format!("{}: {why}", document.sub_resource());
+        // Objects that were copied without these would lack their history or retention.
+        if matches!(document, Document::Versioning | Document::ObjectLock) {
+            return Err(Error::Refused(why));
+        }
+        source.left_out.push(why);
+    }
+    Ok(source)
+}
+
+async fn open(stores: &dyn Stores, remote: &str) -> Result<Arc<dyn PlainStore>, Error> {
+    let name = BackendName::new(remote).map_err(|error| Error::Invalid(error.to_string()))?;
+    stores.open(&name, false).await.map_err(refused)
+}
+
+fn refused(error: node_backend::Error) -> Error {
+    Error::Refused(chain(&error))
+}
+
+fn no_buckets(remote: &str) -> Error {
+    Error::Refused(format!(
+        "remote {remote} is a directory and has no buckets; use --bucket"
+    ))
+}

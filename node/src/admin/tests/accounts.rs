@@ -1,0 +1,170 @@
+//! Copying the buckets and users of another server. The documents are as MinIO returns them.
+
+use api::admin::proto::{CopiedBucket, CopyBucketRequest, ImportUserRequest, ImportedKey, ImportedUser};
+use api::documents::BucketDocuments;
+use api::port::admin::Error;
+use node_backend::plain::BucketDocument as Document;
+use raft_machine::queries;
+use raft_types::commands::CreateBucket;
+use raft_types::records::{BucketRecord, DocumentKind, Versioning};
+use raft_types::{BucketName, Command, PrincipalName};
+
+use super::{admin_service, file};
+use crate::admin::AdminService;
+use crate::admin::accounts::source::SourceBucket;
+use crate::objects::{Access, ReadGranted};
+use crate::testing::{Options, World};
+
+const SETTINGS: &str = "
+backends: [{name: memory-1, type: memory}]
+users: [{name: ann, access_key: ann-key, secret_key: secret-of-ann, allowed_buckets: ['*']}]
+";
+const DOCUMENTS: [(Document, &str); 5] = [
+    (
+        Document::Versioning,
+        "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>",
+    ),
+    (
+        Document::ObjectLock,
+        "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
+         <Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>",
+    ),
+    (
+        Document::Lifecycle,
+        "<LifecycleConfiguration><Rule><ID>a</ID><Status>Enabled</Status><Filter><Prefix></Prefix></Filter>\
+         <Expiration><Days>30</Days></Expiration></Rule></LifecycleConfiguration>",
+    ),
+    (
+        Document::Tagging,
+        "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>",
+    ),
+    (
+        Document::Policy,
+        r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":{"AWS":["*"]},
+            "Action":["s3:GetObject"],"Resource":["arn:aws:s3:::photos/pub*"]}]}"#,
+    ),
+];
+const UPLOADS: &str =
+    r#"{"Statement":[{"Effect":"Allow","Action":["s3:PutObject"],"Resource":["arn:aws:s3:::photos/*"]}]}"#;
+
+struct Fixture {
+    world: World,
+    service: AdminService,
+}
+
+impl Fixture {
+    async fn new() -> Self {
+        let world = Box::pin(World::empty(Options::default())).await;
+        let service = admin_service(&world);
+        Box::pin(service.agreement.reach(&file(SETTINGS))).await.unwrap();
+        Self { world, service }
+    }
+
+    async fn copy(&self, change: impl FnOnce(&mut CopyBucketRequest)) -> Result<CopiedBucket, Error> {
+        let mut source = SourceBucket::new("photos");
+        for (document, text) in DOCUMENTS {
+            source.add(document, text).unwrap();
+        }
+        let mut request = CopyBucketRequest::default();
+        request.remote = "old".to_owned();
+        request.bucket = "photos".to_owned();
+        change(&mut request);
+        Box::pin(self.service.copy_bucket(&request, source)).await
+    }
+
+    async fn import(&self, id: &str, secret: &str) -> Result<ImportedUser, Error> {
+        let mut key = ImportedKey::default();
+        key.id = id.to_owned();
+        key.secret = secret.to_owned();
+        let mut request = ImportUserRequest::default();
+        request.name = "bob".to_owned();
+        request.keys = vec![key];
+        request.policies = vec![UPLOADS.to_owned()];
+        Box::pin(self.service.import_user(&request)).await
+    }
+
+    async fn bucket(&self) -> Option<(BucketRecord, BucketDocuments)> {
+        let view = self.world.view().await;
+        let name = BucketName::new("photos").unwrap();
+        let (id, record) = queries::bucket_by_name(view.tables(), &name).unwrap()?;
+        let stored = queries::bucket_documents(view.tables(), id).unwrap();
+        Some((record, BucketDocuments::parse("photos", stored).unwrap()))
+    }
+}
+
+#[tokio::test]
+async fn bucket_is_copied_but_stays_private() {
+    let node = Fixture::new().await;
+    let planned = node.copy(|request| request.dry_run = true).await.unwrap();
+    assert!(planned.needs_confirmation);
+    assert!(node.bucket().await.is_none());
+
+    assert_eq!(node.copy(|_| ()).await.unwrap(), planned);
+    let (record, documents) = node.bucket().await.unwrap();
+    assert_eq!(record.versioning, Versioning::Enabled);
+    assert_eq!(record.lock.unwrap().default.unwrap().days, 1);
+    assert_eq!(documents.tags.len(), 1);
+    assert!(documents.lifecycle.is_some() && documents.policy.is_none());
+}
+
+#[tokio::test]
+async fn confirmed_policy_keeps_imported_rights() {
+    let node = Fixture::new().await;
+    node.copy(|_| ()).await.unwrap();
+    node.import("bob", "bob-secret").await.unwrap();
+    node.copy(|request| request.allow_public = true).await.unwrap();
+    let (_, documents) = node.bucket().await.unwrap();
+    assert!(documents.is_public());
+    assert!(
+        documents
+            .text(DocumentKind::Policy)
+            .unwrap()
+            .contains("imported-user:bob")
+    );
+
+    assert!(node.copy(|_| ()).await.unwrap().left_out.is_empty());
+    assert_eq!(node.import("bob", "bob-secret").await.unwrap().state, "exists");
+}
+
+#[tokio::test]
+async fn bucket_of_a_user_is_refused() {
+    let node = Fixture::new().await;
+    let create = Command::CreateBucket(CreateBucket {
+        name: BucketName::new("photos").unwrap(),
+        owner: PrincipalName::new("ann").unwrap(),
+    });
+    node.world.metadata.execute(create).await.unwrap();
+    assert!(matches!(node.copy(|_| ()).await, Err(Error::Refused(_))));
+}
+
+#[tokio::test]
+async fn imported_key_is_never_replaced() {
+    let node = Fixture::new().await;
+    node.import("bob", "bob-secret").await.unwrap();
+    assert!(matches!(
+        node.import("bob", "other-secret").await,
+        Err(Error::Refused(_))
+    ));
+
+    let agreement = node.service.agreement.clone();
+    let granted = agreement.read(&node.world.metadata.local()).unwrap();
+    let access = Access::new(agreement, granted);
+    let policy = access.as_of(&node.world.view().await).await.unwrap();
+    assert_eq!(policy.credential("bob").unwrap().secret.expose(), "bob-secret");
+    assert!(!policy.grants("bob", "photos"));
+}
+
+#[tokio::test]
+async fn taken_or_invalid_key_is_left_out() {
+    let node = Fixture::new().await;
+    for (id, secret) in [
+        ("ann-key", "bob-secret"),
+        ("/console", "bob-secret"),
+        ("", "bob-secret"),
+        ("bob", ""),
+    ] {
+        let user = node.import(id, secret).await.unwrap();
+        assert!(user.keys.is_empty(), "{id}");
+        assert!(user.left_out.iter().any(|line| line.starts_with("access key")));
+    }
+}
