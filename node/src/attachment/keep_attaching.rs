@@ -142,7 +142,7 @@ impl KeepAttaching {
 /// Keeps one backend attached until it is dropped.
 struct Keeper {
     settings: BackendSettings,
-    _task: JoinSet<()>,
+    task: JoinSet<()>,
 }
 
 /// Whether the adapter in use, if any, was opened with the current settings.
@@ -159,7 +159,7 @@ impl Keeper {
         task.spawn(keep(parts.clone(), settings.clone(), adapter));
         Self {
             settings: settings.clone(),
-            _task: task,
+            task,
         }
     }
 }
@@ -193,7 +193,9 @@ async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTre
             let keeper = same.unwrap_or_else(|| Keeper::start(&parts, backend, Adapter::Outdated));
             keepers.insert(backend.name.clone(), keeper);
         }
-        for dropped in earlier.into_keys() {
+        for (dropped, mut keeper) in earlier {
+            // A task that is only aborted could still report its problem again.
+            keeper.task.shutdown().await;
             parts.local_status.set_problem(dropped.as_str(), None);
         }
     }
