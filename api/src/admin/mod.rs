@@ -39,7 +39,10 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("placement.proto", include_str!("../../proto/placement.proto")),
     ("tenants.proto", include_str!("../../proto/tenants.proto")),
     ("transfers.proto", include_str!("../../proto/transfers.proto")),
-    ("transfer_runs.proto", include_str!("../../proto/transfer_runs.proto")),
+    (
+        "transfer_runs.proto",
+        include_str!("../../proto/transfer_runs.proto"),
+    ),
     ("usage.proto", include_str!("../../proto/usage.proto")),
     ("users.proto", include_str!("../../proto/users.proto")),
 ];

@@ -198,6 +198,10 @@ impl Condition {
         if forbids_values && facts.implied_values(self.key).into_iter().any(matches) {
             return denies;
         }
+        // A list of permitted ACLs must also cover what the request makes public in another way.
+        if !forbids_values && !facts.implied_public_values(self.key).into_iter().all(matches) {
+            return denies;
+        }
         if found.is_empty() {
             return self.holds_if_absent();
         }

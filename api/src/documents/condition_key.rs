@@ -176,7 +176,7 @@ impl ConditionKey {
         )
     }
 
-    /// Whether every request has a value for it.
+    /// Whether every request of its scope has a value for it.
     pub(super) fn is_always_set(self) -> bool {
         matches!(
             self,
@@ -185,6 +185,8 @@ impl ConditionKey {
                 | Self::SecureTransport
                 | Self::SourceIp
                 | Self::CreatesObject
+                | Self::Prefix
+                | Self::MaxKeys
         )
     }
 

@@ -161,6 +161,16 @@ impl<'a> Facts<'a> {
         }
     }
 
+    /// The implied values that give a group access.
+    pub(super) fn implied_public_values(&self, key: Key) -> Vec<&'a str> {
+        let mut values = self.implied_values(key);
+        match key {
+            Key::CannedAcl if self.request.stated.canned_acl.is_none() => {}
+            _ => values.retain(|value| value.starts_with("uri=")),
+        }
+        values
+    }
+
     fn grantees(&self, permission: Option<AclPermission>) -> impl Iterator<Item = &'a str> + use<'a> {
         let grants = self.request.operation.grants.iter();
         grants

@@ -180,6 +180,30 @@ fn published_denies_pass_the_review() {
 }
 
 #[test]
+fn required_values_cannot_be_faked() {
+    use crate::port::{ETagMatch, Intent, WriteConditions};
+    let mut request = RequestContext::default();
+    request.attributes.grants = canned_acl("public-read").unwrap();
+    request.set_intent(Intent::Put(&WriteConditions {
+        if_match: Some(ETagMatch::Any),
+        if_none_match: None,
+    }));
+    let facts = Facts {
+        user: None,
+        request: &request,
+        prefix: None,
+        existing_tags: &[],
+    };
+    for condition in [
+        r#""Null":{"s3:if-match":true}"#,
+        r#""ForAnyValue:StringNotEquals":{"s3:x-amz-acl":"private"}"#,
+    ] {
+        let effect = deny("PutObject", "/*", condition).evaluate(Permission::PutObject, "b/k", &facts);
+        assert_eq!(effect, Some(Effect::Deny), "{condition}");
+    }
+}
+
+#[test]
 fn costly_patterns_load_and_fail_the_review() {
     for (path, is_accepted) in [
         ("/*a".repeat(21), true),

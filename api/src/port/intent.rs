@@ -141,6 +141,10 @@ impl RequestContext {
                 .grants
                 .extend(grantee_text(&grant.grantee).map(|text| (grant.permission, cut(&text))));
         }
+        // Like an unconditional write, it replaces whatever version is current.
+        if self.creates_object {
+            facts.if_match.take_if(|wanted| wanted == "*");
+        }
         self.operation = facts;
     }
 }

@@ -25,7 +25,12 @@ const SECRET: [&str; 6] = [
 ];
 
 /// The files whose messages are `#[non_exhaustive]`, so that they can get more fields. List every new file here.
-const EXTENSIBLE: [&str; 4] = ["proto/tenants.proto", "proto/transfer_runs.proto", "proto/accounts.proto", "proto/cluster.proto"];
+const EXTENSIBLE: [&str; 4] = [
+    "proto/tenants.proto",
+    "proto/transfer_runs.proto",
+    "proto/accounts.proto",
+    "proto/cluster.proto",
+];
 
 fn in_crate(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
@@ -74,10 +79,11 @@ fn topic_services_are_up_to_date() {
         .message_attribute(".", "#[serde(default)]");
     let extensible = protox::compile(EXTENSIBLE.map(in_crate), [in_crate("proto")]).unwrap();
     // The set also holds the files that these import.
-    let listed = extensible
-        .file
-        .iter()
-        .filter(|file| EXTENSIBLE.iter().any(|path| Path::new(path).ends_with(file.name())));
+    let listed = extensible.file.iter().filter(|file| {
+        EXTENSIBLE
+            .iter()
+            .any(|path| Path::new(path).ends_with(file.name()))
+    });
     for message in listed.flat_map(|file| &file.message_type) {
         builder = builder.message_attribute(
             format!(".holdfast.admin.v1.{}", message.name()),

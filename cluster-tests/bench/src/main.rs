@@ -8,6 +8,7 @@ mod cpu;
 mod load;
 mod operations;
 mod pass_through;
+mod policy;
 mod presign;
 mod report;
 mod servers;

@@ -85,6 +85,8 @@ pub(crate) enum Part {
     DistantMoves,
     /// A drain and a migration of 4 KiB objects: their rates beside clients, and the clients' latency.
     Background,
+    /// The costliest bucket policies that are accepted, evaluated in this process.
+    Policy,
 }
 
 /// What a run is made with.

@@ -7,9 +7,9 @@ use api::documents::{PublicAccessBlock, acl_document};
 use api::port::admin::Error;
 use node_common::audit;
 use raft_machine::queries;
-use raft_types::commands::{BucketTarget, ConfigureBucket, SetBucketOwner};
+use raft_types::commands::SetBucketOwner;
 use raft_types::records::{BucketDocument, BucketRecord, DocumentKind, FormerNameRecord, Grantee, NameKind};
-use raft_types::{BucketId, BucketName, Command, Feature, FeatureV2, Outcome, PrincipalName, Rejection};
+use raft_types::{BucketId, BucketName, Command, Feature, FeatureV2, PrincipalName};
 use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;
@@ -130,30 +130,8 @@ impl AdminService {
     }
 
     async fn put_document(&self, id: BucketId, kind: DocumentKind, text: String) -> Result<(), Error> {
-        let command = ConfigureBucket {
-            bucket: BucketTarget::Existing(id),
-            documents: vec![BucketDocument { kind, text }],
-            lock: None,
-        };
-        self.change_bucket(Command::ConfigureBucket(Box::new(command)))
+        self.configure_bucket(id, Some(BucketDocument { kind, text }), None)
             .await
-    }
-
-    async fn change_bucket(&self, command: Command) -> Result<(), Error> {
-        match self
-            .metadata
-            .execute(command)
-            .await
-            .map_err(|error| no_outcome(&error))?
-        {
-            Outcome::Done => Ok(()),
-            Outcome::Rejected(Rejection::NoSuchBucket) => {
-                Err(Error::NotFound("the bucket has been deleted".to_owned()))
-            }
-            other => Err(Error::Refused(format!(
-                "the cluster has rejected the change: {other:?}"
-            ))),
-        }
     }
 }
 

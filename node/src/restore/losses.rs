@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use node_backend::plain::ListQuery;
+use node_backend::plain::ScanQuery;
 use node_crypto::keys::{KeyState, Keyring};
 use raft::View;
 use raft_machine::queries::{self, Lookup, VersionStart};
@@ -239,20 +239,21 @@ async fn list_originals(
             retried(|| open_remote(name, config.node.remotes.get(name).cloned(), &config.cluster)).await?
         }
     };
-    let mut query = ListQuery {
-        prefix: spec.prefix.clone(),
-        limit: 1000,
-        ..ListQuery::default()
+    let sibling = match &spec.source_bucket {
+        Some(bucket) => retried(|| store.sibling(bucket)).await?,
+        None => None,
     };
+    let store = sibling.unwrap_or(store);
+    let mut query = ScanQuery::new(spec.prefix.as_str(), "", 1000);
     loop {
-        let page = retried(|| store.list(&query)).await?;
+        let page = retried(|| store.scan(&query)).await?;
         for entry in page.entries {
             let key = entry.key.strip_prefix(spec.prefixes().1).unwrap_or_default();
             catalog.add_original(transfer, key, &entry.tag.unwrap_or_default())?;
         }
         match page.next {
-            Some(next) if next > query.after => query.after = next,
-            _ => return Ok(()),
+            Some(next) => query.cursor = next,
+            None => return Ok(()),
         }
     }
 }

@@ -93,7 +93,12 @@ impl Statement {
         let operation = &facts.request.operation;
         let is_source_of_part = condition.key == ConditionKey::CopySource && operation.copy_source.is_some();
         if facts.request.continues_upload && condition.key.is_about_new_object() && !is_source_of_part {
-            return self.effect == Effect::Allow;
+            // No request has both a part's source and the object's attributes, so a Deny on both goes by the source.
+            let tests_source = self
+                .conditions
+                .iter()
+                .any(|other| other.key == ConditionKey::CopySource);
+            return self.effect == Effect::Allow || tests_source && operation.copy_source.is_some();
         }
         // A Deny that waited for the completion would miss them.
         let is_last_chance = operation.creates_upload

@@ -38,6 +38,9 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     if wanted(Part::Minio) {
         minio::measure(plan, report)?;
     }
+    if wanted(Part::Policy) {
+        crate::policy::measure(report)?;
+    }
     if wanted(Part::Migration) {
         migration::measure(plan, report)?;
     }

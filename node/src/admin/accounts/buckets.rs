@@ -138,7 +138,7 @@ impl AdminService {
             .map(drop)
     }
 
-    async fn change_bucket(&self, command: Command) -> Result<Outcome, Error> {
+    pub(in crate::admin) async fn change_bucket(&self, command: Command) -> Result<Outcome, Error> {
         match self
             .metadata
             .execute(command)

@@ -101,7 +101,9 @@ impl Archive {
             };
             let path = unique(&mut paths, safe_path(&entry.key.as_str()[self.skipped..]));
             let length = download.info.size;
-            let options = SimpleFileOptions::default().compression_method(CompressionMethod::Stored).large_file(length >= u32::MAX.into());
+            let options = SimpleFileOptions::default()
+                .compression_method(CompressionMethod::Stored)
+                .large_file(length >= u32::MAX.into());
             zip.start_file(
                 path,
                 options.last_modified_time(zip_time(download.info.last_modified).unwrap_or_default()),

@@ -69,20 +69,31 @@ impl AdminService {
             report.keys.push(key.id.clone());
             user.keys.push(self.seal_key(key)?);
         }
-        if let Some(existing) = existing {
+        if let Some(existing) = existing.filter(|existing| !is_placeholder(existing)) {
             // Overwriting it would bring back keys and rights that an admin has revoked.
             if !policies.is_empty() || !self.is_same_user(&existing, &user) {
                 return Err(Error::Refused(format!(
-                    "user {name} exists with other keys or rights; to replace it, delete it and import again"
+                    "user {name} exists with other keys or rights; to replace it, delete it, release its name and import again"
                 )));
             }
             report.state = String::from("exists");
         } else if !request.dry_run {
-            // The user comes last, so that an interrupted import can be repeated.
+            // The name is taken before a policy refers to it. The keys come last, so an interrupted import can be repeated.
+            let reserve = |row: &mut Option<UserRecord>| {
+                row.get_or_insert(UserRecord {
+                    disabled: true,
+                    ..UserRecord::default()
+                });
+                Ok(())
+            };
+            self.put_user(&name, reserve).await?;
             for (bucket, policy) in policies {
                 self.configure_bucket(bucket, Some(policy), None).await?;
             }
-            let create = |row: &mut Option<UserRecord>| match row.replace(user.clone()) {
+            let create = |row: &mut Option<UserRecord>| match row
+                .replace(user.clone())
+                .filter(|old| !is_placeholder(old))
+            {
                 Some(_) => Err(Error::Changed(format!(
                     "user {name} was created meanwhile; import again"
                 ))),
@@ -146,6 +157,11 @@ impl AdminService {
             && old.create_buckets == new.create_buckets
             && old.keys.iter().map(opened).eq(new.keys.iter().map(opened))
     }
+}
+
+/// Whether an import has only reserved the name. Every other user has a creation time.
+fn is_placeholder(user: &UserRecord) -> bool {
+    user.created.0 == 0 && user.keys.is_empty()
 }
 
 fn key_problem(key: &ImportedKey, taken: &HashSet<String>, count: usize) -> Option<String> {

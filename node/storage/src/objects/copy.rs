@@ -28,7 +28,6 @@ use api::documents::Permission;
 /// How often a copy starts over because its source was replaced before the commit.
 const ATTEMPTS: usize = 5;
 
-
 /// Tags that a copy takes from its source are authorized like tags that the request names.
 fn with_copied_tags(caller: &Caller, source: Option<&Found<ObjectHandle>>) -> Caller {
     let mut context = caller.context().clone();

@@ -21,6 +21,7 @@ use crate::port::ReadTables;
 /// A row to put back.
 #[derive(Debug)]
 #[non_exhaustive]
+#[expect(clippy::large_enum_variant, reason = "one value exists at a time")]
 pub enum Undelete {
     /// A bucket whose id and name are free.
     Bucket(BucketId, BucketRecord, Vec<BucketDocument>),

@@ -47,8 +47,7 @@ pub fn key_writer(tables: &impl ReadTables, bucket: BucketId, key: &ObjectKey) -
 
 /// Whether the feature level enables [`FeatureV2::LiveTransfers`].
 pub fn has_live_transfers(tables: &impl ReadTables) -> Result<bool, Fault> {
-    let needed = FeatureV2::LiveTransfers.since();
-    Ok(super::identity(tables)?.is_some_and(|identity| identity.feature_level >= needed))
+    super::has_feature_v2(tables, FeatureV2::LiveTransfers)
 }
 
 /// One transfer.

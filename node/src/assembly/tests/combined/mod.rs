@@ -18,6 +18,7 @@ mod operators;
 mod recoveries;
 mod rules;
 mod scenarios;
+mod tenants;
 mod transfer_rules;
 mod transfers;
 mod world;

@@ -78,6 +78,15 @@ impl Node {
             .unwrap();
     }
 
+    /// Why the cluster refuses the settings of a file.
+    pub(super) fn refused_reload(&self, file: &Path) -> String {
+        let refusal = self
+            .runtime
+            .block_on(self.running.reconfigure(&load(file).cluster))
+            .unwrap_err();
+        crate::lifecycle::chain(&refusal)
+    }
+
     /// Stops without a last backup, which is all that a crash changes once the metadata is lost too.
     pub(super) fn crash(self) {
         self.running.parts.lock().as_mut().unwrap().shipper = None;

@@ -205,7 +205,7 @@ impl World {
         (response.status < 500 || self.fault.is_none()).then(|| response.ok())
     }
 
-    fn admin_line(&mut self, words: &str) -> String {
+    pub(super) fn admin_line(&mut self, words: &str) -> String {
         self.note(&format!("admin {words}"));
         self.node().run_job("report");
         format!(

@@ -168,10 +168,7 @@ impl TestGateway {
             conditions: Default::default(),
         };
         self.run(|world| async move {
-            world
-                .gateway
-                .put_object(world.view().await, owner, request, body)
-                .await
+            Box::pin(world.gateway.put_object(world.view().await, owner, request, body)).await
         })
         .unwrap();
     }
