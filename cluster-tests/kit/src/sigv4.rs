@@ -69,6 +69,17 @@ impl Signer {
         format!("{target}&X-Amz-Signature={signature}")
     }
 
+    /// Returns the fields that authenticate a POST form. `policy` is in Base64.
+    pub fn sign_form(&self, policy: &str) -> [(&'static str, String); 5] {
+        [
+            ("policy", policy.to_owned()),
+            ("x-amz-algorithm", "AWS4-HMAC-SHA256".to_owned()),
+            ("x-amz-credential", format!("{}/{}", self.access_key, self.scope)),
+            ("x-amz-date", self.timestamp.clone()),
+            ("x-amz-signature", hex::encode(mac(&self.key, policy))),
+        ]
+    }
+
     /// Signs an `aws-chunked` chunk. `previous` is the signature of the preceding chunk, or of the request.
     pub fn sign_chunk(&self, previous: &str, data: &[u8]) -> String {
         let hashes = format!("{previous}\n{}\n{}", sha256_hex(b""), sha256_hex(data));

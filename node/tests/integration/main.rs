@@ -10,6 +10,7 @@
 mod certificates;
 mod command_line;
 mod demo;
+mod deny_matrix;
 mod documents;
 mod pki;
 mod serving;

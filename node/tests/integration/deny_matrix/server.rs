@@ -1,0 +1,248 @@
+//! A node with TLS and the console, and a client for each entry point.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use cluster_tests_kit::process::Process;
+use cluster_tests_kit::sigv4::{self, Signer};
+use http::{HeaderMap, Request, Response};
+use http_body_util::{BodyExt, Full};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use raft_types::limits::MIN_PART_SIZE;
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
+use serde_json::json;
+use sha2::{Digest, Sha256};
+use tempfile::TempDir;
+
+use super::table::{Entry, Pairs};
+use crate::support::{Manager, file, free_address, holdfast};
+
+pub(super) const CLIENT_AGENT: &str = "client";
+pub(super) const SETUP_AGENT: &str = "setup";
+pub(super) const REFERER: &str = "https://app.example/";
+/// Every signature is backdated by this.
+pub(super) const SIGNATURE_AGE: Duration = Duration::from_secs(120);
+const SECRET: &str = "a-secret-of-the-tests";
+
+type Https = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+
+pub(super) struct Server {
+    address: SocketAddr,
+    /// For presigned requests.
+    tls_1_2: Https,
+    tls_1_3: Https,
+    /// The headers of each user's console session.
+    sessions: BTreeMap<&'static str, HeaderMap>,
+    _process: Process,
+    _folder: TempDir,
+}
+
+fn client(certificate: &rcgen::Certificate, version: &'static SupportedProtocolVersion) -> Https {
+    let mut roots = RootCertStore::empty();
+    roots.add(certificate.der().clone()).unwrap();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let config = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[version])
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(config)
+        .https_only()
+        .enable_http1()
+        .wrap_connector(tcp);
+    Client::builder(TokioExecutor::new()).build(connector)
+}
+
+/// The value that follows `marker` in HTML, XML or JSON.
+pub(super) fn value_after(text: &str, marker: &str) -> Result<String, String> {
+    let (_, rest) = text
+        .split_once(marker)
+        .ok_or_else(|| format!("no {marker} in {text:.300}"))?;
+    Ok(rest.split(['"', '\\', '<']).next().unwrap().to_owned())
+}
+
+/// The body of a signed form that uploads `size` bytes to the key `new`.
+fn form(signer: &Signer, mut fields: Pairs, size: usize) -> String {
+    fields.insert("key".to_owned(), "new".to_owned());
+    let names = fields.keys().map(String::as_str).chain([
+        "bucket",
+        "x-amz-algorithm",
+        "x-amz-credential",
+        "x-amz-date",
+    ]);
+    let conditions: Vec<_> = names
+        .map(|name| json!(["starts-with", format!("${name}"), ""]))
+        .collect();
+    let policy = json!({"expiration": "2200-01-01T00:00:00Z", "conditions": conditions});
+    let signature = signer.sign_form(&BASE64_STANDARD.encode(policy.to_string()));
+    fields.extend(signature.map(|(name, value)| (name.to_owned(), value)));
+    let part = |name: &str, value: &str| {
+        format!("--boundary\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
+    };
+    let head: String = fields.iter().map(|(name, value)| part(name, value)).collect();
+    format!("{head}{}--boundary--\r\n", part("file", &"x".repeat(size)))
+}
+
+impl Server {
+    pub(super) async fn start() -> Self {
+        let folder = TempDir::new().unwrap();
+        let root = folder.path();
+        let address = free_address();
+        let issued = rcgen::generate_simple_self_signed(vec![address.ip().to_string()]).unwrap();
+        fs::write(root.join("cert.pem"), issued.cert.pem()).unwrap();
+        fs::write(root.join("key.pem"), issued.signing_key.serialize_pem()).unwrap();
+        fs::set_permissions(root.join("key.pem"), fs::Permissions::from_mode(0o600)).unwrap();
+        fs::create_dir(root.join("objects")).unwrap();
+        let users = ["owner", "guest"];
+        let accounts = users.map(|name| {
+            json!({"name": name, "access_key_id": name, "secret_access_key": SECRET, "create_buckets": true})
+        });
+        let config = json!({
+            "server": {
+                "listen_addr": address,
+                "tls": {"cert_file": root.join("cert.pem"), "key_file": root.join("key.pem")},
+            },
+            "data_dir": root.join("metadata"),
+            "backends": [{"name": "disk", "type": "fs", "path": root.join("objects")}],
+            "encryption": {"enabled": true, "master_key": BASE64_STANDARD.encode(Sha256::digest(SECRET))},
+            "ui": {"enabled": true},
+            "users": accounts,
+        });
+        let manager = Manager::in_folder(&folder);
+        let mut command = holdfast(&["serve", "--config", &file(&folder, &config.to_string())]);
+        command.env("NOTIFY_SOCKET", root.join("notify"));
+        // The access log would fill a pipe.
+        let process = Process::spawn(&mut command, &root.join("holdfast.log")).unwrap();
+        manager.until("READY=1");
+        let mut server = Self {
+            address,
+            tls_1_2: client(&issued.cert, &TLS12),
+            tls_1_3: client(&issued.cert, &TLS13),
+            sessions: BTreeMap::new(),
+            _process: process,
+            _folder: folder,
+        };
+        for user in users {
+            let session = server.log_in(user).await.unwrap();
+            server.sessions.insert(user, session);
+        }
+        server
+    }
+
+    async fn log_in(&self, user: &str) -> Result<HeaderMap, String> {
+        let form = format!("access_key={user}&secret_key={SECRET}");
+        let login = self
+            .exchange(&self.tls_1_3, "POST", "/ui/login", HeaderMap::new(), form)
+            .await?;
+        let cookie = login.headers()["set-cookie"].to_str().unwrap();
+        let mut headers = sigv4::headers(&[("cookie", cookie.split(';').next().unwrap())]);
+        let page = self
+            .exchange(
+                &self.tls_1_3,
+                "GET",
+                "/ui/buckets",
+                headers.clone(),
+                String::new(),
+            )
+            .await?;
+        let token = value_after(page.body(), "csrf-token\" content=\"")?;
+        headers.insert("x-csrf-token", token.parse().unwrap());
+        Ok(headers)
+    }
+
+    /// `request` is a method and a target.
+    pub(super) async fn send(
+        &self,
+        entry: Entry,
+        user: &str,
+        request: &str,
+        fields: Pairs,
+        mut body: String,
+    ) -> Result<Response<String>, String> {
+        let (method, target) = request.split_once(' ').unwrap();
+        let mut target = target.to_owned();
+        let host = self.address.to_string();
+        let mut headers = sigv4::headers(&[
+            ("host", host.as_str()),
+            ("referer", REFERER),
+            ("user-agent", CLIENT_AGENT),
+        ]);
+        if !matches!(entry, Entry::SmallForm | Entry::MultipartForm) {
+            for (name, value) in &fields {
+                headers.extend(sigv4::headers(&[(name.as_str(), value.as_str())]));
+            }
+        }
+        if target.ends_with("?delete") {
+            let checksum = BASE64_STANDARD.encode(Sha256::digest(&body));
+            headers.insert("x-amz-checksum-sha256", checksum.parse().unwrap());
+        }
+        let signer = Signer::new(user, SECRET, "us-east-1", jiff::Timestamp::now() - SIGNATURE_AGE);
+        let mut client = &self.tls_1_3;
+        match entry {
+            Entry::Signed => {
+                signer.sign(method, &target, &mut headers, "UNSIGNED-PAYLOAD");
+            }
+            Entry::Presigned => {
+                target = signer.presign(method, &target, &headers, "3600");
+                client = &self.tls_1_2;
+            }
+            Entry::SmallForm | Entry::MultipartForm => {
+                let size = if entry == Entry::SmallForm {
+                    1
+                } else {
+                    MIN_PART_SIZE as usize + 1
+                };
+                body = form(&signer, fields, size);
+                headers.insert(
+                    "content-type",
+                    "multipart/form-data; boundary=boundary".parse().unwrap(),
+                );
+            }
+            Entry::Console => headers.extend(self.sessions[user].clone()),
+            Entry::ShareLink => {}
+        }
+        self.exchange(client, method, &target, headers, body).await
+    }
+
+    async fn exchange(
+        &self,
+        client: &Https,
+        method: &str,
+        target: &str,
+        mut headers: HeaderMap,
+        body: String,
+    ) -> Result<Response<String>, String> {
+        headers.insert("content-length", body.len().into());
+        let mut request = Request::builder()
+            .method(method)
+            .uri(format!("https://{}{target}", self.address))
+            .body(Full::new(Bytes::from(body)))
+            .unwrap();
+        *request.headers_mut() = headers;
+        let response = client
+            .request(request)
+            .await
+            .map_err(|error| format!("{error:?}"))?;
+        let (head, body) = response.into_parts();
+        let body = body.collect().await.map_err(|error| format!("{error:?}"))?;
+        Ok(Response::from_parts(
+            head,
+            String::from_utf8_lossy(&body.to_bytes()).into_owned(),
+        ))
+    }
+}
