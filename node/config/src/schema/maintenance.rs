@@ -70,7 +70,7 @@ section! {
 section! {
     struct BackgroundKeys {
         /// The fraction of its time that each worker works while clients are active; at least 0.01.
-        share: f64 = key(Form::Ratio).default("0.5").live();
+        share: f64 = key(Form::Ratio).default("0.6").live();
         /// Maximum bytes per second for all of this work together, with or without clients; 0 means no limit.
         bytes_per_sec: Option<u64> = key(ANY_SIZE).live();
     }

@@ -77,7 +77,7 @@ backends:
     shared: true
 routing_strategy: pack
 background:
-  share: 0.5
+  share: 0.6
 encryption:
   enabled: false
   chunk_size: 64KiB
