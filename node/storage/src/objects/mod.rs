@@ -44,6 +44,7 @@ mod read_through;
 mod rewrite;
 mod sealed;
 mod store_backoff;
+pub(crate) mod superseded;
 mod take_over;
 #[cfg(test)]
 mod tests;

@@ -24,6 +24,7 @@ use super::external::shown_etag;
 use super::gateway::Gateway;
 use super::rewrite::RewriteError::{self, Impossible};
 use super::rewrite::USER;
+use super::superseded;
 
 /// Keys in flight.
 const CONCURRENCY: usize = 8;
@@ -191,6 +192,10 @@ impl Matcher {
     /// `versions` is ordered oldest first.
     fn pair_up(&self, tables: &impl ReadTables, versions: Vec<Version>) -> Result<Verdict, RewriteError> {
         let TransferKey { bucket, transfer } = self.transfer;
+        let exists = versions.last().is_some_and(|newest| !newest.is_delete_marker);
+        if exists && superseded::is_expired(tables, bucket, &self.key)? {
+            return Err(Impossible(superseded::EXPIRED));
+        }
         let origin = queries::origin(tables, bucket, self.key.as_str())?.unwrap_or_default();
         let original = origin.of(transfer);
         let is_superseded = queries::key_writer(tables, bucket, &self.key)? == KeyWriter::Client;

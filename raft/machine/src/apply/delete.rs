@@ -65,7 +65,13 @@ pub(super) fn expire_objects<T: ReadTables>(
         (command.bucket, &bucket),
         EventKind::Expire,
         targets,
-        expire,
+        |context, place, target| {
+            let gone = expire(context, place, target)?;
+            if bucket.transfers > 0 {
+                transfer::note_expiry(context, place, target)?;
+            }
+            Ok(gone)
+        },
     )
 }
 

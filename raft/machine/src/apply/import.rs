@@ -63,6 +63,7 @@ pub(super) fn import<T: ReadTables>(
         source_version: earlier.and_then(|earlier| earlier.source_version.clone()),
         modified: earlier.and_then(|earlier| earlier.modified),
         is_deleted: false,
+        is_expired: earlier.is_some_and(|earlier| earlier.is_expired),
     };
     match queries::lookup(&*context.tx, bucket, place.key, None)? {
         Lookup::Nothing if known.is_none() => {

@@ -56,6 +56,7 @@ pub(super) fn take_over<T: ReadTables>(
         source_version: command.source_version,
         modified: Some(command.modified),
         is_deleted: command.copy.is_none(),
+        is_expired: filling.is_some() && origin.of(id).is_some_and(|known| known.is_expired),
     };
     let Some(copy) = command.copy else {
         versions::delete_current_at(context, place, existing, None, modified)?;

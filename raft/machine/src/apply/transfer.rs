@@ -3,7 +3,7 @@
 //! An imported version has external content: its bytes stay at the store until a copy gives it blobs. A key is
 //! added only if the bucket has no version of it and no row in `origins`, so a client's write or delete always wins.
 
-use raft_types::commands::{ChangeTransfer, SaveTransfer, TransferChange};
+use raft_types::commands::{ChangeTransfer, ExpireTarget, SaveTransfer, TransferChange};
 use raft_types::keys::{BucketKey, KeyRange, OriginKey, RowKey, SkippedKey, Table, TransferKey};
 use raft_types::records::{
     BucketRecord, Content, ObjectRecord, OriginRecord, Original, Tally, TransferPhase, TransferProgress,
@@ -301,6 +301,31 @@ pub(super) fn remember_key<T: ReadTables>(
     let key = origin_key(bucket, key);
     if context.get(&key)?.is_none() {
         context.put(&key, &OriginRecord::default());
+    }
+    Ok(())
+}
+
+/// Records that a lifecycle rule has deleted a transfer's current version or delete marker. The originals of a
+/// committed import belong to the bucket, so its rules apply to them.
+pub(super) fn note_expiry<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    place: &Place<'_>,
+    target: &ExpireTarget,
+) -> Result<(), Stop> {
+    if !queries::has_live_transfers(&*context.tx)? {
+        return Ok(());
+    }
+    let key = origin_key(place.bucket, place.key);
+    let mut origin = context.get(&key)?.unwrap_or_default();
+    let expired = origin.originals.iter_mut().find(|original| {
+        original.version == Some(target.version) && (target.is_current || original.is_deleted)
+    });
+    if let Some(original) = expired
+        && queries::transfer(&*context.tx, place.bucket, original.transfer)?
+            .is_some_and(|row| !row.is_committed)
+    {
+        original.is_expired = true;
+        context.put(&key, &origin);
     }
     Ok(())
 }

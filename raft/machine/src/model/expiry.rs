@@ -23,9 +23,22 @@ impl Model {
                 Some(delete) => self.delete_target(bucket, &delete, None, false)?,
                 None => Err(Rejection::Changed),
             };
+            if result.is_ok() && self.has_live_transfers() {
+                self.expire_original(bucket, target);
+            }
             results.push((&target.key, result));
         }
         self.finish_deletes(EventKind::Expire, bucket, results)
+    }
+
+    /// A noncurrent object was superseded before it expired.
+    fn expire_original(&mut self, bucket: BucketId, target: &ExpireTarget) {
+        let originals = self.origins.get_mut(&(bucket, target.key.clone()));
+        for original in originals.into_iter().flatten() {
+            original.is_expired |= original.version == Some(target.version)
+                && (target.is_current || original.is_deleted)
+                && !self.transfers[&(bucket, original.transfer)].is_committed;
+        }
     }
 
     /// The delete that expires a target, or `None` if the target is out of date.

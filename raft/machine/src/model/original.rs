@@ -84,6 +84,7 @@ impl Model {
             is_adopted,
             version,
             modified: earlier.as_ref().and_then(|earlier| earlier.modified),
+            is_expired: earlier.as_ref().is_some_and(|earlier| earlier.is_expired),
             source_version: earlier.and_then(|earlier| earlier.source_version),
             is_deleted: false,
         });

@@ -40,6 +40,8 @@ impl Model {
             source_version: command.source_version.clone(),
             modified: Some(command.modified),
             is_deleted: copy.is_none(),
+            is_expired: copy.is_some_and(|copy| copy.fills_external)
+                && command.expected.as_ref().is_some_and(|known| known.is_expired),
         });
         Ok(Outcome::Done)
     }

@@ -252,5 +252,7 @@ record! {
         7 => modified: Option<MillisUtc>,
         /// Whether the store has deleted it. `version` is then a delete marker.
         8 => is_deleted: bool,
+        /// Whether a lifecycle rule, and not a client, has deleted `version`. Not set in a committed import.
+        9 => is_expired: bool,
     }
 }

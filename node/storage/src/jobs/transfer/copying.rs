@@ -60,7 +60,10 @@ impl Run {
     async fn cancel(&self, keys: Vec<String>) -> Result<(), RewriteError> {
         let mut removed = Vec::new();
         for key in keys {
-            if self.row.spec.backend.is_some() || !self.is_copied(&object_key(&key)?)? {
+            let name = object_key(&key)?;
+            let was_copied =
+                self.is_copied(&name)? || (self.is_expired(&name)? && self.external(&name)?.is_none());
+            if self.row.spec.backend.is_some() || !was_copied {
                 removed.push(key);
             }
         }

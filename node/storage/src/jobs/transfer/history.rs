@@ -90,6 +90,7 @@ mod tests {
                 source_version: Some(id.to_owned()),
                 modified: Some(MillisUtc(time)),
                 is_deleted: false,
+                is_expired: false,
             };
             assert_eq!(copied_count(&versions, &last), expected, "{id} at {time}");
         }

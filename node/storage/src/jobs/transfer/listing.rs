@@ -16,7 +16,7 @@ use raft_types::{MillisUtc, ObjectKey};
 use tokio::task::JoinSet;
 
 use super::run::{CHANGED, Run, Step, object_key};
-use crate::objects::{RewriteError, TakenOver};
+use crate::objects::{RewriteError, TakenOver, superseded};
 
 const PAGE: usize = 1000;
 
@@ -112,6 +112,9 @@ impl Run {
     async fn visit(&self, key: &ObjectKey, versions: &[Version]) -> Result<Listed, RewriteError> {
         let spec = &self.row.spec;
         let newest = versions.last().ok_or(NOT_FOUND)?;
+        if !newest.is_delete_marker && self.is_expired(key)? {
+            return Err(RewriteError::Impossible(superseded::EXPIRED));
+        }
         if newest.id.is_some() {
             return self.copy_history(key, versions).await;
         }

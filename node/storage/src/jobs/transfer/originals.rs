@@ -15,7 +15,7 @@ use raft_types::records::{Content, ObjectRecord, Original, SkippedRecord, Transf
 
 use super::run::{Run, object_key, source_of};
 use crate::jobs::{millis, now};
-use crate::objects::{RewriteError, Source};
+use crate::objects::{RewriteError, Source, superseded};
 
 /// The least quiet period of a file in a run that no operator has just started. Unlike an object, a file is visible
 /// while it is written, and its writer may pause.
@@ -142,6 +142,9 @@ impl Run {
             return self.postpone(SHARED);
         }
         let found = self.source.look_up(key).await?;
+        if found.is_some() && copy.is_none() && self.is_expired(key)? {
+            return self.postpone(superseded::EXPIRED);
+        }
         let is_quiet = match &found {
             // The client has discarded other content than this.
             Some(found) if copy.is_none() && found.tag != original.tag => return Ok(None),

@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use super::absence::ListedKeys;
 use crate::jobs::{JobId, Pass, Shared, now};
-use crate::objects::{RewriteError, Source};
+use crate::objects::{RewriteError, Source, superseded};
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a run checks whether an operator has changed its transfer.
@@ -324,6 +324,11 @@ impl Run {
             self.key.bucket,
             key,
         )?)
+    }
+
+    pub(super) fn is_expired(&self, key: &ObjectKey) -> Result<bool, RewriteError> {
+        let view = self.shared.metadata.local();
+        Ok(superseded::is_expired(&view, self.key.bucket, key)?)
     }
 
     /// Whether the newest entry of a key is this transfer's, and no longer needs the store.

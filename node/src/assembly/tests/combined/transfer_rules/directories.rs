@@ -73,3 +73,19 @@ fn verify_does_not_trust_size_and_time() {
         world.admin_beside("transfer", verify).unwrap_err();
     }
 }
+
+#[test]
+fn an_expired_key_is_not_superseded() {
+    let mut world = with_bucket();
+    world.write_file("remote/k", "old");
+    world.transfer("migrate remote").unwrap();
+    world.expire_old_objects();
+    assert!(!world.verifies("--bytes"));
+    for text in ["old", "rewritten"] {
+        world.write_file("remote/k", text);
+        world.transfer("migrate remote --update").unwrap_err();
+        world.assert_skipped(1, "k", "lifecycle");
+    }
+    world.send("PUT /data/k", &[], b"client").ok();
+    assert_eq!(world.transfer("migrate remote").unwrap()["superseded"], 1);
+}

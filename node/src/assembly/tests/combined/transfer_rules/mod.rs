@@ -59,6 +59,21 @@ impl World {
         self.get(&format!("/data/{key}")).ok().text().to_owned()
     }
 
+    /// Expires the objects that came from source files.
+    fn expire_old_objects(&mut self) {
+        let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><Prefix></Prefix></Filter>\
+            <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
+        self.send("PUT /data?lifecycle", &[], rules.as_bytes()).ok();
+        self.admin("jobs resume lifecycle");
+        self.node().run_job("lifecycle");
+    }
+
+    /// Whether the first transfer passes a verification by listing, or with `--bytes`.
+    fn verifies(&mut self, flags: &str) -> bool {
+        let words = format!("transfers verify data 1 {flags}");
+        self.admin_beside("transfer", words.trim_end()).is_ok()
+    }
+
     fn enable_versions(&self) {
         let document = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
         self.send("PUT /data?versioning", &[], document).ok();

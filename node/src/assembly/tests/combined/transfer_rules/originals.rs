@@ -118,3 +118,14 @@ fn a_touch_keeps_tags_and_version_id() {
     assert_eq!(world.current_version("k"), version);
     assert!(world.text_of("k?tagging").contains("<Value>b</Value>"));
 }
+
+#[test]
+fn commit_keeps_an_expired_original() {
+    let mut world = with_bucket();
+    let path = world.write_file("disk1/k", "x");
+    world.transfer("import disk1").unwrap();
+    world.expire_old_objects();
+    world.transfer(COMMIT).unwrap_err();
+    world.assert_skipped(1, "k", "lifecycle");
+    assert!(path.exists());
+}

@@ -1,0 +1,16 @@
+//! Recognizes keys that [`queries::key_writer`] attributes to a client, although none has superseded the source's object.
+
+use raft_machine::queries::{self, KeyWriter};
+use raft_machine::{Fault, ReadTables};
+use raft_types::{BucketId, ObjectKey};
+
+pub(crate) const EXPIRED: &str = "a lifecycle rule has expired its key in the bucket; change the rule and upload it \
+    with an S3 client, or delete it at the source";
+
+/// Whether the key has no current version because a lifecycle rule has expired what a transfer wrote.
+pub(crate) fn is_expired(tables: &impl ReadTables, bucket: BucketId, key: &ObjectKey) -> Result<bool, Fault> {
+    let origin = queries::origin(tables, bucket, key.as_str())?.unwrap_or_default();
+    Ok(origin.originals.iter().any(|original| original.is_expired)
+        && queries::current(tables, bucket, key)?.is_none()
+        && queries::key_writer(tables, bucket, key)? == KeyWriter::Client)
+}
