@@ -2,6 +2,7 @@
 
 use raft_machine::queries::{self, KeyWriter};
 use raft_machine::{Fault, ReadTables};
+use raft_types::keys::TransferKey;
 use raft_types::{BucketId, ObjectKey};
 
 pub(crate) const EXPIRED: &str = "a lifecycle rule has expired its key in the bucket; change the rule and upload it \
@@ -13,4 +14,22 @@ pub(crate) fn is_expired(tables: &impl ReadTables, bucket: BucketId, key: &Objec
     Ok(origin.originals.iter().any(|original| original.is_expired)
         && queries::current(tables, bucket, key)?.is_none()
         && queries::key_writer(tables, bucket, key)? == KeyWriter::Client)
+}
+
+/// Whether a committed import has finished with an earlier original of the key, so that the store's object is a new one.
+pub(crate) fn is_recreated(
+    tables: &impl ReadTables,
+    import: &TransferKey,
+    key: &ObjectKey,
+) -> Result<bool, Fault> {
+    let Some(origin) = queries::origin(tables, import.bucket, key.as_str())? else {
+        return Ok(false);
+    };
+    // A deleted original is forgotten, and an overwritten one is no longer adopted.
+    let is_new = origin
+        .of(import.transfer)
+        .is_none_or(|known| !known.is_adopted && known.version.is_some());
+    Ok(is_new
+        && queries::transfer(tables, import.bucket, import.transfer)?.is_some_and(|row| row.is_committed)
+        && queries::key_writer(tables, import.bucket, key)? == KeyWriter::Client)
 }

@@ -198,7 +198,8 @@ impl Matcher {
         }
         let origin = queries::origin(tables, bucket, self.key.as_str())?.unwrap_or_default();
         let original = origin.of(transfer);
-        let is_superseded = queries::key_writer(tables, bucket, &self.key)? == KeyWriter::Client;
+        let is_superseded = queries::key_writer(tables, bucket, &self.key)? == KeyWriter::Client
+            && !superseded::is_recreated(tables, &self.transfer, &self.key)?;
         let held = if self.with_versions {
             all_versions(tables, bucket, &self.key)?
         } else {
@@ -224,13 +225,13 @@ impl Matcher {
             (false, true) => MISSING_VERSION,
             (false, false) => CHANGED,
         };
-        // A client's write replaces one object, but not a history of which nothing was copied.
-        let may_lack_versions = is_superseded && (original.is_some() || versions.len() == 1);
         let mut verdict = Verdict::default();
         let mut older = held.as_slice();
         for (age, source) in versions.into_iter().rev().enumerate() {
             let Some(position) = self.find(&source, older, original) else {
-                if !may_lack_versions {
+                // A client's write replaces no version of a history. A missing delete marker loses no data.
+                let may_be_missing = is_superseded && (source.is_delete_marker || source.id.is_none());
+                if !may_be_missing {
                     return Err(Impossible(mismatch));
                 }
                 verdict.is_superseded = true;

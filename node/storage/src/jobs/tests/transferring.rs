@@ -6,15 +6,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
-use node_backend::plain::{Directory, Head, ListQuery, Page, PlainStore, ScanPage, ScanQuery};
+use node_backend::plain::{Directory, Head, History, ListQuery, Page, PlainStore, ScanPage, ScanQuery};
 use node_backend::{ByteRange, Error, ErrorKind, Operation, ReadBody, Reply};
 use raft_machine::queries;
-use raft_types::commands::TransferChange;
-use raft_types::records::{TransferPhase, TransferProgress, TransferSpec};
-use raft_types::{BackendName, TransferId};
+use raft_types::commands::{SetVersioning, TransferChange};
+use raft_types::keys::TransferKey;
+use raft_types::records::{TransferPhase, TransferProgress, TransferSpec, Versioning};
+use raft_types::{BackendName, Command, TransferId};
 
 use crate::jobs::Jobs;
-use crate::objects::{Source, Stores};
+use crate::objects::{Source, Stores, Verifier};
 use crate::testing::{World, until};
 
 fn store_name() -> BackendName {
@@ -37,6 +38,17 @@ impl PlainStore for TestStore {
         Box::pin(async move {
             let mut page = self.directory.scan(query).await?;
             page.entries.reverse();
+            Ok(page)
+        })
+    }
+
+    /// Each file has one version, whose id is its tag.
+    fn scan_versions<'a>(&'a self, query: &'a ScanQuery) -> Reply<'a, ScanPage<History>> {
+        Box::pin(async move {
+            let mut page = self.directory.scan_versions(query).await?;
+            for version in page.entries.iter_mut().flat_map(|history| &mut history.versions) {
+                version.id.clone_from(&version.tag);
+            }
             Ok(page)
         })
     }
@@ -163,6 +175,30 @@ impl Fixture {
         rows.unwrap().into_iter().map(|row| row.key).collect()
     }
 
+    async fn enable_versioning(&self) {
+        let command = Command::SetVersioning(SetVersioning {
+            bucket: self.source.bucket,
+            versioning: Versioning::Enabled,
+        });
+        self.world.metadata.execute(command).await.unwrap();
+    }
+
+    /// The reasons of all differences that a verification finds without reading bytes.
+    async fn differences(&self) -> String {
+        let verifier = Verifier {
+            gateway: self.world.gateway.clone(),
+            store: Arc::<TestStore>::clone(&self.store),
+            transfer: TransferKey {
+                bucket: self.source.bucket,
+                transfer: self.source.transfer,
+            },
+            spec: self.source.spec.clone(),
+            reads_bytes: false,
+        };
+        let page = Box::pin(verifier.page("")).await.unwrap();
+        page.differences.into_iter().map(|row| row.reason).collect()
+    }
+
     async fn finish(self) {
         self.jobs.stop().await;
         Box::pin(self.world.finish()).await;
@@ -268,5 +304,22 @@ async fn export_follows_the_bucket() {
     })
     .await;
     assert_eq!(fs::read_to_string(fixture.path("k")).unwrap(), "text");
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn an_interrupted_history_is_reported() {
+    let mut fixture = Fixture::migration().await;
+    fixture.enable_versioning().await;
+    fixture.source.spec.copies_versions = true;
+    fixture.write("k", "old");
+    fixture.start().await;
+    fixture.world.put("k", &"client".into()).await.unwrap();
+    assert_eq!(fixture.start().await.skipped, 0);
+    assert_eq!(fixture.differences().await, "");
+
+    fixture.write("k", "newer");
+    assert!(fixture.differences().await.contains("lacks one of its versions"));
+    assert_eq!(fixture.start().await.skipped, 1);
     fixture.finish().await;
 }

@@ -1,6 +1,7 @@
 //! Copies the versions and delete markers of a key in order, each once.
 
 use node_backend::plain::Version;
+use raft_machine::queries::KeyWriter;
 use raft_types::records::Original;
 use raft_types::{MillisUtc, ObjectKey};
 
@@ -9,7 +10,7 @@ use super::run::Run;
 use crate::objects::{RewriteError, TakenOver};
 
 const KEY_TAKEN: RewriteError = RewriteError::Impossible(
-    "its key was written in the bucket before its old versions were copied; migrate them into another bucket",
+    "its key was written in the bucket before all its versions were copied; migrate them into another bucket",
 );
 
 impl Run {
@@ -21,7 +22,7 @@ impl Run {
     ) -> Result<Listed, RewriteError> {
         let known = self.original(key.as_str())?;
         let first = known.as_ref().map_or(0, |known| copied_count(versions, known));
-        for version in &versions[first..] {
+        for (position, version) in versions.iter().enumerate().skip(first) {
             let id = version.id.as_deref().unwrap_or("null");
             let time = MillisUtc(version.modified_ms);
             let outcome = if version.is_delete_marker {
@@ -30,7 +31,14 @@ impl Run {
                 self.take_over(key, Some((id.to_owned(), time))).await?
             };
             if outcome == TakenOver::Superseded {
-                if known.is_none() && versions.len() > 1 {
+                // A missing delete marker loses no data.
+                if versions[position..].iter().all(|left| left.is_delete_marker)
+                    && self.writer(key)? == KeyWriter::Client
+                {
+                    return Ok(Listed::Superseded);
+                }
+                // Only another transfer's copy of the same object can stand in for a version.
+                if versions.len() > 1 || self.writer(key)? == KeyWriter::Client {
                     return Err(KEY_TAKEN);
                 }
                 let tag = versions.last().and_then(|newest| newest.tag.as_deref());

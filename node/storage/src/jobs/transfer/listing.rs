@@ -31,6 +31,9 @@ const NOT_RECORDED: RewriteError =
 const CONFLICT: RewriteError = RewriteError::Impossible(
     "another transfer has stored other bytes under its key; upload the right object with an S3 client",
 );
+const RECREATED: RewriteError = RewriteError::Impossible(
+    "it was written under a key that the committed import has had before; rename it, or upload it with an S3 client",
+);
 const AT_OTHER_STORE: RewriteError = RewriteError::Impossible(
     "another transfer has its key and has not copied it; finish or cancel that transfer, then run this one again",
 );
@@ -119,6 +122,10 @@ impl Run {
             return self.copy_history(key, versions).await;
         }
         let mut tag = newest.tag.clone();
+        // Once recorded, it would look like an original that a client has superseded.
+        if self.is_recreated(key)? {
+            return self.account_for(key, tag.as_deref()).await;
+        }
         if let Some(known) = self.original(key.as_str())? {
             if tag.is_none() {
                 tag = Some(self.look_up(key).await?.tag);
@@ -140,6 +147,10 @@ impl Run {
             TakenOver::Done(_) | TakenOver::Unchanged => Ok(Listed::Present),
             TakenOver::Superseded => self.account_for(key, tag.as_deref()).await,
         }
+    }
+
+    fn is_recreated(&self, key: &ObjectKey) -> Result<bool, RewriteError> {
+        Ok(self.row.is_committed && superseded::is_recreated(&self.shared.metadata.local(), &self.key, key)?)
     }
 
     async fn look_up(&self, key: &ObjectKey) -> Result<FoundOriginal, RewriteError> {
@@ -210,6 +221,7 @@ impl Run {
         let difference = match self.writer(key)? {
             KeyWriter::Transfer(other) if other != self.key.transfer => CONFLICT,
             _ if is_recorded => return Ok(Listed::Present),
+            KeyWriter::Client if self.is_recreated(key)? => RECREATED,
             KeyWriter::Client => return Ok(Listed::Superseded),
             KeyWriter::Transfer(_) if self.external(key)?.is_none() => STALE,
             KeyWriter::Transfer(_) | KeyWriter::Nobody => return Err(NOT_RECORDED),

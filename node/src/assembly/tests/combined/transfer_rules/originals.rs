@@ -129,3 +129,19 @@ fn commit_keeps_an_expired_original() {
     world.assert_skipped(1, "k", "lifecycle");
     assert!(path.exists());
 }
+
+#[test]
+fn a_recreated_file_is_reported() {
+    let mut world = with_bucket();
+    let path = world.write_file("disk1/k", "old");
+    world.transfer("import disk1 --copy").unwrap();
+    world.transfer(COMMIT).unwrap();
+    assert!(!path.exists());
+    world.write_file("disk1/k", "new");
+    assert!(!world.verifies("--bytes"));
+    for _ in 0..2 {
+        world.transfer("import disk1 --copy").unwrap_err();
+        world.assert_skipped(1, "k", "has had before");
+    }
+    assert!(path.exists());
+}
