@@ -185,6 +185,7 @@ fn parse(
         follow_ms: options.follow_ms.unwrap_or(0),
         copies_versions: options.versions,
         source_bucket: options.source_bucket,
+        refreshes_attributes: false,
     };
     if spec.needs_level_6() && !queries::has_live_transfers(tables).map_err(fault)? {
         return Err(Error::Refused(format!(

@@ -82,6 +82,7 @@ impl TransferRuns for Administrator {
         }
         let last = TransferSpec {
             follow_ms: 0,
+            refreshes_attributes: row.spec.updates,
             ..row.spec
         };
         let started = service

@@ -124,6 +124,8 @@ async fn cutover_ends_following() {
     let last = node.admin.cut_over_transfer(authenticated(name)).await.unwrap();
     let options = last.into_inner().options.unwrap();
     assert_eq!((options.update, options.follow_ms), (true, None));
+    let (_, row) = super::named(&node.world.metadata.local(), "bucket", 1).unwrap();
+    assert!(row.spec.refreshes_attributes);
 }
 
 #[tokio::test]

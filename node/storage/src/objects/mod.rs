@@ -43,6 +43,7 @@ mod read_only;
 mod read_through;
 mod rewrite;
 mod sealed;
+mod source_metadata;
 mod store_backoff;
 pub(crate) mod superseded;
 mod take_over;

@@ -344,7 +344,7 @@ pub(super) fn check_outcome(command: &'static str, outcome: &Outcome) -> Result<
 }
 
 /// The tags and the lock of an original. An expired retention is left out.
-fn attributes_of(details: &Details) -> ObjectAttributes {
+pub(super) fn attributes_of(details: &Details) -> ObjectAttributes {
     let mut tags = details.tags.clone();
     tags.sort();
     let retention = details.retention.map(|retention| Retention {

@@ -9,13 +9,11 @@ use futures_util::{StreamExt, stream};
 use node_backend::plain::{Details, History, PlainStore, ScanPage, ScanQuery, Version};
 use node_backend::{ReadBody, Reply, backoff};
 use node_common::chain;
-use raft::{Clock, SystemClock};
 use raft_machine::queries::{self, KeyWriter, Lookup, VersionListEntry, VersionStart, VersionsQuery};
 use raft_machine::{Fault, ReadTables};
 use raft_types::keys::TransferKey;
 use raft_types::records::{
-    Content, ObjectRecord, Original, RetentionMode, SkippedRecord, Tally, TransferSpec, VersionEntry,
-    VersionName,
+    Content, ObjectRecord, Original, SkippedRecord, Tally, TransferSpec, VersionEntry, VersionName,
 };
 use raft_types::{BucketId, ObjectKey};
 
@@ -24,6 +22,7 @@ use super::external::shown_etag;
 use super::gateway::Gateway;
 use super::rewrite::RewriteError::{self, Impossible};
 use super::rewrite::USER;
+use super::source_metadata::{check_attributes, check_headers};
 use super::superseded;
 
 /// Keys in flight.
@@ -45,7 +44,7 @@ pub struct Verifier {
     pub store: Arc<dyn PlainStore>,
     pub transfer: TransferKey,
     pub spec: TransferSpec,
-    /// Whether both sides are read. Otherwise the source's listing is compared with the metadata.
+    /// Whether both sides are read. Otherwise only their metadata is compared.
     pub reads_bytes: bool,
 }
 
@@ -66,16 +65,16 @@ pub struct Comparison {
 
 /// The result for a key without a difference.
 #[derive(Default)]
-struct Verdict {
-    pairs: Vec<Pair>,
+pub(super) struct Verdict {
+    pub(super) pairs: Vec<Pair>,
     /// Whether a client's write or delete stands in for a version of the source.
     is_superseded: bool,
 }
 
 /// A version at the source and its counterpart in the bucket.
-struct Pair {
-    source: Version,
-    copy: VersionName,
+pub(super) struct Pair {
+    pub(super) source: Version,
+    pub(super) copy: Box<ObjectRecord>,
     is_proven: bool,
 }
 
@@ -141,11 +140,9 @@ impl Verifier {
             transfer: self.transfer.clone(),
             key: key.clone(),
             with_versions: self.spec.copies_versions,
-            reads_bytes: self.reads_bytes,
+            accepts_size: self.reads_bytes,
         };
-        let view = self.gateway.parts.metadata.local();
-        let matching = tokio::task::spawn_blocking(move || matcher.pair_up(&view, versions));
-        let mut verdict = matching.await.map_err(|_| Error::Internal)??;
+        let mut verdict = matcher.run(&self.gateway, versions).await?;
         for pair in &mut verdict.pairs {
             if self.reads_bytes {
                 Box::pin(self.read_both(&key, pair)).await?;
@@ -153,9 +150,26 @@ impl Verifier {
             } else if self.store.is_local() {
                 // The tag of a file is its size and time.
                 pair.is_proven = false;
+            } else {
+                let id = pair.source.id.as_deref();
+                let details = retried(|| self.store.describe(&history.key, id)).await?;
+                self.check_metadata(&key, &details, &pair.copy)?;
             }
         }
         Ok(verdict)
+    }
+
+    fn check_metadata(
+        &self,
+        key: &ObjectKey,
+        source: &Details,
+        copy: &ObjectRecord,
+    ) -> Result<(), RewriteError> {
+        // A file has no tags and no lock.
+        if !self.store.is_local() {
+            check_attributes(source, copy)?;
+        }
+        check_headers(key, &source.head, copy)
     }
 
     async fn read_both(&self, key: &ObjectKey, pair: &Pair) -> Result<(), RewriteError> {
@@ -164,10 +178,11 @@ impl Verifier {
         let metadata = &self.gateway.parts.metadata;
         let view = metadata.view(metadata.barrier()).await?;
         let bucket = self.transfer.bucket;
-        let Lookup::Object(object) = queries::lookup(view.tables(), bucket, key, Some(&pair.copy))? else {
+        let name = VersionName::of(pair.copy.version, pair.copy.is_null);
+        let Lookup::Object(object) = queries::lookup(view.tables(), bucket, key, Some(&name))? else {
             return Err(Impossible(MISSING));
         };
-        check_attributes(&source.details, &object)?;
+        self.check_metadata(key, &source.details, &object)?;
         let range = ByteRange {
             offset: 0,
             length: object.size,
@@ -181,14 +196,25 @@ impl Verifier {
 }
 
 /// Finds the bucket's counterparts of the source's versions of one key.
-struct Matcher {
-    transfer: TransferKey,
-    key: ObjectKey,
-    with_versions: bool,
-    reads_bytes: bool,
+pub(super) struct Matcher {
+    pub(super) transfer: TransferKey,
+    pub(super) key: ObjectKey,
+    pub(super) with_versions: bool,
+    /// Whether the same size is enough, because the caller checks the content.
+    pub(super) accepts_size: bool,
 }
 
 impl Matcher {
+    pub(super) async fn run(
+        self,
+        gateway: &Gateway,
+        versions: Vec<Version>,
+    ) -> Result<Verdict, RewriteError> {
+        let view = gateway.parts.metadata.local();
+        let matching = tokio::task::spawn_blocking(move || self.pair_up(&view, versions));
+        matching.await.map_err(|_| Error::Internal)?
+    }
+
     /// `versions` is ordered oldest first.
     fn pair_up(&self, tables: &impl ReadTables, versions: Vec<Version>) -> Result<Verdict, RewriteError> {
         let TransferKey { bucket, transfer } = self.transfer;
@@ -248,7 +274,7 @@ impl Matcher {
                 }
                 verdict.pairs.push(Pair {
                     is_proven: has_same_tag(&source, entry, original),
-                    copy: VersionName::of(object.version, object.is_null),
+                    copy: object.clone(),
                     source,
                 });
             }
@@ -269,7 +295,7 @@ impl Matcher {
         match exact.or_else(|| held.iter().position(same_tag)) {
             // Only the tag of the newest version is recorded, and an opaque ETag changes in a copy.
             None if self.with_versions => held.iter().position(same_time),
-            None if self.reads_bytes => held.iter().position(same_size),
+            None if self.accepts_size => held.iter().position(same_size),
             found => found,
         }
     }
@@ -313,37 +339,6 @@ fn all_versions(
         next = page.next;
     }
     Ok(all)
-}
-
-/// The copy may have more tags and a stricter lock.
-fn check_attributes(source: &Details, copy: &ObjectRecord) -> Result<(), RewriteError> {
-    let held = copy.attributes().cloned().unwrap_or_default();
-    let in_force = source
-        .retention
-        .filter(|wanted| wanted.until_ms > SystemClock.now().0);
-    let has_retention = in_force.is_none_or(|wanted| {
-        held.retention.is_some_and(|held| {
-            held.until.0 / 1000 >= wanted.until_ms / 1000
-                && (held.mode == RetentionMode::Compliance || !wanted.is_compliance)
-        })
-    });
-    if !has_retention || (source.legal_hold && !held.legal_hold) {
-        return Err(Impossible(
-            "the copy lacks its retention or legal hold; set it with an S3 client",
-        ));
-    }
-    for (name, value) in &source.tags {
-        if !held
-            .tags
-            .iter()
-            .any(|tag| tag.name == *name && tag.value == *value)
-        {
-            return Err(Impossible(
-                "the copy lacks one of its tags; set it with an S3 client",
-            ));
-        }
-    }
-    Ok(())
 }
 
 async fn check_bytes(mut source: ReadBody, copy: ObjectBody) -> Result<(), RewriteError> {

@@ -30,6 +30,8 @@ record! {
         11 => copies_versions: bool,
         /// The bucket at the remote, if it is not the configured one.
         12 => source_bucket: Option<String>,
+        /// Whether the tags and locks of copied objects are read again, which takes a request for each.
+        13 => refreshes_attributes: bool,
     }
 }
 
@@ -49,12 +51,17 @@ impl TransferSpec {
             follow_ms: 0,
             copies_versions: false,
             source_bucket: None,
+            refreshes_attributes: false,
         }
     }
 
     /// Whether it uses an option of [`FeatureV2::LiveTransfers`](crate::FeatureV2::LiveTransfers).
     pub fn needs_level_6(&self) -> bool {
-        self.is_repeated() || self.deletes || self.copies_versions || self.source_bucket.is_some()
+        self.is_repeated()
+            || self.deletes
+            || self.copies_versions
+            || self.source_bucket.is_some()
+            || self.refreshes_attributes
     }
 
     fn is_repeated(&self) -> bool {

@@ -6,12 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
-use node_backend::plain::{Directory, Head, History, ListQuery, Page, PlainStore, ScanPage, ScanQuery};
+use node_backend::plain::{
+    Details, Directory, Head, History, ListQuery, Page, PlainStore, Retention, ScanPage, ScanQuery,
+};
 use node_backend::{ByteRange, Error, ErrorKind, Operation, ReadBody, Reply};
+use parking_lot::Mutex;
 use raft_machine::queries;
-use raft_types::commands::{SetVersioning, TransferChange};
+use raft_types::commands::{BucketTarget, ConfigureBucket, SetVersioning, TransferChange};
 use raft_types::keys::TransferKey;
-use raft_types::records::{TransferPhase, TransferProgress, TransferSpec, Versioning};
+use raft_types::records::{BucketLock, TransferPhase, TransferProgress, TransferSpec, Versioning};
 use raft_types::{BackendName, Command, TransferId};
 
 use crate::jobs::Jobs;
@@ -27,6 +30,8 @@ fn store_name() -> BackendName {
 struct TestStore {
     directory: Directory,
     heads: AtomicUsize,
+    /// The tags, lock and user metadata of every object.
+    details: Mutex<Details>,
 }
 
 impl PlainStore for TestStore {
@@ -60,6 +65,16 @@ impl PlainStore for TestStore {
                 return Err(Error::new(kind, Operation::Head, &Arc::new(store_name())));
             }
             self.directory.head(key).await
+        })
+    }
+
+    fn describe<'a>(&'a self, key: &'a str, _version: Option<&'a str>) -> Reply<'a, Details> {
+        Box::pin(async move {
+            let mut head = self.head(key).await?;
+            let mut details = self.details.lock().clone();
+            head.metadata.append(&mut details.head.metadata);
+            details.head = head;
+            Ok(details)
         })
     }
 
@@ -109,6 +124,7 @@ impl Fixture {
         let store = Arc::new(TestStore {
             directory: Directory::new(store_name(), folder.path().to_owned()),
             heads: AtomicUsize::new(0),
+            details: Mutex::default(),
         });
         let mut world = World::new().await;
         let parts = Arc::get_mut(&mut world.jobs.shared.gateway.parts).unwrap();
@@ -180,6 +196,16 @@ impl Fixture {
             bucket: self.source.bucket,
             versioning: Versioning::Enabled,
         });
+        self.world.metadata.execute(command).await.unwrap();
+    }
+
+    async fn enable_lock(&self, lock: BucketLock) {
+        self.enable_versioning().await;
+        let command = Command::ConfigureBucket(Box::new(ConfigureBucket {
+            bucket: BucketTarget::Existing(self.source.bucket),
+            documents: Vec::new(),
+            lock: Some(lock),
+        }));
         self.world.metadata.execute(command).await.unwrap();
     }
 
@@ -321,5 +347,47 @@ async fn an_interrupted_history_is_reported() {
     fixture.write("k", "newer");
     assert!(fixture.differences().await.contains("lacks one of its versions"));
     assert_eq!(fixture.start().await.skipped, 1);
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn cutover_brings_tags_and_locks() {
+    const fn retention(is_compliance: bool) -> Retention {
+        Retention {
+            is_compliance,
+            until_ms: 4_000_000_000_000,
+        }
+    }
+    let mut fixture = Fixture::migration().await;
+    fixture.enable_lock(BucketLock { default: None }).await;
+    fixture.write("k", "text");
+    fixture.start().await;
+    fixture.source.spec.refreshes_attributes = true;
+    let changes: [fn(&mut Details); 5] = [
+        |details| details.tags = vec![("state".into(), "draft".into())],
+        |details| details.tags = vec![("state".into(), "final".into())],
+        |details| details.legal_hold = true,
+        |details| details.retention = Some(retention(false)),
+        |details| details.retention = Some(retention(true)),
+    ];
+    for change in changes {
+        change(&mut fixture.store.details.lock());
+        assert!(fixture.differences().await.contains("the copy lacks"));
+        assert_eq!(fixture.start().await.skipped, 0);
+        assert_eq!(fixture.differences().await, "");
+    }
+    fixture.store.details.lock().legal_hold = false;
+    assert_eq!(fixture.start().await.skipped, 1);
+    assert!(fixture.differences().await.contains("the source lacks"));
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn verify_compares_user_metadata() {
+    let fixture = Fixture::migration().await;
+    fixture.write("k", "text");
+    fixture.start().await;
+    fixture.store.details.lock().head.metadata = [("a".to_owned(), "b".to_owned())].into();
+    assert!(fixture.differences().await.contains("user metadata"));
     fixture.finish().await;
 }

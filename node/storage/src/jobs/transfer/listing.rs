@@ -82,7 +82,7 @@ impl Run {
         let keys = entries.keys().cloned().collect();
         let entries = &entries;
         let visited = self.for_each(keys, &mut step.skipped, |key| async move {
-            self.visit(&object_key(&key)?, &entries[&key]).await
+            self.visit_and_refresh(&object_key(&key)?, &entries[&key]).await
         });
         let mut found = Vec::new();
         for listed in visited.await? {
@@ -109,6 +109,15 @@ impl Run {
         };
         worker.finish().await;
         Ok(page)
+    }
+
+    async fn visit_and_refresh(&self, key: &ObjectKey, versions: &[Version]) -> Result<Listed, RewriteError> {
+        let listed = self.visit(key, versions).await?;
+        // An external version gets its tags and lock when it is copied.
+        if self.row.spec.refreshes_attributes && self.external(key)?.is_none() {
+            Box::pin(self.source.refresh_attributes(key, versions)).await?;
+        }
+        Ok(listed)
     }
 
     /// Makes no request for an object that is listed with its recorded tag.
