@@ -211,6 +211,8 @@ async fn a_minio_is_moved_under_writes() {
     }
     assert_eq!(history(&new).await, history(&old).await);
     assert_same_documents(&old, &new).await;
+    old.put("/late", "").await.expect(200);
+    admin(&cluster, 0, "transfers verify --remote old").expect(1);
 
     drop(server);
     assert_permissions(cluster.node(0).address()).await;

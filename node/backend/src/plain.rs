@@ -117,6 +117,11 @@ pub trait PlainStore: Debug + Send + Sync {
         Box::pin(async { Ok(None) })
     }
 
+    /// Whether it names no bucket, and so stands for all [`buckets`](Self::buckets).
+    fn is_account(&self) -> bool {
+        false
+    }
+
     /// Another bucket of the same account, with the same connection pool; `None` if the store is not at a provider.
     /// Sends no request.
     fn sibling<'a>(&'a self, _bucket: &'a str) -> Reply<'a, Option<Arc<dyn PlainStore>>> {

@@ -175,6 +175,10 @@ impl PlainStore for S3Backend {
         Box::pin(async move { self.bucket_names().await.map(Some) })
     }
 
+    fn is_account(&self) -> bool {
+        self.options.bucket.is_empty()
+    }
+
     fn sibling<'a>(&'a self, bucket: &'a str) -> Reply<'a, Option<Arc<dyn PlainStore>>> {
         Box::pin(async move {
             let store: Arc<dyn PlainStore> = Arc::new(self.with_bucket(bucket).await?);

@@ -24,9 +24,9 @@ impl Accounts for Administrator {
         request: Request<ListRemoteBucketsRequest>,
     ) -> Result<Response<RemoteBuckets>, Status> {
         let service = self.service()?;
-        let remote = request.into_inner().remote;
+        let request = request.into_inner();
         let mut buckets = RemoteBuckets::default();
-        buckets.names = housekeeping(source::buckets(&*service.stores, &remote)).await?;
+        buckets.names = housekeeping(source::buckets(&*service.stores, &request)).await?;
         Ok(Response::new(buckets))
     }
 

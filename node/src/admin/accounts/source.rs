@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::admin::proto::ListRemoteBucketsRequest;
 use api::documents::{BucketDocuments, parse_lock, tags_document};
 use api::port::admin::Error;
 use node_backend::plain::{BucketDocument as Document, PlainStore};
@@ -102,8 +103,15 @@ impl SourceBucket {
     }
 }
 
-pub(super) async fn buckets(stores: &dyn Stores, remote: &str) -> Result<Vec<String>, Error> {
+pub(super) async fn buckets(
+    stores: &dyn Stores,
+    request: &ListRemoteBucketsRequest,
+) -> Result<Vec<String>, Error> {
+    let remote = request.remote.as_str();
     let store = open(stores, remote).await?;
+    if request.only_if_account && !store.is_account() {
+        return Ok(Vec::new());
+    }
     let names = retried(|| store.buckets()).await.map_err(refused)?;
     let names = names.ok_or_else(|| no_buckets(remote))?;
     if names.len() > MAX_BUCKETS {

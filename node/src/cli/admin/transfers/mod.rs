@@ -157,7 +157,7 @@ enum TransfersCommand {
     Verify {
         #[command(flatten)]
         selection: Selection,
-        /// Read both sides and compare bytes, tags and locks, instead of sizes and ETags. A directory needs this.
+        /// Read both sides and compare the bytes as well as the metadata. A directory needs this.
         #[arg(long)]
         bytes: bool,
     },
@@ -353,7 +353,8 @@ impl TransfersArgs {
                 last_runs.iter().try_for_each(Report::check)
             }
             TransfersCommand::Verify { selection, bytes } => {
-                verify::verify(node, &selection.resolve(node).await?, bytes, form).await
+                let transfers = selection.resolve(node).await?;
+                verify::verify(node, &transfers, selection.remote.as_deref(), bytes, form).await
             }
             TransfersCommand::Cancel {
                 name: Name { bucket, id },

@@ -1,7 +1,8 @@
 //! `holdfast admin transfers verify`.
 
+use api::admin::proto::accounts_client::AccountsClient;
 use api::admin::proto::transfer_runs_client::TransferRunsClient;
-use api::admin::proto::{SkippedObject, TransferComparison, VerifyTransferRequest};
+use api::admin::proto::{ListRemoteBucketsRequest, SkippedObject, TransferComparison, VerifyTransferRequest};
 use api::admin::{AdminClient, CallError};
 use api::port::admin::Error;
 use serde::Serialize;
@@ -14,10 +15,14 @@ use crate::cli::admin::{AdminError, OutputFormat};
 /// Further differences are only counted.
 const MOST_LISTED: usize = 10_000;
 
+const NOT_MIGRATED: &str = "no migration covers the whole bucket; run `holdfast admin migrate` with --all-buckets or \
+    --source-bucket, or verify the transfers one by one";
+
 /// The sum of all pages of one transfer.
 #[derive(Default, Serialize)]
 struct Verification {
     bucket: String,
+    /// 0 for a bucket of the source that has no migration.
     id: u32,
     source: String,
     /// Whether noncurrent versions were compared.
@@ -49,6 +54,9 @@ impl Verification {
     }
 
     fn counts(&self) -> String {
+        if self.id == 0 {
+            return format!("source bucket {:?}: not compared", self.bucket);
+        }
         format!(
             "transfer {} of bucket {}: {} objects ({}) match, {} overwritten or deleted in the bucket, {} differ",
             self.id,
@@ -87,12 +95,22 @@ impl Verification {
 pub(super) async fn verify(
     node: &AdminClient,
     transfers: &[Report],
+    remote: Option<&str>,
     reads_bytes: bool,
     form: OutputFormat,
 ) -> Result<(), AdminError> {
     let mut all = Vec::new();
     for report in transfers {
         all.push(compare(node, report, reads_bytes).await?);
+    }
+    if let Some(remote) = remote {
+        let mut request = ListRemoteBucketsRequest::default();
+        remote.clone_into(&mut request.remote);
+        request.only_if_account = true;
+        let buckets = AccountsClient::new(node.channel())
+            .list_remote_buckets(request)
+            .await?;
+        all.extend(unmigrated(remote, buckets.into_inner().names, transfers));
     }
     form.write(&all, |all| {
         all.iter().map(Verification::text).collect::<Vec<_>>().join("\n")
@@ -103,6 +121,23 @@ pub(super) async fn verify(
     Err(AdminError::other(
         "do not drop the source yet; the output lists the reasons",
     ))
+}
+
+/// A failed verification for each of the remote's buckets that no migration covers as a whole.
+fn unmigrated(remote: &str, mut buckets: Vec<String>, transfers: &[Report]) -> Vec<Verification> {
+    for report in transfers
+        .iter()
+        .filter(|report| report.transfer.prefix.is_empty())
+    {
+        buckets.retain(|bucket| report.options.source_bucket.as_ref() != Some(bucket));
+    }
+    let failed = buckets.into_iter().map(|bucket| Verification {
+        source: format!("{remote}/{bucket}/"),
+        bucket,
+        obstacles: vec![NOT_MIGRATED.to_owned()],
+        ..Verification::default()
+    });
+    failed.collect()
 }
 
 async fn compare(node: &AdminClient, report: &Report, reads_bytes: bool) -> Result<Verification, CallError> {
@@ -148,6 +183,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn an_unmigrated_bucket_keeps_the_source() {
+        let transfers = [("whole", ""), ("partial", "a/")].map(|(bucket, prefix)| {
+            let mut report = Report::default();
+            report.options.source_bucket = Some(bucket.to_owned());
+            report.transfer.prefix.push_str(prefix);
+            report
+        });
+        let buckets = ["new", "partial", "whole"].map(str::to_owned).to_vec();
+        let failed = unmigrated("old", buckets, &transfers);
+        let verdicts: Vec<_> = failed
+            .iter()
+            .map(|one| (one.bucket.as_str(), one.can_drop_source))
+            .collect();
+        assert_eq!(verdicts, [("new", false), ("partial", false)]);
+    }
 
     #[test]
     fn any_doubt_keeps_the_source() {
