@@ -27,7 +27,7 @@ const BLOB_LIST: usize = 2048;
 const TOO_MUCH_METADATA: RewriteError =
     RewriteError::Impossible("its metadata and tags exceed 14 KiB; shorten them at the source");
 const NEEDS_LEVEL_6: RewriteError = RewriteError::Impossible(
-    "copying a lock or more than 64 GiB needs feature level 6; run `holdfast admin upgrade finalize`",
+    "copying tags, a lock, a default retention or more than 64 GiB needs feature level 6; run `holdfast admin upgrade finalize`",
 );
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -247,7 +247,12 @@ impl Source {
         mut attributes: ObjectAttributes,
     ) -> Result<ObjectRecord, RewriteError> {
         let is_locked = attributes.legal_hold || attributes.retention.is_some();
-        if !state.is_level_6 && (is_locked || head.size > LARGEST_BODY) {
+        let default = state.bucket.lock.and_then(|lock| lock.default);
+        let now = SystemClock.now();
+        attributes.retention = attributes.retention.or(default.map(|period| period.from(now)));
+        // Replication and drains of imported objects go on without tags and default retention.
+        let loses_attributes = self.spec.copies_all && attributes != ObjectAttributes::default();
+        if !state.is_level_6 && (is_locked || loses_attributes || head.size > LARGEST_BODY) {
             return Err(NEEDS_LEVEL_6);
         }
         if is_locked && state.bucket.lock.is_none() {
@@ -268,7 +273,6 @@ impl Source {
                 "too few backends have enough free quota for it",
             ));
         }
-        let now = SystemClock.now();
         let mut object = state.external.clone().unwrap_or_else(|| ObjectRecord {
             // This orders the copy after the key's earlier versions.
             version: VersionId {
@@ -289,8 +293,6 @@ impl Source {
             owner: None,
         });
         if state.is_level_6 {
-            let default = state.bucket.lock.and_then(|lock| lock.default);
-            attributes.retention = attributes.retention.or(default.map(|period| period.from(now)));
             object.add_copied_attributes(attributes);
         }
         if object.encoded_len() + BLOB_LIST > limits::OBJECT_RECORD {
@@ -363,5 +365,46 @@ pub(super) fn attributes_of(details: &Details) -> ObjectAttributes {
         retention: retention.filter(|retention| retention.until > SystemClock.now()),
         legal_hold: details.legal_hold,
         ..ObjectAttributes::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_types::TransferId;
+    use raft_types::records::{BucketLock, DefaultRetention, TransferSpec};
+
+    use super::*;
+    use crate::testing::World;
+
+    #[tokio::test]
+    async fn level_5_drops_no_attributes() {
+        let world = World::new().await;
+        let named = queries::bucket_by_name(&world.metadata.local(), &"bucket".parse().unwrap());
+        let source = Source {
+            gateway: world.gateway.clone(),
+            bucket: named.unwrap().unwrap().0,
+            transfer: TransferId(1),
+            spec: TransferSpec {
+                copies_all: true,
+                ..TransferSpec::new("old".parse().unwrap())
+            },
+        };
+        let found = found_original(&"k".parse().unwrap(), Head::default()).unwrap();
+        let period = DefaultRetention {
+            mode: RetentionMode::Governance,
+            days: 1,
+            years: 0,
+        };
+        for (tags, default, is_refused) in [(0, None, false), (1, None, true), (0, Some(period), true)] {
+            let mut state = source.key_state(&found.key, None).unwrap();
+            state.is_level_6 = false;
+            state.bucket.lock = Some(BucketLock { default });
+            let mut details = Details::default();
+            details.tags.resize(tags, ("a".to_owned(), "b".to_owned()));
+            let planned = source.planned_version(&state, &found, &details.head, attributes_of(&details));
+            assert_eq!(planned.is_err(), is_refused, "{planned:?}");
+        }
+        drop(source);
+        world.finish().await;
     }
 }
