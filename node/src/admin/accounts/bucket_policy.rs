@@ -1,11 +1,33 @@
 //! Edits a bucket policy that may hold the statements of imported users beside its own.
 
+use std::collections::HashSet;
+
+use api::documents::Policy;
 use serde_json::{Value, json};
 
 /// Starts the `Sid` of an imported user's statements. The user's name follows.
 const IMPORTED: &str = "imported-user:";
 /// As for PutBucketPolicy, so that an admin can fetch the policy, edit it and put it back.
 const MAX_BYTES: usize = 20 << 10;
+
+/// Checks a generated policy as PutBucketPolicy would.
+pub(in crate::admin) struct PolicyReview {
+    pub(in crate::admin) users: HashSet<String>,
+    pub(in crate::admin) has_level_6: bool,
+}
+
+impl PolicyReview {
+    pub(in crate::admin) fn check(&self, text: &str, bucket: &str) -> Result<(), String> {
+        let policy = Policy::parse(text, bucket).map_err(|error| error.message)?;
+        policy
+            .review(|name| self.users.contains(name))
+            .map_err(|error| error.message)?;
+        if policy.needs_level_6() && !self.has_level_6 {
+            return Err("a condition requires feature level 6; see `holdfast admin upgrade`".to_owned());
+        }
+        Ok(())
+    }
+}
 
 /// The statements of a policy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use raft_types::commands::{BucketTarget, ConfigureBucket, CreateBucket, SetVersi
 use raft_types::records::{BucketDocument, BucketLock, DocumentKind, Versioning};
 use raft_types::{BucketId, BucketName, Command, Outcome, PrincipalName};
 
-use super::bucket_policy::BucketPolicy;
+use super::bucket_policy::{BucketPolicy, PolicyReview};
 use super::source::SourceBucket;
 use crate::admin::service::{AdminService, fault, no_outcome};
 use crate::config::{EncryptionMode, OPERATOR};
@@ -80,7 +80,8 @@ impl AdminService {
         };
         let (target, encryption) = found.await?;
         let loses_encryption = source.is_encrypted && encryption == EncryptionMode::Off;
-        let mut plan = Plan::new(request, &target, source)?;
+        let review = self.policy_review().await?;
+        let mut plan = Plan::new(request, &target, source, &review)?;
         if loses_encryption {
             plan.record(
                 "encryption",
@@ -202,7 +203,12 @@ impl Target {
 }
 
 impl Plan {
-    fn new(request: &CopyBucketRequest, target: &Target, source: SourceBucket) -> Result<Self, Error> {
+    fn new(
+        request: &CopyBucketRequest,
+        target: &Target,
+        source: SourceBucket,
+        review: &PolicyReview,
+    ) -> Result<Self, Error> {
         let mut plan = Self::default();
         plan.report.name.clone_from(&request.bucket);
         plan.report.state = String::from(if target.id.is_some() { "exists" } else { "new" });
@@ -223,7 +229,7 @@ impl Plan {
         }
         for (name, document) in source.documents {
             if document.kind == DocumentKind::Policy {
-                let added = plan.add_policy(&document.text, &target.documents, request.allow_public);
+                let added = plan.add_policy(&document.text, &target.documents, request, review);
                 plan.record(name, added);
             } else if plan
                 .unless_set(name, target.documents.text(document.kind), document.text.as_str())
@@ -242,7 +248,13 @@ impl Plan {
         old.is_none().then_some(new)
     }
 
-    fn add_policy(&mut self, text: &str, old: &BucketDocuments, allow_public: bool) -> Result<(), String> {
+    fn add_policy(
+        &mut self,
+        text: &str,
+        old: &BucketDocuments,
+        request: &CopyBucketRequest,
+        review: &PolicyReview,
+    ) -> Result<(), String> {
         let kind = DocumentKind::Policy;
         let source = BucketPolicy::parse(text);
         let mut policy = BucketPolicy::parse(old.text(kind).unwrap_or_default());
@@ -255,15 +267,14 @@ impl Plan {
         if source.admits_anonymous() && old.block.block_public_policy {
             return Err("it admits anonymous clients, and public access is blocked here".to_owned());
         }
-        if source.admits_anonymous() && !allow_public {
+        policy.add_own(&source);
+        let text = policy.text()?;
+        review.check(&text, &request.bucket)?;
+        if source.admits_anonymous() && !request.allow_public {
             self.report.needs_confirmation = true;
             return Err("it admits anonymous clients; pass --allow-public to copy it".to_owned());
         }
-        policy.add_own(&source);
-        self.documents.push(BucketDocument {
-            kind,
-            text: policy.text()?,
-        });
+        self.documents.push(BucketDocument { kind, text });
         Ok(())
     }
 

@@ -220,12 +220,12 @@ fn covers(wide: &Rule, narrow: &Rule) -> bool {
 
 /// A rule as a statement of the bucket's policy.
 fn statement(rule: &Rule, user: &str, bucket: &str) -> Result<Value, String> {
-    let effect = if rule.is_deny { "Deny" } else { "Allow" };
     let resource = match &rule.keys {
         Some(keys) => format!("{ARN}{bucket}/{keys}"),
         None => format!("{ARN}{bucket}"),
     };
-    let mut statement = json!({"Effect": effect, "Principal": {"AWS": user}, "Resource": resource});
+    // Only a Deny is reviewed for whether it can apply, so an Allow gets its effect afterwards.
+    let mut statement = json!({"Effect": "Deny", "Principal": {"AWS": user}, "Resource": resource});
     let others = &iam::actions_on(rule.keys.as_deref()) - &rule.actions;
     // The short forms leave space for more users in one policy.
     if others.is_empty() {
@@ -238,7 +238,14 @@ fn statement(rule: &Rule, user: &str, bucket: &str) -> Result<Value, String> {
     if let Some(condition) = &rule.condition {
         statement["Condition"] = condition.clone();
     }
-    Policy::parse(&json!({"Statement": statement}).to_string(), bucket).map_err(|error| error.message)?;
+    let text = json!({"Statement": statement}).to_string();
+    let policy = Policy::parse(&text, bucket).map_err(|error| error.message)?;
+    policy
+        .review(|name| name == user)
+        .map_err(|error| error.message)?;
+    if !rule.is_deny {
+        statement["Effect"] = json!("Allow");
+    }
     Ok(statement)
 }
 
@@ -316,6 +323,10 @@ mod tests {
     fn unsupported_deny_grants_nothing() {
         for (element, value) in [
             ("Condition", json!({"StringEquals": {"jwt:sub": "x"}})),
+            (
+                "Condition",
+                json!({"StringEquals": {"s3:ExistingObjectTag/keep": "yes"}}),
+            ),
             ("NotResource", json!("*")),
             ("Resource", json!("arn:aws:s3:::${jwt:sub}/*")),
         ] {
@@ -325,6 +336,15 @@ mod tests {
             assert!(!may(&rights, Permission::PutObject, "photos/a"), "{element}");
             assert_eq!(rights.left_out.len(), 1, "{element}");
         }
+    }
+
+    #[test]
+    fn dead_allow_is_listed() {
+        let mut allow = rule("Allow", "s3:GetObject", "photos/*");
+        allow["Condition"] = json!({"StringEquals": {"s3:prefix": "a"}});
+        let rights = rights(&[allow], None);
+        assert!(rights.statements.is_empty());
+        assert!(rights.left_out.first().unwrap().contains("can never apply"));
     }
 
     #[test]

@@ -168,3 +168,34 @@ async fn taken_or_invalid_key_is_left_out() {
         assert!(user.left_out.iter().any(|line| line.starts_with("access key")));
     }
 }
+
+#[tokio::test]
+async fn policy_with_an_unknown_user_is_left_out() {
+    let node = Fixture::new().await;
+    for (user, is_copied) in [("nobody", false), ("ann", true)] {
+        let policy = UPLOADS.replace(
+            r#""Allow""#,
+            &format!(r#""Allow","Principal":{{"AWS":"{user}"}}"#),
+        );
+        let mut source = SourceBucket::new("photos");
+        source.add(Document::Policy, &policy).unwrap();
+        let mut request = CopyBucketRequest::default();
+        request.bucket = "photos".to_owned();
+        let report = Box::pin(node.service.copy_bucket(&request, source))
+            .await
+            .unwrap();
+        assert_eq!(report.left_out.is_empty(), is_copied, "{report:?}");
+        assert_eq!(node.bucket().await.unwrap().1.policy.is_some(), is_copied);
+    }
+}
+
+#[tokio::test]
+async fn new_conditions_need_level_6() {
+    let node = Fixture::new().await;
+    let policy = r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"s3:*",
+        "Resource":"arn:aws:s3:::photos/*","Condition":{"NumericLessThan":{"s3:TlsVersion":"1.3"}}}}"#;
+    let mut review = node.service.policy_review().await.unwrap();
+    review.check(policy, "photos").unwrap();
+    review.has_level_6 = false;
+    assert!(review.check(policy, "photos").unwrap_err().contains("level 6"));
+}

@@ -8,11 +8,11 @@ use node_crypto::Purpose;
 use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
 use raft_types::records::{AccessKeyRecord, BucketDocument, DocumentKind, UserRecord};
-use raft_types::{BucketId, PrincipalName};
+use raft_types::{BucketId, FeatureV2, PrincipalName};
 
 use super::validate::{self, MAX_BUCKETS};
 use super::{MAX_KEYS, MAX_USERS};
-use crate::admin::accounts::bucket_policy::BucketPolicy;
+use crate::admin::accounts::bucket_policy::{BucketPolicy, PolicyReview};
 use crate::admin::accounts::rights::Rights;
 use crate::admin::service::{AdminService, fault};
 use crate::config::OPERATOR;
@@ -45,12 +45,14 @@ impl AdminService {
         }
         let existing = self.user(&name).await?;
         let mut taken = self.keys_of_others(&name).await?;
+        let mut review = self.policy_review().await?;
+        review.users.insert(request.name.clone());
         let owned = request.clone();
         let Plan {
             mut report,
             create_buckets,
             policies,
-        } = self.query(move |tables| plan(tables, &owned)).await?;
+        } = self.query(move |tables| plan(tables, &owned, &review)).await?;
         let mut user = UserRecord {
             created: SystemClock.now(),
             disabled: request.disabled,
@@ -102,6 +104,20 @@ impl AdminService {
             self.put_user(&name, create).await?;
         }
         Ok(report)
+    }
+
+    pub(in crate::admin) async fn policy_review(&self) -> Result<PolicyReview, Error> {
+        let configured = self.configured_users().await?;
+        let read = self.query(|tables| {
+            let managed = queries::users(tables).map_err(fault)?;
+            Ok(PolicyReview {
+                users: managed.iter().map(|(name, _)| name.to_string()).collect(),
+                has_level_6: queries::has_feature_v2(tables, FeatureV2::Tenants).map_err(fault)?,
+            })
+        });
+        let mut review = read.await?;
+        review.users.extend(configured.into_iter().map(|user| user.name));
+        Ok(review)
     }
 
     /// The key ids of all other users. Fails if there cannot be a managed user of this name.
@@ -182,7 +198,7 @@ fn key_problem(key: &ImportedKey, taken: &HashSet<String>, count: usize) -> Opti
     }
 }
 
-fn plan(tables: &impl ReadTables, request: &ImportUserRequest) -> Result<Plan, Error> {
+fn plan(tables: &impl ReadTables, request: &ImportUserRequest, review: &PolicyReview) -> Result<Plan, Error> {
     let buckets = queries::buckets_after(tables, None, usize::MAX).map_err(fault)?;
     let names: BTreeSet<&str> = buckets.iter().map(|(_, bucket)| bucket.name.as_str()).collect();
     let mut rights = Rights::of(request, &names);
@@ -207,13 +223,16 @@ fn plan(tables: &impl ReadTables, request: &ImportUserRequest) -> Result<Plan, E
         let stored = documents.iter().find(|document| document.kind == kind);
         let mut policy = BucketPolicy::parse(stored.map_or("", |document| document.text.as_str()));
         let statements = rights.statements.remove(name).unwrap_or_default();
-        if !statements.is_empty() {
+        let has_statements = !statements.is_empty();
+        if has_statements {
             report.policy_buckets.push(name.to_owned());
         }
         if policy.set_user(&request.name, statements) {
-            let text = policy
-                .text()
-                .map_err(|why| Error::Refused(format!("{name}: {why}")))?;
+            let refused = |why: String| Error::Refused(format!("the policy of bucket {name}: {why}"));
+            let text = policy.text().map_err(refused)?;
+            if has_statements {
+                review.check(&text, name).map_err(refused)?;
+            }
             policies.push((*id, BucketDocument { kind, text }));
         }
     }
