@@ -206,6 +206,7 @@ async fn a_minio_is_moved_under_writes() {
     run(&cluster, "transfers cutover --remote old");
     let verified = run(&cluster, "transfers verify --remote old --bytes");
     assert_eq!(verified.as_array().unwrap().len(), BUCKETS.len());
+    assert_eq!(verified[0]["may_hide_keys"], true);
     for bucket in BUCKETS {
         rclone_check(&rclone, &server, bucket, &cluster, bucket);
     }

@@ -117,6 +117,12 @@ pub trait PlainStore: Debug + Send + Sync {
         Box::pin(async { Ok(None) })
     }
 
+    /// Whether the server is MinIO, whose listings omit the keys under `a/` while it has an object `a`.
+    /// Finds out by listing `prefix`.
+    fn hides_nested_keys<'a>(&'a self, _prefix: &'a str) -> Reply<'a, bool> {
+        Box::pin(async { Ok(false) })
+    }
+
     /// Whether it names no bucket, and so stands for all [`buckets`](Self::buckets).
     fn is_account(&self) -> bool {
         false

@@ -175,6 +175,10 @@ impl PlainStore for S3Backend {
         Box::pin(async move { self.bucket_names().await.map(Some) })
     }
 
+    fn hides_nested_keys<'a>(&'a self, prefix: &'a str) -> Reply<'a, bool> {
+        Box::pin(self.is_minio(prefix))
+    }
+
     fn is_account(&self) -> bool {
         self.options.bucket.is_empty()
     }

@@ -17,7 +17,7 @@ use super::describe::{is_following, status};
 use super::{check_cursor, named, store_failed};
 use crate::admin::gateway::Administrator;
 use crate::admin::service::fault;
-use crate::objects::Verifier;
+use crate::objects::{Verifier, retried};
 
 #[tonic::async_trait]
 impl TransferRuns for Administrator {
@@ -124,6 +124,8 @@ impl TransferRuns for Administrator {
 
         let mut response = TransferComparison::default();
         if page.next.is_none() {
+            let probe = retried(|| verifier.store.hides_nested_keys(&row.spec.prefix));
+            response.may_hide_keys = housekeeping(probe).await.map_err(store_failed)?;
             let entries = page.matching.objects + page.superseded + page.differences.len() as u64;
             response
                 .obstacles

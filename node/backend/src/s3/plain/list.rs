@@ -7,6 +7,7 @@ use super::{given, unsafe_key};
 use crate::error::{Error, Operation, Result};
 use crate::plain::{ListQuery, NOT_UTF8, Page, ScanPage, ScanQuery, Skipped, own_data, own_folder, past};
 use crate::s3::S3Backend;
+use crate::s3::direct::header;
 use crate::s3::failure::Refusal;
 
 /// Where a scan resumes. It is stored as JSON.
@@ -72,6 +73,16 @@ impl S3Backend {
         // SeaweedFS repeats the `start-after` key in a versioned bucket.
         listing.items.retain(|item| !has_start || item.key != query.after);
         Ok(listing)
+    }
+
+    pub(super) async fn is_minio(&self, prefix: &str) -> Result<bool> {
+        let parameters = [
+            ("list-type", Some("2")),
+            ("max-keys", Some("1")),
+            ("prefix", given(prefix)),
+        ];
+        let response = self.fetch_document(&parameters).await?;
+        Ok(header(response.headers(), "server").is_some_and(|server| server.starts_with("MinIO")))
     }
 
     pub(super) fn stuck(&self) -> Error {

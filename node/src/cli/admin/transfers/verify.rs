@@ -18,6 +18,9 @@ const MOST_LISTED: usize = 10_000;
 const NOT_MIGRATED: &str = "no migration covers the whole bucket; run `holdfast admin migrate` with --all-buckets or \
     --source-bucket, or verify the transfers one by one";
 
+const HIDDEN_KEYS: &str = "this covers only listed keys, and MinIO does not list `a/b` while it has an object `a`; \
+    before you drop it, follow \"Find hidden keys\" in the guide \"Move from MinIO\"";
+
 /// The sum of all pages of one transfer.
 #[derive(Default, Serialize)]
 struct Verification {
@@ -34,6 +37,8 @@ struct Verification {
     different: u64,
     differences: Vec<SkippedObject>,
     obstacles: Vec<String>,
+    /// Whether the verdict omits keys that the source does not list.
+    may_hide_keys: bool,
     can_drop_source: bool,
 }
 
@@ -47,6 +52,7 @@ impl Verification {
         self.different += page.differences.len() as u64;
         self.differences.extend(page.differences);
         self.differences.truncate(MOST_LISTED);
+        self.may_hide_keys |= page.may_hide_keys;
         self.obstacles.extend(page.obstacles);
         self.can_drop_source =
             page.next.is_none() && self.different + self.unproven == 0 && self.obstacles.is_empty();
@@ -88,6 +94,9 @@ impl Verification {
             (true, false) => "can be dropped, unless it has noncurrent versions that you need",
         };
         lines.push(format!("the source {:?} {verdict}", self.source));
+        if self.may_hide_keys {
+            lines.push(HIDDEN_KEYS.to_owned());
+        }
         lines.join("\n  ")
     }
 }
@@ -199,6 +208,14 @@ mod tests {
             .map(|one| (one.bucket.as_str(), one.can_drop_source))
             .collect();
         assert_eq!(verdicts, [("new", false), ("partial", false)]);
+    }
+
+    #[test]
+    fn the_verdict_names_hidden_keys() {
+        let mut sum = Verification::default();
+        assert!(!sum.text().contains(HIDDEN_KEYS));
+        sum.add_page(serde_json::from_value(json!({"may_hide_keys": true})).unwrap());
+        assert!(sum.text().contains(HIDDEN_KEYS));
     }
 
     #[test]
