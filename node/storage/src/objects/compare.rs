@@ -3,10 +3,12 @@
 use api::port::ByteRange;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
+use node_backend::ReadBody;
 use raft_machine::queries::{self, Lookup};
 use raft_types::ObjectKey;
 use raft_types::records::{ObjectRecord, VersionName};
 
+use super::body::ObjectBody;
 use super::errors::unavailable;
 use super::external::Source;
 use super::rewrite::{RewriteError, Throttle, USER};
@@ -35,22 +37,34 @@ impl Source {
         let handle = self
             .gateway
             .handle_of(view, &USER.into(), (self.bucket, key, record))?;
-        let mut ours = handle.open(ByteRange { offset: 0, length }).await?;
+        let ours = handle.open(ByteRange { offset: 0, length }).await?;
         let store = self.store().await?;
-        let mut theirs = store.get(&self.spec.store_key(key.as_str()), tag, range).await?;
-        let mut unmatched = Bytes::new();
-        while let Some(mut piece) = theirs.try_next().await? {
-            throttle(piece.len()).await;
-            while !piece.is_empty() {
-                if unmatched.is_empty() {
-                    unmatched = ours.try_next().await?.ok_or_else(unavailable)?;
-                }
-                let common = piece.len().min(unmatched.len());
-                if piece.split_to(common) != unmatched.split_to(common) {
-                    return Ok(false);
-                }
+        let theirs = store.get(&self.spec.store_key(key.as_str()), tag, range).await?;
+        have_same_bytes(theirs, ours, Some(throttle)).await
+    }
+}
+
+/// Compares two bodies of the same length.
+pub(super) async fn have_same_bytes(
+    mut theirs: ReadBody,
+    mut ours: ObjectBody,
+    throttle: Option<Throttle>,
+) -> Result<bool, RewriteError> {
+    let mut unmatched = Bytes::new();
+    while let Some(mut piece) = theirs.try_next().await? {
+        let pause = throttle.as_ref().map(|throttle| throttle(piece.len()));
+        if let Some(pause) = pause {
+            pause.await;
+        }
+        while !piece.is_empty() {
+            if unmatched.is_empty() {
+                unmatched = ours.try_next().await?.ok_or_else(unavailable)?;
+            }
+            let common = piece.len().min(unmatched.len());
+            if piece.split_to(common) != unmatched.split_to(common) {
+                return Ok(false);
             }
         }
-        Ok(true)
     }
+    Ok(true)
 }

@@ -7,7 +7,7 @@ use api::port::{ByteRange, Error};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use node_backend::plain::{Details, History, PlainStore, ScanPage, ScanQuery, Version};
-use node_backend::{ReadBody, Reply, backoff};
+use node_backend::{Reply, backoff};
 use node_common::chain;
 use raft_machine::queries::{self, KeyWriter, Lookup, VersionListEntry, VersionStart, VersionsQuery};
 use raft_machine::{Fault, ReadTables};
@@ -17,7 +17,7 @@ use raft_types::records::{
 };
 use raft_types::{BucketId, ObjectKey};
 
-use super::body::ObjectBody;
+use super::compare::have_same_bytes;
 use super::external::shown_etag;
 use super::gateway::Gateway;
 use super::rewrite::RewriteError::{self, Impossible};
@@ -183,15 +183,21 @@ impl Verifier {
             return Err(Impossible(MISSING));
         };
         self.check_metadata(key, &source.details, &object)?;
+        let size = object.size;
         let range = ByteRange {
             offset: 0,
-            length: object.size,
+            length: size,
         };
         let handle = self
             .gateway
             .handle_of(view, &USER.into(), (bucket, key, *object))?;
         let copy = handle.open(range).await?;
-        check_bytes(source.body, copy).await
+        let is_same = source.body.length() == size && have_same_bytes(source.body, copy, None).await?;
+        if is_same {
+            Ok(())
+        } else {
+            Err(Impossible(OTHER_BYTES))
+        }
     }
 }
 
@@ -339,30 +345,6 @@ fn all_versions(
         next = page.next;
     }
     Ok(all)
-}
-
-async fn check_bytes(mut source: ReadBody, copy: ObjectBody) -> Result<(), RewriteError> {
-    let mut copy = Box::pin(copy);
-    let mut expected = Bytes::new();
-    let mut left = source.length();
-    while let Some(piece) = copy.next().await {
-        let mut piece = piece?;
-        while !piece.is_empty() {
-            if expected.is_empty() {
-                expected = source.next().await.ok_or(Impossible(OTHER_BYTES))??;
-            }
-            let length = piece.len().min(expected.len());
-            if piece.split_to(length) != expected.split_to(length) {
-                return Err(Impossible(OTHER_BYTES));
-            }
-            left = left.saturating_sub(length as u64);
-        }
-    }
-    if left == 0 {
-        Ok(())
-    } else {
-        Err(Impossible(OTHER_BYTES))
-    }
 }
 
 /// Repeats a request to a store after throttling and other transient errors.
