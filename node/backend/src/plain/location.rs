@@ -1,6 +1,7 @@
 //! Where keys are physically stored, whatever their store is called in the configuration.
 
 use std::fmt;
+use std::path::Path;
 
 /// The URL that a set of keys starts with: an endpoint and a bucket, or a canonical path, and then a key prefix.
 ///
@@ -12,6 +13,11 @@ impl Location {
     /// The keys that start with `prefix` in the bucket or directory at the URL `root`.
     pub fn new(root: &str, prefix: &str) -> Self {
         Self(format!("{}/{prefix}", root.trim_end_matches('/')))
+    }
+
+    /// The directory and the prefix as one path; `None` at a provider.
+    pub fn local_path(&self) -> Option<&Path> {
+        self.0.strip_prefix("file://localhost").map(Path::new)
     }
 
     /// Whether every key of `other` is also in this location.

@@ -3,6 +3,7 @@
 mod describe;
 mod plan;
 mod preview;
+mod private_tmp;
 mod runs;
 #[cfg(test)]
 mod tests;

@@ -10,8 +10,8 @@ use raft_types::keys::TransferKey;
 use raft_types::records::{BucketRecord, TransferPhase, TransferRecord, TransferSpec, Versioning};
 use raft_types::{BackendName, FeatureV2, TransferId, limits};
 
-use super::bucket_named;
 use super::describe::is_following;
+use super::{bucket_named, private_tmp};
 use crate::admin::service::{AdminService, backend_named, fault};
 
 const LONGEST_PREFIX: usize = 512;
@@ -43,6 +43,11 @@ impl AdminService {
             ))
         });
         let (mut plan, others) = read.await?;
+        if plan.spec.is_export
+            && let Some(target) = self.locate_transfer(&plan.spec).await
+        {
+            private_tmp::check_target(&target).await?;
+        }
         for (key, other) in others {
             let objection = if key.bucket == plan.key.bucket
                 && self.is_same_transfer(&plan.spec, &other.spec).await
