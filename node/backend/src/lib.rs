@@ -46,6 +46,8 @@ pub mod fault;
 pub mod findings;
 pub mod fs;
 pub mod guard;
+#[doc(hidden)]
+pub mod https;
 pub mod identity;
 pub mod key;
 pub mod limit;

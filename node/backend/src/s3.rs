@@ -35,7 +35,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft_types::BackendName;
-use rustls::RootCertStore;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::task::JoinSet;
 
@@ -48,6 +47,7 @@ use crate::capabilities::{Capabilities, CreateSupport, EvidenceSupport, ListOrde
 use crate::download::Download;
 use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::findings::{ChecksumSupport, Findings, Versioning};
+use crate::https::Trust;
 use crate::key::BackendKey;
 use crate::listing::{ListRequest, Page, Target};
 use crate::meter::{Meter, Tab};
@@ -98,7 +98,7 @@ impl S3Backend {
     ) -> Result<Self> {
         let name = Arc::new(name);
         let roots = if options.endpoint.is_plain() {
-            Arc::new(RootCertStore::empty())
+            Arc::new(Trust::empty())
         } else {
             let roots = connector::system_roots().await;
             roots.map_err(|cause| {
@@ -109,7 +109,7 @@ impl S3Backend {
     }
 
     async fn trusting(
-        roots: Arc<RootCertStore>,
+        roots: Arc<Trust>,
         name: Arc<BackendName>,
         options: S3Options,
         keys: KeySource,

@@ -23,7 +23,7 @@ pub struct AutomationSettings {
 /// An endpoint that receives events.
 #[derive(Clone, PartialEq)]
 pub struct Webhook {
-    /// Its URL without the query. Identifies its stored cursor. Secret, because the path may hold a token.
+    /// Its URL without the query. Its cursor is named after it. Secret, because the path may hold a token.
     pub name: String,
     /// Where events are posted.
     pub url: Uri,
@@ -69,7 +69,7 @@ pub fn selects_event(pattern: &str, kind: EventKind) -> bool {
 }
 
 impl AutomationSettings {
-    /// The endpoints that have no cursor in the queue yet.
+    /// The endpoints that have no cursor in the queue yet, at feature level 5.
     pub fn unregistered(&self, queue: &EventQueueRecord) -> Vec<String> {
         let names = self.webhooks.iter().map(|webhook| &webhook.name);
         names

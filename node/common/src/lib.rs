@@ -20,6 +20,8 @@ pub use failure::{Failure, chain};
 pub use maintenance::{
     BackgroundSettings, BucketPolicy, MaintenanceSettings, RebalanceSettings, ScrubMode, ScrubSettings,
 };
+#[doc(hidden)]
+pub use node_backend::https;
 pub use replication::{ReplicationSettings, Shortage};
 #[doc(hidden)]
 pub use url::url_origin;

@@ -1,25 +1,26 @@
-//! A client for the four Vault requests that Holdfast makes: encrypt, decrypt, read the key and renew the token.
+//! A Vault client that encrypts, decrypts, reads the Transit key's version and keeps its token valid.
 
-use std::sync::Arc;
+mod lifetime;
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{HeaderValue, Method, Request};
+use http::header::{CONTENT_TYPE, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use node_common::https::{self, MAX_REDIRECTS, Trust};
 use node_crypto::keys::MasterKey;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
+use self::lifetime::Lifetime;
 use crate::config::{TokenSource, VaultConfig};
 use crate::keys::KeyService;
 use crate::lifecycle::{AssembleError, chain};
@@ -27,41 +28,23 @@ use crate::lifecycle::{AssembleError, chain};
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE: usize = 1 << 20;
 const MAX_ERROR_CHARS: usize = 200;
-/// Seconds before its expiry from which a token is reported.
-const TOKEN_NOTICE: u64 = 14 * 86_400;
 
 pub(super) struct Vault {
     name: String,
     config: VaultConfig,
-    /// Seconds that the token had left at the last check, if renewals do not extend it.
-    final_ttl: parking_lot::Mutex<Option<u64>>,
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    /// `None` until the first check.
+    lifetime: parking_lot::Mutex<Option<Lifetime>>,
+    client: Client<https::Connector, Full<Bytes>>,
 }
 
 impl Vault {
     pub(super) fn new(config: &VaultConfig) -> Result<Self, String> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match &config.ca_cert {
-            Some(path) => CertificateDer::pem_file_iter(path)
-                .and_then(Iterator::collect)
-                .map_err(|error| format!("cannot read ca_cert {}: {error}", path.display()))?,
-            None => rustls_native_certs::load_native_certs().certs,
-        });
-        let tls =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-        let tls = tls
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?;
-        let tls = tls.with_root_certificates(roots).with_no_client_auth();
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls)
-            .https_or_http()
-            .enable_http1()
-            .build();
+        let trust = Trust::for_url(&config.address, config.ca_cert.as_deref())?;
+        let connector = https::connector(trust).map_err(|error| error.to_string())?;
         Ok(Self {
             name: format!("vault:{}/{}", config.mount_path, config.key_name),
             config: config.clone(),
-            final_ttl: Default::default(),
+            lifetime: Default::default(),
             // Requests are minutes apart.
             client: Client::builder(TokioExecutor::new())
                 .pool_max_idle_per_host(0)
@@ -81,19 +64,27 @@ impl Vault {
     }
 
     /// A token that has expired fails the next request.
-    async fn renew_token(&self) {
-        let renewal = self.call(Method::POST, "auth/token/renew-self", None).await;
-        if let Err(error) = &renewal {
-            tracing::debug!(error, "the Vault token was not renewed");
+    async fn maintain_token(&self) {
+        let found = match self.config.token {
+            TokenSource::Text(_) => {
+                let renewal = self.token_request(Method::POST, "renew-self").await;
+                let lookup = self.token_request(Method::GET, "lookup-self").await;
+                Lifetime::of_renewed(&renewal, &lookup)
+            }
+            // An agent renews or replaces the token in a file.
+            TokenSource::File(_) => Lifetime::of_file(&self.token_request(Method::GET, "lookup-self").await),
+        };
+        let mut lifetime = self.lifetime.lock();
+        *lifetime = Some(found.or(*lifetime).unwrap_or_default());
+    }
+
+    /// Returns null on failure: not every token can be renewed or may look itself up.
+    async fn token_request(&self, method: Method, operation: &str) -> Value {
+        let response = self.call(method, &format!("auth/token/{operation}"), None).await;
+        if let Err(error) = &response {
+            tracing::debug!(error, "a Vault token request failed");
         }
-        let token = self
-            .call(Method::GET, "auth/token/lookup-self", None)
-            .await
-            .unwrap_or_default();
-        // A renewal restores the initial TTL until the token approaches its maximum.
-        let initial = token["data"]["creation_ttl"].as_u64().unwrap_or(0);
-        let left = token["data"]["ttl"].as_u64().filter(|ttl| *ttl > 0);
-        *self.final_ttl.lock() = left.filter(|left| renewal.is_err() || *left < initial / 2);
+        response.unwrap_or_default()
     }
 
     async fn call(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, String> {
@@ -107,7 +98,7 @@ impl Vault {
         }
     }
 
-    async fn send(&self, method: Method, url: &str, body: Option<Value>) -> Result<Value, AssembleError> {
+    async fn headers(&self) -> Result<HeaderMap, AssembleError> {
         let token = Zeroizing::new(match &self.config.token {
             TokenSource::Text(token) => token.expose().to_owned(),
             TokenSource::File(path) => tokio::fs::read_to_string(path)
@@ -117,18 +108,42 @@ impl Vault {
         let mut token =
             HeaderValue::try_from(token.trim()).map_err(|_| "the token contains invalid characters")?;
         token.set_sensitive(true);
-        let mut request = Request::builder()
-            .method(method)
-            .uri(url)
-            .header("x-vault-token", token);
+        let mut headers = HeaderMap::new();
+        headers.insert("x-vault-token", token);
+        // Vault Agent and Vault Proxy can require this header.
+        headers.insert("x-vault-request", HeaderValue::from_static("true"));
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        headers.insert(USER_AGENT, HeaderValue::from_static(https::USER_AGENT));
         if let Some(namespace) = &self.config.namespace {
-            request = request.header("x-vault-namespace", namespace);
+            headers.insert("x-vault-namespace", HeaderValue::from_str(namespace)?);
         }
-        let body = body.map_or_else(Full::default, |body| body.to_string().into());
-        let (head, body) = self.client.request(request.body(body)?).await?.into_parts();
-        let body = Limited::new(body, MAX_RESPONSE).collect().await?.to_bytes();
-        let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-        if head.status.is_success() {
+        Ok(headers)
+    }
+
+    /// Follows redirects, with which a standby server points to the active one.
+    async fn send(&self, method: Method, url: &str, body: Option<Value>) -> Result<Value, AssembleError> {
+        let headers = self.headers().await?;
+        let body = body.map_or_else(Bytes::new, |body| Bytes::from(body.to_string()));
+        let mut url: Uri = url.parse()?;
+        for _ in 0..=MAX_REDIRECTS {
+            let mut request = Request::builder()
+                .method(&method)
+                .uri(&url)
+                .body(Full::new(body.clone()))?;
+            request.headers_mut().clone_from(&headers);
+            let (head, content) = self.client.request(request).await?.into_parts();
+            if !matches!(head.status.as_u16(), 301 | 302 | 307 | 308) {
+                let content = Limited::new(content, MAX_RESPONSE).collect().await?.to_bytes();
+                return Self::decode(head.status, &content);
+            }
+            url = https::redirect_target(&url, &head.headers)?;
+        }
+        Err(format!("more than {MAX_REDIRECTS} redirects; check api_addr on the Vault servers").into())
+    }
+
+    fn decode(status: StatusCode, body: &[u8]) -> Result<Value, AssembleError> {
+        let body: Value = serde_json::from_slice(body).unwrap_or_default();
+        if status.is_success() {
             return Ok(body);
         }
         let said = body["errors"][0]
@@ -142,12 +157,12 @@ impl Vault {
             .filter(|c| !c.is_control())
             .take(MAX_ERROR_CHARS)
             .collect();
-        let remedy = if head.status == http::StatusCode::FORBIDDEN {
+        let remedy = if status == StatusCode::FORBIDDEN {
             "; check the token, its policy and key_name"
         } else {
             ""
         };
-        Err(format!("{}: {said}{remedy}", head.status).into())
+        Err(format!("{status}: {said}{remedy}").into())
     }
 
     fn unexpected(&self, field: &str) -> String {
@@ -164,7 +179,11 @@ impl KeyService for Vault {
     }
 
     fn interval(&self) -> Duration {
-        self.config.renew_interval
+        // A reload may bring a token with a shorter lifetime, so the first check is due at once.
+        let lifetime = *self.lifetime.lock();
+        lifetime.map_or(Duration::ZERO, |lifetime| {
+            lifetime.check_interval(self.config.renew_interval)
+        })
     }
 
     fn encrypt<'a>(&'a self, key: &'a MasterKey) -> BoxFuture<'a, Result<Vec<u8>, String>> {
@@ -192,19 +211,20 @@ impl KeyService for Vault {
     }
 
     fn credential_problem(&self) -> Option<String> {
-        let left = self.final_ttl.lock().filter(|left| *left < TOKEN_NOTICE)?;
+        let left = self.lifetime.lock().and_then(Lifetime::expires_in)?;
+        let remedy = match self.config.token {
+            TokenSource::Text(_) => "cannot be renewed; replace it and reload",
+            TokenSource::File(_) => "was not renewed; check the agent that writes token_file",
+        };
         Some(format!(
-            "its Vault token expires in {} and cannot be renewed; replace it and reload",
+            "its Vault token expires in {} and {remedy}",
             crate::human::span(left * 1000)
         ))
     }
 
     fn maintain<'a>(&'a self, sealed: &'a [u8]) -> BoxFuture<'a, Result<bool, String>> {
         Box::pin(async {
-            // An agent replaces the token in a file.
-            if matches!(self.config.token, TokenSource::Text(_)) {
-                self.renew_token().await;
-            }
+            self.maintain_token().await;
             let latest = self.transit(Method::GET, "keys", None).await?["latest_version"].as_u64();
             let latest = latest.ok_or_else(|| self.unexpected("latest_version"))?;
             // A ciphertext has the form `vault:v3:...`.

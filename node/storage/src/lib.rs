@@ -5,6 +5,7 @@
 #![allow(missing_docs, reason = "items are public only for the node crate")]
 
 mod disk_gauge;
+mod event_cursors;
 pub mod jobs;
 pub mod keys;
 pub mod metadata;

@@ -12,7 +12,7 @@
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
 //! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`], [`Feature::NodeDisks`], [`Feature::Users`], [`Feature::BucketConfiguration`] |
-//! | 6 | [`FeatureV2::ManagedSettings`], [`FeatureV2::Tenants`], [`FeatureV2::LiveTransfers`] |
+//! | 6 | [`FeatureV2::ManagedSettings`], [`FeatureV2::Tenants`], [`FeatureV2::LiveTransfers`], [`FeatureV2::StableEventCursors`] |
 //!
 //! To add a level, add a [`FeatureV2`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
 //! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
@@ -71,17 +71,26 @@ pub enum FeatureV2 {
     Tenants,
     /// Transfers can follow a source that is in use, and copy versions, tags and locks.
     LiveTransfers,
+    /// The name of a webhook's cursor does not depend on the other webhooks, and a new cursor can continue an old one.
+    StableEventCursors,
 }
 
 impl FeatureV2 {
     /// All of these features, ordered by level.
-    pub const ALL: &'static [Self] = &[Self::ManagedSettings, Self::Tenants, Self::LiveTransfers];
+    pub const ALL: &'static [Self] = &[
+        Self::ManagedSettings,
+        Self::Tenants,
+        Self::LiveTransfers,
+        Self::StableEventCursors,
+    ];
 
     /// The first level that enables the feature.
     #[must_use]
     pub const fn since(self) -> FeatureLevel {
         match self {
-            Self::ManagedSettings | Self::Tenants | Self::LiveTransfers => FeatureLevel(6),
+            Self::ManagedSettings | Self::Tenants | Self::LiveTransfers | Self::StableEventCursors => {
+                FeatureLevel(6)
+            }
         }
     }
 
@@ -96,6 +105,7 @@ impl FeatureV2 {
                 "`holdfast admin buckets set-owner` and `users release`, and more condition keys"
             }
             Self::LiveTransfers => "transfers that follow changes and copy versions, tags and locks",
+            Self::StableEventCursors => "webhooks that share a URL keep their events when one is removed",
         }
     }
 }

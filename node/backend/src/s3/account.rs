@@ -11,11 +11,11 @@ use bytes::Bytes;
 use http::header::USER_AGENT;
 use http::{HeaderMap, Method, Request, Response};
 use hyper::body::Incoming;
-use rustls::RootCertStore;
 
 use super::connector::{Connector, system_roots};
 use super::direct::{AGENT, settings};
 use super::{Endpoint, KeySource};
+use crate::https::Trust;
 
 /// A provider account with its own connection pool. Buckets are addressed in path style.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl Account {
         timeout: Duration,
     ) -> Result<Self, BoxError> {
         let roots = if endpoint.is_plain() {
-            Arc::new(RootCertStore::empty())
+            Arc::new(Trust::empty())
         } else {
             system_roots().await?
         };

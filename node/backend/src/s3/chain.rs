@@ -9,11 +9,11 @@ use aws_credential_types::provider::{Result, future};
 use aws_sdk_s3::config::{Credentials, ProvideCredentials, Region};
 use aws_smithy_runtime_api::client::http::{SharedHttpConnector, http_client_fn};
 use parking_lot::Mutex;
-use rustls::RootCertStore;
 use tokio::sync::{Mutex as AsyncMutex, OnceCell};
 use tokio::time::timeout;
 
 use super::connector::{Connector, system_roots};
+use crate::https::Trust;
 
 /// Credentials are refreshed this long before they expire, and at this interval if they never do.
 const MARGIN: Duration = Duration::from_secs(5 * 60);
@@ -38,9 +38,7 @@ impl LazyChain {
 
     async fn build(&self) -> std::result::Result<DefaultCredentialsChain, CredentialsError> {
         // Container and instance roles need no TLS.
-        let roots = system_roots()
-            .await
-            .unwrap_or_else(|_| RootCertStore::empty().into());
+        let roots = system_roots().await.unwrap_or_else(|_| Trust::empty().into());
         let connector =
             Connector::new(None, roots, LOAD_TIMEOUT).map_err(CredentialsError::provider_error)?;
         let connector = SharedHttpConnector::new(connector);

@@ -18,12 +18,12 @@ use hyper_util::client::legacy::connect::{HttpConnector as TcpConnector, capture
 use hyper_util::client::legacy::{Client, Error as ClientError};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::{Notify, OnceCell};
 
 use super::clock;
 use super::resolver::Resolver;
 use crate::capabilities::ClockReading;
+use crate::https::{self, Trust};
 
 /// Allows for two lost SYNs. After that, another backend is more likely to succeed.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,7 +60,7 @@ pub(super) struct Tap {
 impl Connector {
     pub(super) fn new(
         scheme: Option<Scheme>,
-        roots: Arc<RootCertStore>,
+        roots: Arc<Trust>,
         timeout: Duration,
     ) -> Result<Self, rustls::Error> {
         let mut tcp = TcpConnector::new_with_resolver(Resolver);
@@ -70,12 +70,7 @@ impl Connector {
         tcp.set_keepalive(Some(IDLE_TIMEOUT));
         // The connection of a put that was given up would else wait for ever to be rid of its buffer.
         tcp.set_tcp_user_timeout(Some(timeout.max(CONNECT_TIMEOUT)));
-        let tls =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
-                .with_safe_default_protocol_versions()?
-                .with_root_certificates(roots)
-                .with_no_client_auth();
-        let schemes = HttpsConnectorBuilder::new().with_tls_config(tls);
+        let schemes = HttpsConnectorBuilder::new().with_tls_config(https::tls_config(roots)?);
         let schemes = if scheme == Some(Scheme::HTTPS) {
             schemes.https_only()
         } else {
@@ -156,20 +151,12 @@ impl HttpConnector for Connector {
 }
 
 /// The system's trusted CA certificates, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. Loaded once.
-pub(super) async fn system_roots() -> Result<Arc<RootCertStore>, BoxError> {
-    static ROOTS: OnceCell<Arc<RootCertStore>> = OnceCell::const_new();
+pub(super) async fn system_roots() -> Result<Arc<Trust>, BoxError> {
+    static ROOTS: OnceCell<Arc<Trust>> = OnceCell::const_new();
     ROOTS.get_or_try_init(read_roots).await.cloned()
 }
 
-async fn read_roots() -> Result<Arc<RootCertStore>, BoxError> {
-    let found = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await?;
-    for error in &found.errors {
-        tracing::warn!(%error, "failed to load CA certificates");
-    }
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(found.certs);
-    if roots.is_empty() {
-        return Err("no trusted CA certificates found: install ca-certificates, or set SSL_CERT_FILE".into());
-    }
+async fn read_roots() -> Result<Arc<Trust>, BoxError> {
+    let roots = tokio::task::spawn_blocking(Trust::system).await??;
     Ok(Arc::new(roots))
 }

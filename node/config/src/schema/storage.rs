@@ -148,7 +148,7 @@ section! {
         namespace: Option<String> = key(Form::Text).local().live();
         /// PEM file with the CA certificates that verify the server. Defaults to the system's.
         ca_cert: Option<PathBuf> = key(Form::Path).local().live();
-        /// How often `token` is renewed and the key is checked for a new version.
+        /// How often `token` is renewed and the key is checked for a new version; more often if the token is short-lived.
         renew_interval: Duration = key(super::POSITIVE_TIME).default("5m").local().live();
     }
 }

@@ -96,6 +96,7 @@ impl Logs {
                     url,
                     is_http,
                     sampler,
+                    ..
                 } = settings;
                 sampler.install();
                 tracing::info!(endpoint = %url, http = is_http, sample_rate = sampler.ratio, "exporting traces");

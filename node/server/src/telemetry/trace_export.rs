@@ -7,8 +7,8 @@ use std::error::Error;
 use std::sync::mpsc as std_mpsc;
 use std::time::Duration;
 
-use hyper_rustls::HttpsConnectorBuilder;
 use node_common::chain;
+use node_common::https::{self, Trust};
 use opentelemetry::trace::{Span as _, SpanId, SpanKind, TraceContextExt, TracerProvider};
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_http::hyper::HyperClient;
@@ -20,10 +20,9 @@ use opentelemetry_sdk::trace::{
     self, SdkTracer, SdkTracerProvider, SpanData, SpanExporter as _, SpanProcessor,
 };
 use parking_lot::Mutex;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
-use tonic::transport::ClientTlsConfig;
+use tonic::transport::{ClientTlsConfig, Endpoint};
 
 use super::names;
 use super::trace_settings::TraceSettings;
@@ -85,31 +84,20 @@ impl Drop for TraceExport {
 }
 
 fn exporter(settings: &TraceSettings) -> Result<SpanExporter, Box<dyn Error>> {
-    let (builder, url) = (SpanExporter::builder(), settings.url.to_string());
-    let is_tls = settings.url.scheme_str() == Some("https");
+    let builder = SpanExporter::builder();
+    let url = settings.url.to_string();
+    let trust = Trust::for_url(&url, settings.ca_file.as_deref())?;
     if !settings.is_http {
-        let builder = builder.with_tonic().with_endpoint(url);
-        let tls = ClientTlsConfig::new().with_native_roots();
-        return Ok(if is_tls {
-            builder.with_tls_config(tls)
-        } else {
-            builder
+        let mut endpoint = Endpoint::from_shared(url)?.timeout(EXPORT_TIMEOUT);
+        if settings.url.scheme_str() == Some("https") {
+            endpoint = endpoint.tls_config_with_verifier(ClientTlsConfig::new(), trust)?;
         }
-        .build()?);
+        return Ok(builder
+            .with_tonic()
+            .with_channel(endpoint.connect_lazy())
+            .build()?);
     }
-    let mut roots = RootCertStore::empty();
-    if is_tls {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    }
-    let tls = ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    let connector = HttpsConnectorBuilder::new()
-        .with_tls_config(tls)
-        .https_or_http()
-        .enable_http1()
-        .build();
+    let connector = https::connector(trust)?;
     let builder = builder
         .with_http()
         .with_protocol(Protocol::HttpBinary)
@@ -207,5 +195,30 @@ impl SpanProcessor for Queue {
 
     fn shutdown_with_timeout(&self, _: Duration) -> OTelSdkResult {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn both_protocols_read_the_ca_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let made = rcgen::generate_simple_self_signed(["collector.test".to_owned()]).unwrap();
+        for protocol in ["grpc", "http/protobuf"] {
+            let variable = |name: &str| match name.strip_prefix("OTEL_EXPORTER_OTLP_")? {
+                "ENDPOINT" => Some("https://collector.test".to_owned()),
+                "PROTOCOL" => Some(protocol.to_owned()),
+                "CERTIFICATE" => Some(file.path().display().to_string()),
+                _ => None,
+            };
+            let config = node_config::TracingConfig::default();
+            let settings = TraceSettings::resolve(&config, variable).unwrap().unwrap();
+            std::fs::write(file.path(), "text").unwrap();
+            assert!(exporter(&settings).is_err(), "{protocol}");
+            std::fs::write(file.path(), made.cert.pem()).unwrap();
+            assert!(exporter(&settings).is_ok(), "{protocol}");
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! Combines `telemetry.tracing` with the standard `OTEL_*` variables. The file wins.
 
+use std::path::PathBuf;
+
 use http::Uri;
 use node_config::TracingConfig;
 use raft_trace::Sampler;
@@ -10,6 +12,8 @@ pub(super) struct TraceSettings {
     pub(super) url: Uri,
     pub(super) is_http: bool,
     pub(super) sampler: Sampler,
+    /// The CA certificates, if not the system's.
+    pub(super) ca_file: Option<PathBuf>,
 }
 
 impl TraceSettings {
@@ -31,7 +35,8 @@ impl TraceSettings {
             return Ok(None);
         }
         let from_file = config.endpoint.clone().filter(|endpoint| !endpoint.is_empty());
-        let is_http = match (config.http, otlp("PROTOCOL").as_deref()) {
+        let protocol = otlp("PROTOCOL").map(|protocol| protocol.to_ascii_lowercase());
+        let is_http = match (config.http, protocol.as_deref()) {
             (Some(is_http), _) => is_http,
             (None, None) => from_file.is_none(),
             (None, Some("grpc")) => false,
@@ -62,11 +67,13 @@ impl TraceSettings {
             url: url.ok_or("the endpoint must be host:port or an http or https URL without credentials")?,
             is_http,
             sampler,
+            ca_file: otlp("CERTIFICATE").map(PathBuf::from),
         }))
     }
 }
 
 fn sampler(name: Option<String>, argument: Option<String>) -> Result<Sampler, &'static str> {
+    let name = name.map(|name| name.to_ascii_lowercase());
     let name = name.as_deref().unwrap_or("parentbased_always_on");
     let root = name.strip_prefix("parentbased_");
     let ratio = match root.unwrap_or(name) {
@@ -148,6 +155,11 @@ mod tests {
                 Some("t:1"),
                 "PROTOCOL=http/json",
                 "OTEL_EXPORTER_OTLP_PROTOCOL must",
+            ),
+            (
+                None,
+                "ENDPOINT=http://c PROTOCOL=GRPC TRACES_SAMPLER=ALWAYS_ON",
+                "http://c/ http=false 1",
             ),
             (Some("https://user:secret@t"), "", "the endpoint must"),
             (Some(""), "", "set telemetry.tracing.endpoint"),

@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering;
 use api::port::Error;
 use raft_machine::queries;
 use raft_types::Command;
-use raft_types::commands::AdvanceEvents;
 
 use super::errors::state_fault;
 use super::gateway::Gateway;
+use crate::event_cursors::EventCursors;
 use crate::metadata::RequestView;
 
 impl Gateway {
@@ -34,19 +34,18 @@ impl Gateway {
     }
 
     async fn register_endpoints(&self, view: &RequestView) -> Result<(), Error> {
-        let ((), queue) = view
+        let ((), cursors) = view
             .decide((), |view, ()| {
-                queries::event_queue(view.tables()).map_err(state_fault)
+                EventCursors::read(view.tables()).map_err(state_fault)
             })
             .await?;
-        let add = self.parts.backends.policy().automation.unregistered(&queue);
-        if add.is_empty() {
+        let names = cursors.names(&self.parts.backends.policy().automation.webhooks);
+        let mut command = cursors.reconcile(&names);
+        if command.add.is_empty() {
             return Ok(());
         }
-        self.execute(Command::AdvanceEvents(AdvanceEvents {
-            add,
-            ..AdvanceEvents::default()
-        }))
-        .await
+        // Only the leader removes cursors, because this node's settings may be out of date.
+        command.remove.clear();
+        self.execute(Command::AdvanceEvents(command)).await
     }
 }

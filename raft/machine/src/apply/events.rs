@@ -6,11 +6,12 @@ use raft_types::records::{
     BucketRecord, Event, EventCursor, EventKind, EventQueueRecord, EventsRecord, ObjectRecord, VersionName,
     Versioning,
 };
-use raft_types::{Feature, Gone, ObjectKey, Outcome, Record, limits};
+use raft_types::{Feature, FeatureV2, Gone, ObjectKey, Outcome, Record, limits};
 
 use super::context::Context;
 use super::stop::Stop;
 use crate::port::ReadTables;
+use crate::queries;
 
 /// Counted for each row beside its length, which also bounds the number of rows.
 const ROW_OVERHEAD: u64 = 512;
@@ -86,6 +87,11 @@ pub(super) fn advance<T: ReadTables>(
 ) -> Result<Outcome, Stop> {
     context.require(Feature::BucketConfiguration)?;
     let mut queue = context.get(&EventQueueKey)?.unwrap_or_default();
+    let earliest_start = if queries::has_feature_v2(&*context.tx, FeatureV2::StableEventCursors)? {
+        first_needed(&queue)
+    } else {
+        queue.next
+    };
     queue
         .cursors
         .retain(|cursor| !command.remove.contains(&cursor.endpoint));
@@ -100,27 +106,26 @@ pub(super) fn advance<T: ReadTables>(
     }
     for endpoint in command.add {
         if queue.cursors.iter().all(|cursor| cursor.endpoint != endpoint) {
-            queue.cursors.push(EventCursor {
-                endpoint,
-                next: queue.next,
-            });
+            let start = command.advance.iter().find(|start| start.endpoint == endpoint);
+            let next = start.map_or(queue.next, |start| start.next.max(earliest_start).min(queue.next));
+            queue.cursors.push(EventCursor { endpoint, next });
         }
     }
     // While the settings change, the old and the new endpoints both have cursors.
     if queue.cursors.len() > 2 * limits::EVENT_ENDPOINTS {
         return Err(Stop::malformed("too many endpoints"));
     }
-    let needed = queue
-        .cursors
-        .iter()
-        .map(|cursor| cursor.next)
-        .min()
-        .unwrap_or(queue.next);
+    let needed = first_needed(&queue);
     for _ in (queue.first..needed).take(TRIMMED_AT_ONCE) {
         pop(context, &mut queue)?;
     }
     context.put(&EventQueueKey, &queue);
     Ok(Outcome::Done)
+}
+
+fn first_needed(queue: &EventQueueRecord) -> u64 {
+    let positions = queue.cursors.iter().map(|cursor| cursor.next);
+    positions.min().unwrap_or(queue.next)
 }
 
 fn weight(row: &EventsRecord) -> u64 {

@@ -2,7 +2,7 @@
 
 use raft_types::commands::AdvanceEvents;
 use raft_types::records::{Event, EventKind, EventsRecord, VersionName, Versioning};
-use raft_types::{BucketId, Committed, Feature, Gone, ObjectKey, Outcome, limits};
+use raft_types::{BucketId, Committed, Feature, FeatureV2, Gone, ObjectKey, Outcome, limits};
 
 use super::{Model, No, malformed};
 
@@ -61,15 +61,26 @@ impl Model {
         Ok(())
     }
 
-    /// A cursor starts at the end of the list and only moves forward.
+    /// A cursor starts at the end of the list, or from level 6 at a given event that is still queued. It only moves
+    /// forward.
     pub(super) fn advance_events(&mut self, command: &AdvanceEvents) -> Result<Outcome, No> {
         self.require(Feature::BucketConfiguration)?;
         let end = self.events.len() as u64;
+        let slowest = self.cursors.values().copied().min().unwrap_or(end);
+        let identity = self.identity.as_ref();
+        let may_start_early =
+            identity.is_some_and(|identity| identity.feature_level >= FeatureV2::StableEventCursors.since());
         for endpoint in &command.remove {
             self.cursors.remove(endpoint);
         }
         for endpoint in &command.add {
-            self.cursors.entry(endpoint.clone()).or_insert(end);
+            let has_position = command.advance.iter().any(|cursor| cursor.endpoint == *endpoint);
+            let start = if may_start_early && has_position {
+                slowest
+            } else {
+                end
+            };
+            self.cursors.entry(endpoint.clone()).or_insert(start);
         }
         for (endpoint, next) in &mut self.cursors {
             if let Some(cursor) = command.advance.iter().find(|cursor| cursor.endpoint == *endpoint) {

@@ -118,7 +118,8 @@ record! {
     pub struct AdvanceEvents {
         /// Endpoints that get a cursor at the end of the queue, unless they have one.
         1 => add: Vec<String>,
-        /// Existing cursors with their new positions.
+        /// Existing cursors with their new positions. From feature level 6, also where an added cursor starts, though
+        /// not before the slowest cursor that existed.
         2 => advance: Vec<EventCursor>,
         /// Endpoints whose cursors are removed.
         3 => remove: Vec<String>,

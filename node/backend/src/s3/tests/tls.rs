@@ -32,16 +32,11 @@ async fn an_https_endpoint_is_used_only_with_a_trusted_certificate_of_its_name()
             });
         }
     });
-    let mut trusted = RootCertStore::empty();
-    trusted.add(made.cert.der().clone()).unwrap();
+    let trusted = Trust::new(vec![made.cert.der().clone()]);
 
     for (place, roots, expected) in [
         (format!("localhost:{port}"), &trusted, "ok"),
-        (
-            format!("localhost:{port}"),
-            &RootCertStore::empty(),
-            "unavailable",
-        ),
+        (format!("localhost:{port}"), &Trust::empty(), "unavailable"),
         (format!("127.0.0.1:{port}"), &trusted, "unavailable"),
         (plain.to_string(), &trusted, "unavailable"),
     ] {

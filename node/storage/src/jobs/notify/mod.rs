@@ -22,6 +22,7 @@ use tokio::task::JoinHandle;
 use self::status::Failures;
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Shared};
+use crate::event_cursors::EventCursors;
 use crate::jobs::next_tick;
 
 /// Rows of the queue that are delivered before the cursor moves.
@@ -32,6 +33,7 @@ const POLL: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(super) struct Notify {
+    /// By cursor name.
     tasks: HashMap<String, Task>,
     /// The queue's count of dropped events at the last step.
     dropped: Option<u64>,
@@ -59,32 +61,25 @@ impl Job for Notify {
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
-        let (policy, queue) = (
-            shared.backends.policy(),
-            queries::event_queue(&shared.metadata.local())?,
-        );
+        let policy = shared.backends.policy();
         let webhooks = &policy.automation.webhooks;
-        self.tasks
-            .retain(|_, task| webhooks.get(task.index) == Some(&task.webhook) && !task.handle.is_finished());
-        let cursors = queue.cursors.iter().map(|cursor| cursor.endpoint.clone());
-        let remove: Vec<_> = cursors
-            .filter(|name| webhooks.iter().all(|webhook| webhook.name != *name))
-            .collect();
-        let add = policy.automation.unregistered(&queue);
+        let cursors = EventCursors::read(&shared.metadata.local())?;
+        let cursor_names = cursors.names(webhooks);
+        self.tasks.retain(|name, task| {
+            cursor_names.get(task.index) == Some(name)
+                && webhooks.get(task.index) == Some(&task.webhook)
+                && !task.handle.is_finished()
+        });
+        let change = cursors.reconcile(&cursor_names);
+        let queue = cursors.queue;
         let needed = queue
             .cursors
             .iter()
             .map(|cursor| cursor.next)
             .min()
             .unwrap_or(queue.next);
-        if !add.is_empty() || !remove.is_empty() || queue.first < needed {
-            shared
-                .compare_and_set(Command::AdvanceEvents(AdvanceEvents {
-                    add,
-                    remove,
-                    advance: Vec::new(),
-                }))
-                .await?;
+        if !change.add.is_empty() || !change.remove.is_empty() || queue.first < needed {
+            shared.compare_and_set(Command::AdvanceEvents(change)).await?;
         }
         let is_failing = self.tasks.values().any(|task| task.failures.first().is_some());
         let problem = "events cannot be delivered to a webhook; `holdfast admin jobs` shows which and why";
@@ -106,13 +101,15 @@ impl Job for Notify {
         }
         for (index, webhook) in webhooks.iter().enumerate() {
             let label = status::label(webhook, index);
-            let task = self.tasks.entry(webhook.name.clone()).or_insert_with(|| {
+            let cursor_name = &cursor_names[index];
+            let task = self.tasks.entry(cursor_name.clone()).or_insert_with(|| {
                 let failures = Arc::default();
                 Task {
                     webhook: webhook.clone(),
                     handle: tokio::spawn(serve(
                         shared.clone(),
                         webhook.clone(),
+                        cursor_name.clone(),
                         label.clone(),
                         Arc::clone(&failures),
                     )),
@@ -140,13 +137,26 @@ impl Job for Notify {
 /// The subject of this job's problem in `admin status`.
 const DELIVERY: &str = "event delivery";
 
-async fn serve(shared: Shared, webhook: Webhook, label: String, failures: Arc<Failures>) {
-    let client = match webhook::client() {
-        Ok(client) => client,
-        Err(error) => return tracing::error!(%error, "cannot set up TLS for notifications"),
+async fn serve(
+    shared: Shared,
+    webhook: Webhook,
+    cursor_name: String,
+    label: String,
+    failures: Arc<Failures>,
+) {
+    let client = loop {
+        match webhook::client(&webhook).await {
+            Ok(client) => break client,
+            Err(error) => {
+                tracing::error!(endpoint = label.as_str(), %error, "cannot set up TLS for notifications");
+                failures.set(0, Some(error));
+            }
+        }
+        tokio::time::sleep(webhook::LONGEST_BACKOFF).await;
     };
+    failures.set(0, None);
     loop {
-        match deliver_page(&shared, &client, &webhook, &label, &failures).await {
+        match deliver_page(&shared, &client, &webhook, &cursor_name, &label, &failures).await {
             Ok(true) => {}
             Ok(false) => next_tick(POLL).await,
             Err(error) => {
@@ -163,15 +173,13 @@ async fn deliver_page(
     shared: &Shared,
     client: &webhook::Client,
     webhook: &Webhook,
+    cursor_name: &str,
     label: &str,
     failures: &Failures,
 ) -> Result<bool, JobError> {
     let view = shared.metadata.local();
     let queue = queries::event_queue(&view)?;
-    let cursor = queue
-        .cursors
-        .iter()
-        .find(|cursor| cursor.endpoint == webhook.name);
+    let cursor = queue.cursors.iter().find(|cursor| cursor.endpoint == cursor_name);
     let first = cursor.map_or(queue.next, |cursor| cursor.next.max(queue.first));
     let next = queue.next.min(first + PAGE);
     if first >= next {
@@ -227,7 +235,7 @@ async fn deliver_page(
     join_all(deliveries).await;
     failures.finish_page(&idle_lanes);
     let advance = vec![EventCursor {
-        endpoint: webhook.name.clone(),
+        endpoint: cursor_name.to_owned(),
         next,
     }];
     shared

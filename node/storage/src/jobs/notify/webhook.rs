@@ -1,38 +1,27 @@
 //! Posts one event to an endpoint, as a CloudEvent.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::hmac;
 use bytes::Bytes;
-use http::Request;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_TYPE, USER_AGENT};
+use http::{Request, Uri, response};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use node_common::https::{self, MAX_REDIRECTS, Trust};
 use node_common::{Webhook, chain, event_type, names};
 use raft_types::records::{Event, EventsRecord};
 use sha2::{Digest as _, Sha256};
 
-pub(super) type Client = hyper_util::client::legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+pub(super) type Client = hyper_util::client::legacy::Client<https::Connector, Full<Bytes>>;
 
-const LONGEST_BACKOFF: Duration = Duration::from_secs(64);
+pub(super) const LONGEST_BACKOFF: Duration = Duration::from_secs(64);
 
-pub(super) fn client() -> Result<Client, rustls::Error> {
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let tls =
-        rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-    let tls = tls
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    let connector = HttpsConnectorBuilder::new()
-        .with_tls_config(tls)
-        .https_or_http()
-        .enable_http1()
-        .build();
+pub(super) async fn client(webhook: &Webhook) -> Result<Client, String> {
+    let url = webhook.url.to_string();
+    let loading = tokio::task::spawn_blocking(move || Trust::for_url(&url, None));
+    let trust = loading.await.map_err(|error| error.to_string())??;
+    let connector = https::connector(trust).map_err(|error| error.to_string())?;
     Ok(hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build(connector))
 }
 
@@ -100,8 +89,40 @@ pub(super) async fn deliver(
     }
 }
 
+/// Follows only the redirects that repeat a POST, and sends an event to no other server than the configured one.
 async fn post(client: &Client, webhook: &Webhook, body: Bytes) -> Result<(), String> {
-    let mut request = Request::post(&webhook.url).header(CONTENT_TYPE, "application/cloudevents+json");
+    let mut url = webhook.url.clone();
+    for _ in 0..=MAX_REDIRECTS {
+        let head = post_to(client, webhook, &url, body.clone()).await?;
+        let status = head.status;
+        match status.as_u16() {
+            200..=299 => return Ok(()),
+            307 | 308 => url = https::redirect_target(&url, &head.headers)?,
+            301..=303 => {
+                return Err(format!(
+                    "the endpoint responds with {status}; configure the final URL"
+                ));
+            }
+            _ => return Err(format!("the endpoint responds with {status}")),
+        }
+        if url.authority() != webhook.url.authority() {
+            return Err("the endpoint redirects to another host or port; configure the final URL".to_owned());
+        }
+    }
+    Err(format!(
+        "more than {MAX_REDIRECTS} redirects; configure the final URL"
+    ))
+}
+
+async fn post_to(
+    client: &Client,
+    webhook: &Webhook,
+    url: &Uri,
+    body: Bytes,
+) -> Result<response::Parts, String> {
+    let mut request = Request::post(url)
+        .header(CONTENT_TYPE, "application/cloudevents+json")
+        .header(USER_AGENT, https::USER_AGENT);
     if let Some(secret) = &webhook.secret {
         let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), &body);
         request = request.header(
@@ -111,12 +132,8 @@ async fn post(client: &Client, webhook: &Webhook, body: Bytes) -> Result<(), Str
     }
     let request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
     let response = client.request(request).await.map_err(|error| chain(&error))?;
-    let status = response.status();
+    let (head, content) = response.into_parts();
     // The body is read only so that the connection can be reused.
-    drop(Limited::new(response.into_body(), 64 << 10).collect().await);
-    if status.is_success() {
-        Ok(())
-    } else {
-        Err(format!("the endpoint responds with {status}"))
-    }
+    drop(Limited::new(content, 64 << 10).collect().await);
+    Ok(head)
 }

@@ -148,3 +148,52 @@ async fn endpoint_selects_by_type_and_prefix() {
     assert_eq!(events[0]["data"]["key"], "logs/a");
     world.finish().await;
 }
+
+#[tokio::test]
+async fn removing_an_endpoint_keeps_anothers_events() {
+    let receiver = Receiver::start().await;
+    receiver.fail_next(usize::MAX);
+    // This one selects no event, so its cursor advances.
+    let mut first = receiver.webhook_with_query("one");
+    first.prefix = "other/".to_owned();
+    let mut second = receiver.webhook_with_query("two");
+    second.name.push_str("#2");
+    let world = world_with(vec![first, second]).await;
+    write(&world, "k", 2).await;
+    deliver_until(&world, |queue| {
+        queue.cursors.iter().any(|cursor| cursor.next == queue.next)
+    })
+    .await;
+
+    world.change_policy(|policy| policy.automation.webhooks = vec![receiver.webhook_with_query("two")]);
+    receiver.fail_next(0);
+    deliver_all(&world).await;
+    assert!(sizes(&receiver.accepted(), "k").contains(&2));
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn changed_query_keeps_queued_events() {
+    let receiver = Receiver::start().await;
+    let world = world_with(vec![receiver.webhook_with_query("token=old")]).await;
+    write(&world, "k", 2).await;
+    world.change_policy(|policy| policy.automation.webhooks = vec![receiver.webhook_with_query("token=new")]);
+    deliver_all(&world).await;
+    assert_eq!(sizes(&receiver.accepted(), "k"), [1, 2]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn redirects_stay_on_the_server() {
+    let receiver = Receiver::start().await;
+    let other = Receiver::start().await;
+    let staying = receiver.webhook_with_query("redirect=/moved");
+    let mut leaving = receiver.webhook_with_query(&format!("redirect={}", other.webhook().url));
+    leaving.max_retries = Some(0);
+    let world = world_with(vec![staying, leaving]).await;
+    write(&world, "k", 1).await;
+    deliver_all(&world).await;
+    assert_eq!(sizes(&receiver.accepted(), "k"), [1]);
+    assert!(other.accepted().is_empty());
+    world.finish().await;
+}

@@ -52,6 +52,13 @@ impl Receiver {
         }
     }
 
+    /// The query `redirect=URL` makes the receiver redirect.
+    pub(super) fn webhook_with_query(&self, query: &str) -> Webhook {
+        let mut webhook = self.webhook();
+        webhook.url = format!("{}?{query}", webhook.name).parse().unwrap();
+        webhook
+    }
+
     pub(super) fn fail_next(&self, requests: usize) {
         self.state.lock().failures_left = requests;
     }
@@ -78,7 +85,13 @@ async fn respond(
     state: Arc<Mutex<State>>,
     request: Request<Incoming>,
 ) -> Result<Response<String>, Infallible> {
-    let body = request.into_body().collect().await.unwrap().to_bytes();
+    let (head, body) = request.into_parts();
+    let body = body.collect().await.unwrap().to_bytes();
+    assert!(head.headers.contains_key("user-agent"));
+    if let Some(target) = head.uri.query().and_then(|query| query.strip_prefix("redirect=")) {
+        let response = Response::builder().status(StatusCode::TEMPORARY_REDIRECT);
+        return Ok(response.header("location", target).body(String::new()).unwrap());
+    }
     let event: Value = serde_json::from_slice(&body).unwrap();
     let mut response = Response::new(String::new());
     let mut state = state.lock();
