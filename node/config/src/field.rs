@@ -186,7 +186,7 @@ field_types! {
 field_types! {
     BackendType { "fs" => Fs, "s3" => S3, "memory" => Memory, "node" => Node } else Fs;
     CredentialSource { "static" => Static, "default_chain" => DefaultChain } else Static;
-    LogFormat { "json" => Json, "text" => Text } else Json;
+    LogFormat { "json" => Json, "text" => Text, "console" => Text } else Json;
     LogLevel { "trace" => Trace, "debug" => Debug, "info" => Info, "warn" => Warn, "error" => Error } else Info;
     Provider {
         "aws" => Aws, "r2" => R2, "b2" => B2, "oci" => Oci, "gcs" => Gcs, "wasabi" => Wasabi, "hetzner" => Hetzner,

@@ -52,6 +52,8 @@ pub struct FileSource {
     pub settings_file: Option<PathBuf>,
     /// Its content; the default while it does not exist.
     pub saved: SavedCluster,
+    /// Why the default `data_dir` may not be persistent.
+    pub data_dir_warning: Option<crate::Warning>,
 }
 
 impl fmt::Debug for FileSource {
@@ -102,6 +104,7 @@ pub(super) fn complete(config: &mut Config, tree: &Section) -> Result<(), Vec<Pr
         cluster_keys: given(tree, &|scope| scope != Scope::Node).into(),
         settings_file: key.value(),
         saved: SavedCluster::default(),
+        data_dir_warning: crate::build::data_dir_warning(tree),
     };
     if let Some(path) = &file.settings_file
         && let Some(cluster) = &mut config.node.cluster

@@ -475,6 +475,8 @@ impl Started<'_> {
             tasks.spawn(shipper.run());
         }
         tasks.spawn(super::ballast::keep(local.data_dir.clone()));
+        let data_dir_problem = own.file.data_dir_warning.as_ref().map(ToString::to_string);
+        local_status.set_problem("default data_dir", data_dir_problem);
         if own.file.is_managed() {
             tasks.spawn(keep_saved(
                 Arc::clone(&agreement),

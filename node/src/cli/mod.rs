@@ -23,6 +23,7 @@ mod restore;
 mod s3proxy;
 mod serve;
 mod setup;
+mod standalone;
 mod tools;
 
 use std::ffi::OsString;
@@ -46,6 +47,7 @@ use recover::{IncarnationError, RecoverArgs};
 use restore::RestoreArgs;
 use s3proxy::S3ProxyArgs;
 use serve::StartError;
+use standalone::Standalone;
 
 const REFUSED: u8 = 1;
 const FAILED: u8 = 3;
@@ -130,11 +132,34 @@ enum Command {
     Version,
 }
 
+/// The arguments of the other ways to run `serve`.
+const NOT_WITH_DIR: [&str; 10] = [
+    "config",
+    "region",
+    "ip",
+    "port",
+    "no_tls",
+    "cert",
+    "level",
+    "allow_multipart",
+    "allow_any_client",
+    "users",
+];
+
 #[derive(Args)]
 struct ServeArgs {
     /// Configuration file. `-config FILE` is also accepted.
-    #[arg(long, value_name = "FILE", required_unless_present = "host")]
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["host", "dir"])]
     config: Option<PathBuf>,
+    /// Run a single node in this directory, without a configuration file.
+    ///
+    /// Set HOLDFAST_ACCESS_KEY and HOLDFAST_SECRET_KEY, or MINIO_ROOT_USER and MINIO_ROOT_PASSWORD. They also log in to
+    /// the console at /ui/. HOLDFAST_BUCKETS names buckets to create, separated by commas.
+    #[arg(conflicts_with_all = NOT_WITH_DIR)]
+    dir: Option<PathBuf>,
+    /// Address that the node in DIR listens on.
+    #[arg(long, default_value = ":9000", requires = "dir", conflicts_with_all = NOT_WITH_DIR)]
+    address: String,
     #[command(flatten)]
     s3proxy: S3ProxyArgs,
 }
@@ -229,6 +254,14 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
         Command::Serve(ServeArgs {
             config: Some(file), ..
         }) => serve::serve(move || Loader::new().file(&file))?,
+        Command::Serve(ServeArgs {
+            dir: Some(dir),
+            address,
+            ..
+        }) => {
+            let node = Standalone::prepare(&dir, &address)?;
+            serve::serve(move || node.loader())?;
+        }
         Command::Serve(ServeArgs { s3proxy, .. }) => serve::serve(move || s3proxy.loader())?,
         Command::Demo(arguments) => demo(&arguments)?,
         Command::DemoNode(DemoNodeArgs { demo, number, parent }) => {
@@ -265,34 +298,28 @@ fn format_error(error: &CommandError) -> String {
     lines.join("\n")
 }
 
-/// Normalizes the command line of the programs that Holdfast replaces: `-config FILE` without a subcommand.
+/// Normalizes the command line of the programs that Holdfast replaces: flags with one dash, and no subcommand.
 fn understood(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments: Vec<_> = arguments.map(with_two_dashes).collect();
-    if arguments.get(1).is_some_and(is_config_flag) {
+    let is_bare_proxy = arguments.len() == 1 && std::env::var_os("S3PROXY_HOST").is_some();
+    if is_bare_proxy || arguments.get(1).is_some_and(is_serve_flag) {
         arguments.insert(1, "serve".into());
     }
     arguments
 }
 
 fn with_two_dashes(argument: OsString) -> OsString {
-    let is_known = |name| name == "config" || s3proxy::FLAGS.contains(&name);
-    match argument.to_str() {
-        Some(text)
-            if text
-                .strip_prefix('-')
-                .and_then(|flag| flag.split('=').next())
-                .is_some_and(is_known) =>
-        {
-            format!("-{text}").into()
-        }
-        _ => argument,
-    }
+    let mut longer = OsString::from("-");
+    longer.push(&argument);
+    if is_serve_flag(&longer) { longer } else { argument }
 }
 
-fn is_config_flag(argument: &OsString) -> bool {
+/// Whether the argument is `--config` or a flag of s3proxy.
+fn is_serve_flag(argument: &OsString) -> bool {
     argument
         .to_str()
-        .is_some_and(|text| text == "--config" || text.starts_with("--config="))
+        .and_then(|text| text.strip_prefix("--")?.split('=').next())
+        .is_some_and(|name| name == "config" || s3proxy::FLAGS.contains(&name))
 }
 
 /// Loads a configuration and prints its warnings, including those about paths on this machine.
@@ -418,6 +445,21 @@ mod tests {
             &["config", "check", "a.yaml", "b.yaml"],
         ] {
             assert!(parse(wrong).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn proxy_flags_imply_serve() {
+        for flag in ["--no-tls", "-no-tls", "--level=-4"] {
+            assert!(parse(&[flag, "--host", "127.0.0.1"]).is_ok(), "{flag}");
+        }
+    }
+
+    #[test]
+    fn a_directory_excludes_other_modes() {
+        assert!(parse(&["serve", "data", "--address", ":1"]).is_ok());
+        for flag in ["--config=a.yaml", "--port=1", "--cert=tls"] {
+            assert!(parse(&["serve", "data", flag]).is_err(), "{flag}");
         }
     }
 

@@ -14,4 +14,5 @@ mod deny_matrix;
 mod documents;
 mod pki;
 mod serving;
+mod standalone;
 mod support;

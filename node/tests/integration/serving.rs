@@ -4,7 +4,7 @@ use std::fs;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::support::{Manager, file, free_address, get, served};
+use crate::support::{Manager, file, free_address, get, output, served};
 use tempfile::TempDir;
 
 #[test]
@@ -109,4 +109,20 @@ fn a_reload_changes_the_level_of_the_log_and_a_broken_file_changes_nothing() {
         "{log}"
     );
     assert!(log.contains("expected a section (a mapping of keys)"), "{log}");
+}
+
+#[test]
+fn postgres_without_data_dir_is_a_status_problem() {
+    let folder = TempDir::new().unwrap();
+    // The leftover SQLite path keeps the default data directory inside the test's folder.
+    let yaml = served(&folder).replace(
+        "data_dir:",
+        "database:\n  driver: postgres\n  host: 127.0.0.1\n  path:",
+    );
+    let path = file(&folder, &yaml);
+    let manager = Manager::in_folder(&folder);
+    let _running = manager.serve(&folder, &path, &[]);
+    manager.until("READY=1");
+    let (_, status, errors) = output(&["admin", "--config", &path, "status"]);
+    assert!(status.contains("persistent volume"), "{status}{errors}");
 }

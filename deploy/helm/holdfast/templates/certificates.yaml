@@ -1,4 +1,7 @@
 {{- $name := include "holdfast.name" . }}
+{{- if and .Values.cert.enable (not (include "holdfast.tlsSecret" .)) }}
+{{- fail "cert.enable is not supported; set cert.enabled, cert.issuerRef.kind and cert.issuerRef.name" }}
+{{- end }}
 {{- if and .Values.cert.enabled (not .Values.cert.existingSecret) }}
 {{- if not .Values.cert.issuerRef }}{{ fail "cert.issuerRef is required with cert.enabled" }}{{ end }}
 ---

@@ -39,6 +39,8 @@ spec:
   {{- end }}
   {{- $_ := set $group "rules" $rules }}
 {{- end }}
+{{- $legacy := $.Files.Get "files/legacy-names.yml" | replace `job="holdfast"` (printf "job=%q" $job) | fromYaml }}
+{{- $_ := set $file "groups" (concat $file.groups $legacy.groups) }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

@@ -57,7 +57,7 @@ pub(super) fn build(tree: &Section, problems: Vec<Problem>) -> (Option<Config>, 
     let root = &RootKeys::from_section(tree);
     let mut findings = Diagnostics {
         problems,
-        warnings: Vec::new(),
+        warnings: Vec::from_iter(data_dir_warning(tree)),
     };
     let node = node::build(root, &mut findings);
     let here = LocalContext {
@@ -79,6 +79,24 @@ pub(super) fn build(tree: &Section, problems: Vec<Problem>) -> (Option<Config>, 
     }
     let config = node.map(|node| Config { node, cluster });
     (config, findings.problems, findings.warnings)
+}
+
+/// A deployment that kept its metadata on a database server probably has no volume for ours.
+pub(super) fn data_dir_warning(tree: &Section) -> Option<Warning> {
+    let database = tree.section("database");
+    let has_server = database.gives("host") || (database.gives("driver") && !database.gives("path"));
+    if !has_server || tree.gives("data_dir") {
+        return None;
+    }
+    let directory = RootKeys::from_section(tree).data_directory()?;
+    Some(Warning {
+        path: "data_dir".to_owned(),
+        message: format!(
+            "RISK OF DATA LOSS: Holdfast keeps its metadata in {}, not in the configured database, and a container \
+             loses that directory when it is replaced. Put it on a persistent volume, and set data_dir to it",
+            directory.display()
+        ),
+    })
 }
 
 /// Builds what every node must agree on, from what the cluster keeps of it. Whether it fits this node

@@ -161,6 +161,7 @@ fn request_labels(root: &RootKeys, findings: &mut Diagnostics) -> RequestLabels 
 fn console(root: &RootKeys, findings: &mut Diagnostics) -> ConsoleConfig {
     let (ui, path) = (&root.ui, root.ui.path.trim_end_matches('/'));
     let admin = ui.admin_key.value().zip(ui.admin_secret.value());
+    let admin = admin.or(root_login(root, findings));
     if *ui.enabled && admin.is_none() && (ui.admin_key.is_given() || ui.admin_secret.is_given()) {
         findings.warning(
             ui.path(),
@@ -180,6 +181,16 @@ fn console(root: &RootKeys, findings: &mut Diagnostics) -> ConsoleConfig {
         session_secret: ui.session_secret.value(),
         force_secure_cookies: *ui.force_secure_cookies,
     }
+}
+
+fn root_login(root: &RootKeys, findings: &mut Diagnostics) -> Option<(Secret, Secret)> {
+    let login = &root.auth.root;
+    findings.warning(
+        login.given_at()?,
+        "only logs in to the console; list the key under `users` for S3 requests, and set admin_api.token for the \
+         admin API",
+    );
+    login.access_key_id.value().zip(login.secret_access_key.value())
 }
 
 fn admin_token(root: &RootKeys, findings: &mut Diagnostics) -> Option<Secret> {

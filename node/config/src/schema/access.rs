@@ -1,4 +1,4 @@
-//! Schema of `buckets` and `users`: credentials and permissions.
+//! Schema of `buckets`, `users` and `auth`: credentials and permissions.
 
 use raft_types::{BucketName, PrincipalName};
 
@@ -21,6 +21,8 @@ section! {
         /// Maximum logical size of all versions and parts; 0 means no limit. Checked when a write starts, so concurrent
         /// writes can exceed it by their size.
         quota_bytes: Option<u64> = key(ANY_SIZE);
+        /// The CORS rules of s3-orchestrator.
+        cors = key(Form::Any).no_effect("set the rules with `aws s3api put-bucket-cors`");
     }
 
     /// A bucket defined in the configuration.
@@ -70,5 +72,21 @@ section! {
         pub allowed: AllowedBuckets,
         /// Whether the user can create buckets.
         pub creation: BucketCreation,
+    }
+}
+
+section! {
+    struct AuthKeys {
+        /// The admin login of the console, unless `ui.admin_key` and `ui.admin_secret` are set.
+        root: RootLoginKeys = key(Form::Section(RootLoginKeys::KEYS)).local().switch();
+    }
+}
+
+section! {
+    struct RootLoginKeys {
+        /// The login name.
+        access_key_id: Option<Secret> = key(Form::Secret).required().local().live();
+        /// Its password.
+        secret_access_key: Option<Secret> = key(Form::Secret).required().local().live();
     }
 }

@@ -25,6 +25,9 @@ section! {
         prefix: Option<String> = key(Form::Text).required().live();
         /// Age at which an object is deleted.
         expiration_days: Option<u32> = key(Form::Count(1, 36_500)).required().live();
+        /// Tags that an object must have.
+        tags = key(Form::Any)
+            .not_built(&[], "only rules set on a bucket can filter by tag, so move the whole rule there");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Schema of sections whose feature is not implemented yet or is not needed.
 
-use super::{ANY_SIZE, Form, Key, key};
+use super::{ANY_COUNT, ANY_SIZE, Form, Key, key};
 
 const STREAMED: &str = "bodies are always verified while streaming, without buffering";
 
@@ -9,6 +9,13 @@ pub(super) const SECURITY: &[Key] = keys! {
     verify_content_integrity = key(Form::Flag).no_effect(STREAMED);
     /// Largest body that is verified.
     max_verify_body_size = key(ANY_SIZE).no_effect(STREAMED);
+    /// Largest streaming upload.
+    max_streaming_upload_size = key(ANY_SIZE).no_effect("`server.max_object_size` limits every upload");
+    /// Longest streaming upload.
+    max_streaming_upload_duration = key(Form::Any).no_effect("`server.read_timeout` ends uploads that stall");
+    /// Streaming uploads per user.
+    max_concurrent_streaming_uploads = key(ANY_COUNT)
+        .no_effect("`server.body_memory` and `server.max_concurrent_requests` limit concurrent uploads");
 };
 
 section! {

@@ -41,5 +41,7 @@ section! {
         degraded_reads: bool = key(Form::Flag).default("false").local();
         /// How long after the last contact with a quorum such reads are served.
         max_staleness: Duration = key(POSITIVE_TIME).default("5m").local();
+        /// How many backends are queried at once.
+        degraded_broadcast_parallelism = key(ANY_COUNT).no_effect(OWN_METADATA);
     }
 }

@@ -47,6 +47,10 @@ section! {
         /// `full` reads whole replicas. `sample` reads one random chunk of each. `auto` samples on backends with an
         /// egress limit or price.
         scrubber_mode: ScrubMode = key(Form::Choice(ScrubMode::WORDS)).default("auto").live();
+        /// How long s3-orchestrator waits between checks of an object.
+        scrubber_min_age = key(Form::Any).no_effect("use `scrubber_period`");
+        /// The egress that the scrubber of s3-orchestrator leaves unused.
+        scrubber_egress_reserve = key(Form::Any).no_effect("`housekeeping` limits what scrubbing may spend");
     }
 }
 

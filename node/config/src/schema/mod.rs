@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use node_planner::RoutingStrategy;
 
-use self::access::{BucketKeys, UserKeys};
+use self::access::{AuthKeys, BucketKeys, UserKeys};
 use self::automation::{LifecycleKeys, NotificationKeys};
 use self::backup::BackupKeys;
 use self::budgets::UsageFlushKeys;
@@ -434,6 +434,18 @@ section! {
         );
         /// The shared counters of s3-orchestrator.
         redis = key(Form::Any).no_effect("Holdfast uses no Redis; nodes share usage counters through the Raft log");
+        /// The root credential of s3-orchestrator.
+        auth: AuthKeys = key(Form::Section(AuthKeys::KEYS)).local();
+        /// The compression of s3-orchestrator.
+        compression = key(Form::Any).no_effect("objects are stored uncompressed, and count in full against quotas");
+        /// The write tuning of s3-orchestrator.
+        write_path = key(Form::Any).no_effect("`replication` decides how replicas are written");
+        /// The backend load tuning of s3-orchestrator.
+        backend_pressure = key(Form::Any).no_effect("`background` sets the pace of background work");
+        /// The Go diagnostics of s3-orchestrator.
+        debug = key(Form::Any).no_effect("Holdfast has no Go runtime");
+        /// The trace export of s3-iam-proxy.
+        tracing = key(Form::Any).no_effect("set `telemetry.tracing` or the `OTEL_*` variables to export traces");
     }
 }
 

@@ -35,8 +35,8 @@ section! {
         /// Maximum time from the first to the last byte of the request headers.
         pub read_header_timeout: Duration = key(POSITIVE_TIME).default("10s").local();
         /// Maximum size of the request headers; larger requests get 431. S3 requests are limited to 16 KiB
-        /// regardless of this value.
-        pub max_header_bytes: usize = key(Form::Size(8 << 10, 2 << 20)).default("64KiB").local();
+        /// regardless of this value, and others to 2 MiB.
+        pub max_header_bytes: usize = key(Form::Size(8 << 10, 16 << 20)).default("64KiB").local();
         /// Maximum number of open connections. Additional connections wait until one closes.
         pub max_connections: usize = key(Form::Count(1, 1_000_000)).default("4096").local();
         /// Memory budget for all request and response bodies in flight. When it is exhausted, requests wait and
@@ -71,6 +71,8 @@ section! {
         proxy_protocol: bool = key(Form::Flag).default("false").local().live();
         /// Another name for `logging.level`, which takes precedence.
         log_level: Option<LogLevel> = key(Form::Choice(LogLevel::WORDS)).local().live();
+        /// Where s3-orchestrator buffers large bodies.
+        spill_dir = key(Form::Any).no_effect("bodies are streamed");
     }
 
     /// The S3 listener.

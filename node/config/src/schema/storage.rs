@@ -83,12 +83,14 @@ section! {
         /// Operations that count against no request limit, named as in `request_limits`.
         unmetered: Option<Vec<String>> = key(Form::Texts).live();
         /// Day on which the billing month starts; defaults to 1. In shorter months it is their last day.
-        billing_day: Option<u32> = key(Form::Count(1, 31)).live();
+        billing_day: Option<u32> = key(Form::Count(1, 31)).aliases(&["usage_reset_day"]).live();
         /// Time zone of that day: a name such as `America/Los_Angeles`, or an offset such as `+05:30`. Defaults to UTC.
-        billing_timezone: Option<String> = key(Form::Text).live();
+        billing_timezone: Option<String> = key(Form::Text).aliases(&["usage_reset_timezone"]).live();
         /// Prices in any one currency, for `admin usage`. Reads prefer the cheapest healthy replica; a backend without
         /// prices counts as free.
         price: PriceKeys = key(Form::Section(PriceKeys::KEYS)).live();
+        /// The transport tuning of s3-orchestrator.
+        http = key(Form::Any).no_effect("connection pools need no tuning");
     }
 
     /// A storage backend.
@@ -125,6 +127,8 @@ section! {
         vault: VaultKeys = key(Form::Section(VaultKeys::KEYS)).local().live().switch();
         /// Give each bucket a new key when its key is this old, and rewrap its data keys. The leader's value applies.
         rotate_every: Option<Duration> = key(Form::Time(Duration::from_secs(1), Duration::from_secs(10 * 366 * 86_400))).local();
+        /// The earlier key files of s3-orchestrator.
+        previous_key_files = key(Form::Any).not_built(&[], "earlier keys are read only from `previous_keys`");
     }
 
     /// Encryption of data written to backends.

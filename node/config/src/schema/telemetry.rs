@@ -8,7 +8,7 @@ section! {
     struct LoggingKeys {
         /// Minimum log level. The per-request log line is at `info`.
         pub level: LogLevel = key(Form::Choice(LogLevel::WORDS)).default("info").local().live();
-        /// `json`: one object per line. `text`: human-readable.
+        /// `json`: one object per line. `text` or `console`: human-readable.
         pub format: LogFormat = key(Form::Choice(LogFormat::WORDS)).default("json").local();
         /// Include object keys in the access log and in traces.
         object_keys: bool = key(Form::Flag).default("true").local();
@@ -52,6 +52,12 @@ section! {
         listen: Option<ListenAddr> = key(Form::Address).aliases(&["address"]).local();
         /// Same as `metrics.path`.
         path: Option<String> = key(Form::Text).local();
+        /// Serve Go profiles.
+        pprof = key(Form::Any).no_effect("Holdfast has no Go runtime");
+        /// Fail to start if `listen` cannot be bound.
+        require_listener = key(Form::Any).no_effect("an address that cannot be bound is always an error");
+        /// How often s3-orchestrator computes its gauges.
+        fleet_interval = key(Form::Any).no_effect("the refresh of gauges is not configurable");
     }
 }
 

@@ -172,3 +172,84 @@ fn a_key_that_has_no_effect_warns_once_and_is_still_checked() {
         ["cache.ttl: expected a duration with a unit, such as 500ms, 30s, 5m or 1h30m"]
     );
 }
+
+#[test]
+fn newer_keys_load_with_a_warning() {
+    for path in [
+        "backend_pressure",
+        "circuit_breaker.degraded_broadcast_parallelism",
+        "compression",
+        "debug",
+        "integrity.scrubber_egress_reserve",
+        "integrity.scrubber_min_age",
+        "security.max_concurrent_streaming_uploads",
+        "security.max_streaming_upload_duration",
+        "security.max_streaming_upload_size",
+        "server.spill_dir",
+        "telemetry.metrics.fleet_interval",
+        "telemetry.metrics.pprof",
+        "telemetry.metrics.require_listener",
+        "tracing",
+        "write_path",
+    ] {
+        let closing = "}".repeat(path.matches('.').count());
+        let loaded = minimal(&format!("{}: 1{closing}", path.replace('.', ": {")));
+        assert_eq!(loaded.warnings[0].path, path);
+    }
+}
+
+#[test]
+fn newer_iam_proxy_values_load() {
+    let loaded = minimal("server: {max_header_bytes: 10048576}\nlogging: {format: console}");
+    assert_eq!(loaded.config.node.logging.format, LogFormat::Text);
+}
+
+#[test]
+fn usage_reset_sets_the_billing_month() {
+    let stored = |keys: &str| {
+        let yaml = format!("backends: [{{name: disk, path: /srv/holdfast, {keys}}}]");
+        load(&yaml).unwrap().config.cluster.document().to_vec()
+    };
+    assert_eq!(
+        stored("usage_reset_day: 7, usage_reset_timezone: '+05:30', http: {force_http2: true}"),
+        stored("billing_day: 7, billing_timezone: '+05:30'")
+    );
+}
+
+#[test]
+fn the_root_credential_is_the_console_login() {
+    let loaded = minimal("auth: {root: {access_key_id: root, secret_access_key: canary-root}}");
+    assert!(!loaded.effective.to_string().contains("canary"));
+    assert_eq!(
+        loaded.config.cluster.document(),
+        minimal("").config.cluster.document()
+    );
+    assert_eq!(
+        loaded.config.node.console.admin.unwrap().1.expose(),
+        "canary-root"
+    );
+}
+
+#[test]
+fn postgres_without_data_dir_warns() {
+    let warns = |yaml: &str| {
+        warnings(yaml)
+            .iter()
+            .any(|line| line.contains("persistent volume"))
+    };
+    assert!(warns(NOMAD));
+    assert!(!warns(&format!("{NOMAD}\ndata_dir: /var/lib/holdfast")));
+    assert!(!warns(SYSTEMD));
+    assert!(!warns(MINIMAL));
+}
+
+#[test]
+fn the_package_lists_the_systemd_variables() {
+    let listed = include_str!("../../../../deploy/package/holdfast.default");
+    let loaded = Loader::new()
+        .environment(move |name| variables(name).filter(|_| listed.contains(&format!("#{name}="))))
+        .text("test.yaml", SYSTEMD)
+        .load();
+    let console = loaded.unwrap().config.node.console;
+    assert!(console.admin.is_some() && console.session_secret.is_some());
+}

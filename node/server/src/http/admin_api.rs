@@ -46,6 +46,11 @@ fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
     name.eq_ignore_ascii_case(scheme).then_some(value)
 }
 
+/// The token that a request presents.
+pub(super) fn token(headers: &HeaderMap) -> Option<&str> {
+    credentials(headers, "bearer").or_else(|| headers.get("x-admin-token")?.to_str().ok())
+}
+
 impl AdminApi {
     pub(super) async fn answer(
         &self,
@@ -53,6 +58,12 @@ impl AdminApi {
         client: IpAddr,
         request: Request<Incoming>,
     ) -> Response<Full<Bytes>> {
+        if self.token.read().is_none() {
+            return json(
+                StatusCode::NOT_FOUND,
+                r#"{"error":"the admin API is off; set admin_api.token and send that token, not ui.admin_key"}"#,
+            );
+        }
         let basic =
             credentials(request.headers(), "basic").and_then(|text| BASE64_STANDARD.decode(text).ok());
         let basic = basic
@@ -104,7 +115,7 @@ impl AdminApi {
                 .insert(RETRY_AFTER, WINDOW.as_secs().into());
             return Some(response);
         }
-        let given = credentials(headers, "bearer").or_else(|| headers.get("x-admin-token")?.to_str().ok());
+        let given = token(headers);
         // `Secret` compares in constant time.
         if user.is_some()
             || given.is_some_and(|given| Some(Secret::new(given.to_owned())) == *self.token.read())

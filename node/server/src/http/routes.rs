@@ -182,14 +182,16 @@ impl Routes {
             .for_each(|api| api.token.write().clone_from(&config.admin_token));
     }
 
-    /// The admin API, if it is on and the request is for it.
+    /// The admin API, if the request is for it. While it is off, only requests with a token are, because a
+    /// pass-through bucket can be named `admin`.
     pub(super) fn admin_api<B>(&self, request: &Request<B>) -> Option<&AdminApi> {
         let api = self
             .0
             .admin_api
             .as_ref()
             .filter(|_| request.uri().path().starts_with(admin_api::PREFIX))?;
-        (api.token.read().is_some() && !self.0.names_a_bucket(request)).then_some(api)
+        let is_for_api = api.token.read().is_some() || admin_api::token(request.headers()).is_some();
+        (is_for_api && !self.0.names_a_bucket(request)).then_some(api)
     }
 
     pub(super) async fn answer_admin(
@@ -308,8 +310,19 @@ impl Routes {
         let answer = match request.uri().path() {
             // These two are valid bucket names.
             "/healthz" | "/readyz" if !is_unsigned(request) => return None,
-            "/health" | "/healthz" => json(StatusCode::OK, r#"{"status":"ok"}"#),
-            "/health/ready" | "/readyz" => match inner.health.readiness() {
+            // So is `minio`.
+            path if path.starts_with("/minio/health/") && !is_unsigned(request) => return None,
+            // A 200 would tell the caller that the cluster can do without this node.
+            "/minio/health/cluster" | "/minio/health/cluster/read" if is_maintenance_check(request) => json(
+                StatusCode::NOT_IMPLEMENTED,
+                r#"{"error":"maintenance checks are not supported; use `holdfast admin status`"}"#,
+            ),
+            "/health" | "/healthz" | "/minio/health/live" => json(StatusCode::OK, r#"{"status":"ok"}"#),
+            "/health/ready"
+            | "/readyz"
+            | "/minio/health/ready"
+            | "/minio/health/cluster"
+            | "/minio/health/cluster/read" => match inner.health.readiness() {
                 Readiness::Ready => json(StatusCode::OK, r#"{"status":"ready"}"#),
                 Readiness::NotReady(_) => json(StatusCode::SERVICE_UNAVAILABLE, r#"{"status":"not ready"}"#),
             },
@@ -351,6 +364,11 @@ impl Inner {
             .and_then(|start| name.get(start..))
             .is_some_and(|end| end.eq_ignore_ascii_case(domain))
     }
+}
+
+fn is_maintenance_check<B>(request: &Request<B>) -> bool {
+    let query = request.uri().query().unwrap_or_default();
+    query.split('&').any(|parameter| parameter == "maintenance=true")
 }
 
 fn is_unsigned<B>(request: &Request<B>) -> bool {

@@ -24,6 +24,9 @@ use super::tls::ReloadableTls;
 use super::{S3Surface, connection};
 use crate::telemetry::names;
 
+/// Caps `server.max_header_bytes`, because each connection can buffer that much before it is authenticated.
+const MAX_HEADER_BYTES: usize = 2 << 20;
+
 /// How long a request waits for a node that starts: several times what that takes after a stop in order. A
 /// balancer that looks at nobody's health sends some here as soon as the port is open.
 const START_WAIT: Duration = Duration::from_secs(10);
@@ -47,7 +50,7 @@ impl From<&ServerConfig> for ServerOptions {
                 idle: config.idle_timeout,
             },
             write_timeout: config.write_timeout,
-            max_header_bytes: config.max_header_bytes,
+            max_header_bytes: config.max_header_bytes.min(MAX_HEADER_BYTES),
             max_connections: config.max_connections,
             start_wait: START_WAIT,
         }

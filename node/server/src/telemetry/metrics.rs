@@ -36,8 +36,7 @@ impl Metrics {
             }
         }
         process::introduce();
-        // From zero, so that `increase()` sees the first panic.
-        metrics::counter!(super::names::SERVICE_CRASHES).increment(0);
+        start_at_zero();
         Ok(Self(handle))
     }
 
@@ -60,6 +59,18 @@ impl Metrics {
     }
 }
 
+/// Registers the counters and histograms without labels, so that `increase()` sees their first event.
+fn start_at_zero() {
+    for metric in CATALOGUE.iter().filter(|metric| metric.labels.is_empty()) {
+        match metric.kind {
+            Kind::Counter => metrics::counter!(metric.name).increment(0),
+            Kind::Histogram(_) => drop(metrics::histogram!(metric.name)),
+            // Zero would be a false reading.
+            Kind::Gauge => {}
+        }
+    }
+}
+
 fn builder() -> Result<PrometheusBuilder, BuildError> {
     CATALOGUE
         .iter()
@@ -75,6 +86,20 @@ fn builder() -> Result<PrometheusBuilder, BuildError> {
 mod tests {
     use super::*;
     use crate::telemetry::names;
+
+    #[test]
+    fn series_without_labels_start_at_zero() {
+        let recorder = builder().unwrap().build_recorder();
+        metrics::with_local_recorder(&recorder, start_at_zero);
+        let text = recorder.handle().render();
+        for name in [
+            names::ENCRYPTION_UNKNOWN_KEYS,
+            names::SERVICE_CRASHES,
+            "s3o_encrypt_duration_seconds_count",
+        ] {
+            assert!(text.contains(&format!("\n{name} 0\n")), "{name}: {text}");
+        }
+    }
 
     #[test]
     fn histograms_have_the_buckets_of_the_catalogue() {

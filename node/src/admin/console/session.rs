@@ -286,20 +286,28 @@ impl Console {
         name: &'a str,
         password: String,
     ) -> Option<&'a str> {
-        if policy
+        let as_key = policy
             .credential(name)
             .is_some_and(|known| known.secret.is(&SecretKey::new(password.clone())))
-        {
-            return Some(name);
+            .then_some(name);
+        let Some((admin, expected)) = self.config().admin.clone() else {
+            return as_key;
+        };
+        // A pair that is both an access key and the admin login gets the admin role.
+        let names_admin = admin == Secret::new(name.to_owned());
+        if as_key.is_some() && !names_admin {
+            return as_key;
         }
-        let ((admin, expected), password) = (self.config().admin.clone()?, Secret::new(password));
+        let password = Secret::new(password);
         // Checked whatever the name, so that the time taken does not reveal it.
         let matches =
             tokio::task::spawn_blocking(move || match expected.expose().parse::<bcrypt::HashParts>() {
                 Ok(_) => bcrypt::verify(password.expose(), expected.expose()).unwrap_or(false),
                 Err(_) => password == expected,
             });
-        (matches.await.ok()? && admin == Secret::new(name.to_owned())).then_some(CONSOLE_ADMIN)
+        (matches.await.ok()? && names_admin)
+            .then_some(CONSOLE_ADMIN)
+            .or(as_key)
     }
 
     /// Without a `Path`, the cookie applies to the console's path as the browser sees it.

@@ -224,3 +224,61 @@ async fn the_rate_limit_follows_the_proxied_client_and_spares_health_checks() {
         assert_eq!(client.get("/health").await.status(), 200);
     }
 }
+
+#[tokio::test]
+async fn minio_probes_follow_readiness() {
+    let running = start(PATIENT);
+    let mut client = Raw::connect(running.address).await;
+    let paths = ["ready", "cluster", "cluster/read"].map(|probe| format!("/minio/health/{probe}"));
+    assert_eq!(client.get("/minio/health/live").await.body, br#"{"status":"ok"}"#);
+    for path in &paths {
+        assert_eq!(client.get(path).await.status(), 503, "{path}");
+    }
+    running.health.assembled(Arc::new(Node(Readiness::Ready)));
+    for path in &paths {
+        assert_eq!(client.get(path).await.body, br#"{"status":"ready"}"#, "{path}");
+    }
+    assert_eq!(
+        client
+            .get("/minio/health/cluster?maintenance=true")
+            .await
+            .status(),
+        501
+    );
+}
+
+#[tokio::test]
+async fn a_bucket_named_minio_works() {
+    let running = start(PATIENT);
+    let mut client = Raw::connect(running.address).await;
+    for path in [
+        "/minio",
+        "/minio/health/report",
+        "/minio/health/live?X-Amz-Signature=0",
+    ] {
+        assert!(
+            client.get(path).await.body.starts_with(b"GET localhost /minio"),
+            "{path}"
+        );
+    }
+    client
+        .send("GET /minio/health/live HTTP/1.1\r\nHost: a\r\nAuthorization: AWS4-HMAC-SHA256 x\r\n\r\n")
+        .await;
+    assert_eq!(client.answer().await.body, b"GET a /minio/health/live");
+}
+
+#[tokio::test]
+async fn a_disabled_admin_api_names_its_key() {
+    let running = start(PATIENT);
+    let mut client = Raw::connect(running.address).await;
+    assert_eq!(
+        client.get("/admin/api/status").await.body,
+        b"GET localhost /admin/api/status"
+    );
+    client
+        .send("GET /admin/api/status HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer x\r\n\r\n")
+        .await;
+    let answer = client.answer().await;
+    assert_eq!(answer.status(), 404);
+    assert!(String::from_utf8_lossy(&answer.body).contains("admin_api.token"));
+}

@@ -1,0 +1,1 @@
+../../../prometheus/legacy-names.yml

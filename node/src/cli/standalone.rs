@@ -1,0 +1,149 @@
+//! `holdfast serve DIR`: builds the configuration of a single node from a directory and the environment.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+
+use crate::config::{Loader, Problem};
+use crate::lifecycle::AssembleError as Error;
+
+/// The variables of the access key and of its secret. The first pair with any value is used.
+const KEY_PAIRS: [[&str; 2]; 3] = [
+    ["HOLDFAST_ACCESS_KEY", "HOLDFAST_SECRET_KEY"],
+    ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"],
+    ["MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"],
+];
+const BUCKET_LISTS: [&str; 2] = ["HOLDFAST_BUCKETS", "MINIO_DEFAULT_BUCKETS"];
+
+/// Tells the directory apart from that of a configured node, whose users and backends this mode would replace.
+const MARKER: &str = "STANDALONE";
+const METADATA: &str = "metadata";
+const OBJECTS: &str = "objects";
+
+pub(super) struct Standalone {
+    /// Refers to the key pair as `${VAR}`, so it holds no secret.
+    config: String,
+}
+
+impl Standalone {
+    /// Checks the environment, and sets up the directory at the first start.
+    pub(super) fn prepare(dir: &Path, address: &str) -> Result<Self, Error> {
+        let pair = key_pair()?;
+        let root = set_up(dir).map_err(|error| format!("cannot use {}: {error}", dir.display()))?;
+        let root = literal(root.to_str().ok_or("the directory's path must be UTF-8")?);
+        let (list, names) = BUCKET_LISTS
+            .into_iter()
+            .find_map(|list| Some((list, variable(list)?)))
+            .unwrap_or_default();
+        let buckets: Vec<_> = names
+            .split([',', ';', ' '])
+            .filter(|name| !name.is_empty())
+            .map(|name| json!({"name": literal(name)}))
+            .collect();
+        let [key, secret] = pair.map(|name| format!("${{{name}}}"));
+        let config = json!({
+            "server": {"listen_addr": address},
+            "data_dir": format!("{root}/{METADATA}"),
+            "backends": [{"name": "disk", "path": format!("{root}/{OBJECTS}")}],
+            "buckets": buckets,
+            "users": [{"name": "root", "access_key_id": key, "secret_access_key": secret, "allowed_buckets": ["*"]}],
+            "ui": {"enabled": true, "admin_key": key, "admin_secret": secret},
+            "backup": {"enabled": true},
+        });
+        let node = Self {
+            config: config.to_string(),
+        };
+        if let Err(problems) = node.loader().load() {
+            let lines: Vec<_> = problems
+                .iter()
+                .map(|problem| describe(problem, pair, list))
+                .collect();
+            return Err(lines.join("\n").into());
+        }
+        Ok(node)
+    }
+
+    pub(super) fn loader(&self) -> Loader {
+        Loader::new().text("the environment", &self.config)
+    }
+}
+
+/// Names the variable or flag behind a problem, instead of the generated key.
+fn describe(problem: &Problem, [key, secret]: [&str; 2], bucket_list: &str) -> String {
+    let source = match problem.path.as_str() {
+        "server.listen_addr" => "--address".to_owned(),
+        "users[0].access_key_id" => key.to_owned(),
+        "users[0].secret_access_key" => secret.to_owned(),
+        path if path.starts_with("buckets[") => {
+            path.trim_end_matches(".name").replace("buckets", bucket_list)
+        }
+        _ => return problem.to_string(),
+    };
+    format!("{source}: {}", problem.message)
+}
+
+fn variable(name: &str) -> Option<String> {
+    let value = std::env::var_os(name).filter(|value| !value.is_empty())?;
+    Some(value.to_string_lossy().into_owned())
+}
+
+/// Prevents `${VAR}` expansion.
+fn literal(text: &str) -> String {
+    text.replace('$', "$$")
+}
+
+fn key_pair() -> Result<[&'static str; 2], Error> {
+    let is_set = |name: &&str| variable(name).is_some();
+    let pair = KEY_PAIRS
+        .into_iter()
+        .find(|pair| pair.iter().any(is_set))
+        .unwrap_or(KEY_PAIRS[0]);
+    if pair.iter().all(is_set) {
+        return Ok(pair);
+    }
+    let [key, secret] = pair;
+    Err(format!(
+        "`serve DIR` needs both {key} and {secret}; generate each with `openssl rand -hex 20`, or use --config FILE"
+    )
+    .into())
+}
+
+/// Creates the layout in a new or empty directory, and returns the directory's absolute path.
+fn set_up(dir: &Path) -> io::Result<PathBuf> {
+    if dir.is_file() {
+        return Err(io::Error::other(
+            "it is a file; pass a configuration with --config",
+        ));
+    }
+    let absolute = std::path::absolute(dir)?;
+    let missing = absolute.ancestors().take_while(|path| !path.exists()).count();
+    fs::create_dir_all(dir)?;
+    let root = dir.canonicalize()?;
+    if !root.join(MARKER).try_exists()? {
+        require_empty(&root)?;
+        File::create(root.join(MARKER))?.sync_all()?;
+        for changed in root.ancestors().take(missing + 1) {
+            File::open(changed)?.sync_all()?;
+        }
+    }
+    // After the first start, a missing directory means lost objects, which the node must report.
+    if !root.join(METADATA).try_exists()? {
+        fs::create_dir_all(root.join(OBJECTS))?;
+        File::open(&root)?.sync_all()?;
+    }
+    Ok(root)
+}
+
+fn require_empty(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        if entry?.file_name() != "lost+found" {
+            return Err(io::Error::other(
+                "it holds files that `serve DIR` did not create. Choose an empty directory, or use --config for a node \
+                 that has a configuration. Copy the data of another program through S3",
+            ));
+        }
+    }
+    Ok(())
+}
