@@ -52,6 +52,12 @@ pub trait PlainStore: Debug + Send + Sync {
     /// older ones behind a delete marker.
     fn delete<'a>(&'a self, key: &'a str, tag: &'a str) -> Reply<'a, ()>;
 
+    /// The backend identity at the store's path, if it is a directory. A backend keeps its root open, so it can still
+    /// read its identity when another directory has taken that path.
+    fn identity_at_path(&self) -> Reply<'_, Option<crate::identity::Found>> {
+        Box::pin(async { Ok(None) })
+    }
+
     /// Makes earlier puts durable.
     fn flush(&self) -> Reply<'_, ()> {
         Box::pin(async { Ok(()) })

@@ -13,13 +13,14 @@ use cap_std::fs::{Dir, File, Metadata, MetadataExt, OpenOptions};
 use futures_util::stream;
 use md5::{Digest, Md5};
 use raft_types::BackendName;
-use raft_types::address::FOLDER;
+use raft_types::address::{FOLDER, IDENTITY_KEY};
 use serde::{Deserialize, Serialize};
 
 use super::walk::{self, FolderCache};
 use super::{Head, ListQuery, Location, Page, PlainStore, ScanPage, ScanQuery};
 use crate::download::{ByteRange, ReadBody};
 use crate::error::{Error, ErrorKind, Operation, Result};
+use crate::identity::{Found, Identity};
 use crate::key::BackendKey;
 use crate::port::Reply;
 
@@ -149,6 +150,20 @@ impl PlainStore for Directory {
                 &format!("file://localhost{}", path.display()),
                 &prefix,
             )))
+        }))
+    }
+
+    fn identity_at_path(&self) -> Reply<'_, Option<Found>> {
+        Box::pin(self.in_root(Operation::Get, |root| {
+            let file = match root.open(IDENTITY_KEY) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Some(Found::Missing)),
+                opened => opened?,
+            };
+            let mut text = Vec::new();
+            file.take(LARGEST_SIDECAR).read_to_end(&mut text)?;
+            Ok(Some(
+                Identity::parse(&text).map_or(Found::Unreadable, Found::Identity),
+            ))
         }))
     }
 

@@ -17,6 +17,19 @@ impl AttachedBackend {
         }
     }
 
+    /// Like [`confirm_identity`](Self::confirm_identity), also for the store of its originals.
+    pub(crate) async fn confirm_store(&self, store: &dyn node_backend::plain::PlainStore) -> Result<()> {
+        self.confirm_identity().await?;
+        match store
+            .identity_at_path()
+            .await?
+            .map(|found| self.guard.expected().judge(found))
+        {
+            None | Some(Verdict::Ours) => Ok(()),
+            Some(verdict) => Err(verdict.refusal(Operation::Get, self.backend.name())),
+        }
+    }
+
     /// Writes the identity object if it is missing.
     ///
     /// # Errors

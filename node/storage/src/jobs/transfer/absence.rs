@@ -86,7 +86,7 @@ impl Run {
         if let Some(backend) = self.row.spec.backend {
             let backend = self.shared.backends.get(backend);
             let backend = backend.ok_or(RewriteError::Wait("the leader cannot use the backend"))?;
-            return Ok(backend.confirm_identity().await?);
+            return Ok(backend.confirm_store(&*self.source.store().await?).await?);
         }
         let in_bucket = queries::bucket_counters(&self.shared.metadata.local(), self.key.bucket)?.objects;
         let expected = self.row.originals.objects.min(in_bucket);

@@ -55,7 +55,7 @@ impl Run {
         let page = self.scan(&query).await?;
         // A disk that is not mounted lists nothing, too.
         if let Some(backend) = spec.backend.and_then(|backend| self.shared.backends.get(backend)) {
-            backend.confirm_identity().await?;
+            backend.confirm_store(&*self.source.store().await?).await?;
         }
         step.next = page.next;
         let stripped = spec.prefixes().1;
