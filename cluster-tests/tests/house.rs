@@ -101,7 +101,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("cluster-tests-provider", &[]),
     (
         "cluster-tests-bench",
-        &[KIT, "cluster-tests-powercut", "cluster-tests-provider"],
+        &[KIT, "api", "cluster-tests-powercut", "cluster-tests-provider"],
     ),
 ];
 

@@ -232,6 +232,7 @@ impl Condition {
         match (self.key.domain(), &self.test) {
             (_, Test::Null(wanted)) => wanted.contains(&false),
             (Domain::OneOf(possible), _) => possible.iter().any(|value| self.matches(value, None)),
+            (Domain::Text, Test::Ip(_)) => false,
             (Domain::Text, _)
             | (Domain::Number, Test::Numeric(..) | Test::Date(..))
             | (Domain::Time, Test::Date(..))
@@ -271,6 +272,15 @@ impl Condition {
     pub(super) fn depends_on_user(&self, name: &str) -> bool {
         let names_user = matches!(self.key, Key::UserId | Key::UserName) && self.matches(name, None);
         names_user || self.values.iter().any(|value| has_variable(value))
+    }
+
+    /// The names of which the caller must have one.
+    pub(super) fn required_users(&self) -> &[String] {
+        if self.key != Key::SourceIp && self.confines() {
+            &self.values
+        } else {
+            &[]
+        }
     }
 
     /// Whether it confines a statement to known users or networks.

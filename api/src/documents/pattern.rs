@@ -1,10 +1,16 @@
 //! The patterns of policies: `*` is any run of characters, `?` is one character, and a variable is the user's name.
 //!
 //! A pattern is compiled into the segments between its `*`s. The first and last are anchored, and the leftmost match of
-//! each other one is always the best, so nothing is tried twice. `memchr` finds a segment in linear time.
+//! each other one is always the best, so nothing is tried twice. `memchr` finds a literal segment in linear time, and
+//! the shift-and algorithm finds one with a `?`.
 
-use memchr::memmem::{self, Finder};
+use std::collections::BTreeMap;
 
+use memchr::memmem::Finder;
+
+const WORD: usize = u64::BITS as usize;
+/// The cost of each `WORD` characters of a segment that is not literal, in literal searches.
+const SLOW_SEARCH: usize = 6;
 const USER_VARIABLES: [&str; 2] = ["${aws:username}", "${aws:userid}"];
 
 #[derive(Debug)]
@@ -29,10 +35,18 @@ enum Piece {
 #[derive(Debug)]
 enum Search {
     Literal(Box<Finder<'static>>),
-    /// A literal once the user is known.
-    Template(String),
-    /// Has a `?`, and is tried at every position.
-    Scan(Segment),
+    WithWildcard(ShiftAnd),
+    /// Has a variable, so it is compiled once the user is known.
+    Template(Segment),
+}
+
+/// Bit `i` of a mask is set if position `i` of the segment accepts a character.
+#[derive(Debug)]
+struct ShiftAnd {
+    length: usize,
+    masks: BTreeMap<char, Vec<u64>>,
+    /// The mask of all other characters.
+    wildcards: Vec<u64>,
 }
 
 /// What matching costs. New policies have a limit on each figure.
@@ -154,6 +168,19 @@ impl Segment {
         })
     }
 
+    /// What each position accepts; `None` for a `?`.
+    fn characters(&self, user: &str) -> Vec<Option<char>> {
+        let mut characters = Vec::new();
+        for piece in &self.0 {
+            match piece {
+                Piece::Text(run) => characters.extend(run.chars().map(Some)),
+                Piece::AnyCharacter => characters.push(None),
+                Piece::User => characters.extend(user.chars().map(Some)),
+            }
+        }
+        characters
+    }
+
     fn strip_end<'t>(&self, text: &'t str, user: Option<&str>) -> Option<&'t str> {
         self.0.iter().try_rfold(text, |text, piece| match piece {
             Piece::Text(run) => text.strip_suffix(run),
@@ -165,12 +192,18 @@ impl Segment {
 
 impl Search {
     fn new(text: &str) -> Self {
-        if text.contains('?') {
-            Self::Scan(Segment::new(text, true))
-        } else if has_variable(text) {
-            Self::Template(text.to_owned())
+        let segment = Segment::new(text, true);
+        if has_variable(text) {
+            Self::Template(segment)
         } else {
-            Self::Literal(Box::new(Finder::new(text).into_owned()))
+            Self::compile(&segment.characters(""))
+        }
+    }
+
+    fn compile(characters: &[Option<char>]) -> Self {
+        match characters.iter().copied().collect::<Option<String>>() {
+            Some(literal) => Self::Literal(Box::new(Finder::new(&literal).into_owned())),
+            None => Self::WithWildcard(ShiftAnd::new(characters)),
         }
     }
 
@@ -178,25 +211,59 @@ impl Search {
     fn skip_past<'t>(&self, text: &'t str, user: Option<&str>) -> Option<&'t str> {
         match self {
             Self::Literal(finder) => text.get(finder.find(text.as_bytes())? + finder.needle().len()..),
-            Self::Template(template) => {
-                let needle = substitute(template, user?);
-                text.get(memmem::find(text.as_bytes(), needle.as_bytes())? + needle.len()..)
-            }
-            Self::Scan(segment) => text
-                .char_indices()
-                .find_map(|(start, _)| segment.strip_start(&text[start..], user)),
+            Self::WithWildcard(search) => search.skip_past(text),
+            Self::Template(segment) => Self::compile(&segment.characters(user?)).skip_past(text, None),
         }
     }
 
     fn cost(&self) -> usize {
-        let length = |piece: &Piece| match piece {
-            Piece::Text(run) => run.len(),
-            Piece::AnyCharacter | Piece::User => 1,
-        };
         match self {
             Self::Literal(_) => 1,
-            Self::Template(template) => 1 + template.matches("${").count(),
-            Self::Scan(segment) => 2 * segment.0.iter().map(length).sum::<usize>(),
+            Self::WithWildcard(search) => SLOW_SEARCH * search.wildcards.len(),
+            Self::Template(segment) => {
+                SLOW_SEARCH * segment.characters(USER_VARIABLES[0]).len().div_ceil(WORD)
+            }
         }
+    }
+}
+
+impl ShiftAnd {
+    fn new(characters: &[Option<char>]) -> Self {
+        let set = |mask: &mut [u64], position: usize| mask[position / WORD] |= 1 << (position % WORD);
+        let mut wildcards = vec![0; characters.len().div_ceil(WORD)];
+        for position in (0..characters.len()).filter(|position| characters[*position].is_none()) {
+            set(&mut wildcards, position);
+        }
+        let mut masks = BTreeMap::new();
+        for (position, character) in characters.iter().enumerate() {
+            if let Some(character) = character {
+                set(
+                    masks.entry(*character).or_insert_with(|| wildcards.clone()),
+                    position,
+                );
+            }
+        }
+        Self {
+            length: characters.len(),
+            masks,
+            wildcards,
+        }
+    }
+
+    fn skip_past<'t>(&self, text: &'t str) -> Option<&'t str> {
+        // Bit `i` is set if the text so far ends with the segment's first `i + 1` positions.
+        let mut state = vec![0_u64; self.wildcards.len()];
+        let last = self.length - 1;
+        let mut characters = text.chars();
+        while state[last / WORD] & (1 << (last % WORD)) == 0 {
+            let mask = self.masks.get(&characters.next()?).unwrap_or(&self.wildcards);
+            let mut carry = 1;
+            for (word, accepted) in state.iter_mut().zip(mask) {
+                let shifted = (*word << 1) | carry;
+                carry = *word >> (WORD - 1);
+                *word = shifted & accepted;
+            }
+        }
+        Some(characters.as_str())
     }
 }

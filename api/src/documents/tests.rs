@@ -137,6 +137,7 @@ fn dead_denies_load_and_fail_the_review() {
         ("GetObject", "/", "", "none of its resources"),
         ("ListBucket", "/*", "", "none of its resources"),
         ("CreateBucket", "", "", "no action"),
+        ("*", "*", r#""IpAddress":{"aws:UserAgent":"10.0.0.0/8"}"#, "aws:UserAgent"),
         ("DeleteObject*", "/*", r#""StringEquals":{"s3:ExistingObjectTag/keep":"1"}"#, "s3:DeleteObject"),
         ("GetObject", "/*", r#""StringLike":{"s3:prefix":"k*"}"#, "s3:prefix"),
         ("GetObject", "/*", r#""StringEquals":{"s3:VersionId":"null"}"#, "s3:VersionId"),
@@ -208,8 +209,8 @@ fn costly_patterns_load_and_fail_the_review() {
     for (path, is_accepted) in [
         ("/*a".repeat(21), true),
         ("/*a".repeat(22), false),
-        ("/*/20??/*".to_owned(), true),
-        (format!("/*{}*", "a?".repeat(6)), false),
+        ("/*/????-??-??/*".to_owned(), true),
+        (format!("/*{}*", "a?".repeat(100)), false),
         (format!("/{}", "?".repeat(1000)), false),
     ] {
         assert_eq!(
@@ -218,6 +219,13 @@ fn costly_patterns_load_and_fail_the_review() {
             "{path}"
         );
     }
+}
+
+#[test]
+fn long_segments_match_across_words() {
+    let pattern = pattern::Pattern::new(&format!("*{}b*", "a?".repeat(70)));
+    assert!(pattern.matches(&format!("a{}bc", "aé".repeat(70)), None));
+    assert!(!pattern.matches(&format!("xx{}bc", "aé".repeat(69)), None));
 }
 
 #[test]

@@ -7,6 +7,9 @@ pub struct ListRemoteBucketsRequest {
     /// One of `remotes`.
     #[prost(string, tag = "1")]
     pub remote: ::prost::alloc::string::String,
+    /// List nothing if the remote is a directory or is configured with a `bucket`.
+    #[prost(bool, tag = "2")]
+    pub only_if_account: bool,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -4924,7 +4927,7 @@ pub struct VerifyTransferRequest {
     pub bucket: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub id: u32,
-    /// Read every object on both sides instead of comparing listings.
+    /// Read every object on both sides instead of comparing only metadata.
     #[prost(bool, tag = "3")]
     pub bytes: bool,
     /// The `next` of the previous response, at most 16 KiB.
@@ -4956,6 +4959,9 @@ pub struct TransferComparison {
     /// Unset on the last page.
     #[prost(string, optional, tag = "7")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether the source is MinIO, which does not list `a/b` while it has an object `a`. Set on the last page.
+    #[prost(bool, tag = "8")]
+    pub may_hide_keys: bool,
 }
 /// Generated client implementations.
 pub mod transfer_runs_client {

@@ -89,7 +89,7 @@ impl Policy {
         }
         (searches > MAX_SEARCHES).then(|| format!(
             "its patterns need {searches} searches, and the limit is {MAX_SEARCHES}. Text between two `*`s is one \
-             search, or two per character if it has a `?`; match by prefix or suffix instead"
+             search, or six per 64 characters if it has a `?` or a variable; match by prefix or suffix instead"
         ))
     }
 }
@@ -114,7 +114,7 @@ impl Statement {
 
     fn why_dead(&self, has_user: impl Fn(&str) -> bool) -> Option<String> {
         if !self.principals.is_negated
-            && let Some(unknown) = self.unknown_user(has_user)
+            && let Some(unknown) = self.unknown_user(&has_user)
         {
             return Some(unknown);
         }
@@ -134,6 +134,9 @@ impl Statement {
         }
         for condition in &self.conditions {
             let key = condition.key.name().trim_end_matches('/');
+            if let Some(unknown) = condition.required_users().iter().find(|name| !has_user(name)) {
+                return Some(format!("tests {key} for {}, which is not a user", shown(unknown)));
+            }
             if !condition.is_satisfiable() {
                 return Some(format!(
                     "can never apply: no value of {key} passes its condition. Check the operator and the spelling"

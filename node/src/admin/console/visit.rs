@@ -201,7 +201,10 @@ impl From<admin::Error> for Problem {
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         match error {
-            Error::AccessDenied => Self::new(StatusCode::FORBIDDEN, "Your access key does not allow this."),
+            Error::AccessDenied => Self::new(
+                StatusCode::FORBIDDEN,
+                "Your access key or the bucket's policy does not allow this.",
+            ),
             Error::NoSuchBucket => Self::new(StatusCode::NOT_FOUND, "This bucket does not exist."),
             Error::NoSuchKey { .. } | Error::NoSuchVersion => {
                 Self::new(StatusCode::NOT_FOUND, "This object does not exist.")

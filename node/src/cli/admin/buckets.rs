@@ -62,7 +62,7 @@ impl BucketsCommand {
                     .block_public_access(request)
                     .await?;
                 form.write(done.get_ref(), |done| {
-                    format!("public access to bucket {} is blocked", done.bucket)
+                    format!("public access to bucket {} is blocked; unless you disable its owner, the owner can undo this and share links work", done.bucket)
                 })
             }
             Self::Expiring { bucket, in_days } => {

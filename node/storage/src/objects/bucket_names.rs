@@ -12,8 +12,8 @@ use super::gateway::Gateway;
 use crate::metadata::RequestView;
 
 impl Gateway {
-    /// A name that is granted to users can be taken by one of them, or again by its last owner. A user with access to
-    /// all buckets can take it too, unless the grants were meant for another owner's bucket.
+    /// Grants on a deleted bucket stay with its last owner, or with a group of grantees that included that owner.
+    /// Grants on a name without a record are for any user who has access to that name.
     pub(super) async fn check_bucket_name(
         &self,
         view: &RequestView,
@@ -23,14 +23,17 @@ impl Gateway {
         let policy = self.policy();
         let user = &**caller.user();
         let grantees = policy.grantees(name.as_str());
-        if grantees.is_empty() || grantees.iter().any(|grantee| grantee == user) {
+        if grantees.iter().all(|grantee| grantee == user) {
             return Ok(());
         }
         let former = view.decide(name.clone(), |view, name| {
             queries::former_name(view.tables(), NameKind::Bucket, name.as_str()).map_err(state_fault)
         });
         let may_take = match former.await?.1 {
-            Some(former) => former.holder == user,
+            Some(former) => {
+                former.holder == user
+                    || grantees.contains(&former.holder) && grantees.iter().any(|grantee| grantee == user)
+            }
             None => policy.grants(caller.access_key(), name.as_str()),
         };
         if may_take {
@@ -39,7 +42,7 @@ impl Gateway {
         Err(Error::refused(
             ErrorCode::BucketAlreadyExists,
             "This name is granted to other users, who would get access to your bucket. Choose another name, or ask an \
-             admin to remove those grants or to grant you the name too.",
+             admin to remove those grants.",
         ))
     }
 

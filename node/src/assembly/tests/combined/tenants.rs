@@ -134,6 +134,8 @@ fn granted_bucket_name_stays_with_its_owner() {
     world.admin("users disable bob");
     world.expect(&ann, "DELETE /team", 204);
     world.expect(&carol, "PUT /team", 409);
+    world.admin("users update carol --buckets team");
+    world.expect(&carol, "PUT /team", 409);
     assert_eq!(world.send("PUT /team", &[], b"").status, 409);
     world.config["buckets"] = json!([{"name": "team"}]);
     assert!(world.reload_refusal().contains("user bob still has a grant"));
