@@ -333,6 +333,116 @@ async fn objects_of_s3proxy_and_plain_objects_are_read() {
     strict.client().get("/store/plain").await.expect(403);
 }
 
+/// The Docker registry resumes its uploads this way.
+#[tokio::test(flavor = "multi_thread")]
+async fn listed_upload_id_accepts_parts() {
+    let Some(server) = RealServer::start(ServerKind::Minio) else {
+        return;
+    };
+    let proxy = Proxy::encrypting(&server, &[]).await;
+    let s3 = proxy.client();
+    s3.send(Method::POST, "/store/layer", &[("uploads", "")], &[], "")
+        .await
+        .expect(200);
+
+    let other = Proxy::encrypting(&server, &[]).await;
+    let s3 = other.client();
+    let listing = s3
+        .send(
+            Method::GET,
+            "/store",
+            &[("prefix", "layer"), ("uploads", "")],
+            &[],
+            "",
+        )
+        .await;
+    let id = listing.expect(200).element("UploadId").unwrap();
+    let upload = ("uploadId", id.as_str());
+    let part = s3
+        .send(
+            Method::PUT,
+            "/store/layer",
+            &[("partNumber", "1"), upload],
+            &[],
+            CANARY,
+        )
+        .await;
+    let etag = part.expect(200).header("etag").unwrap().to_owned();
+    let parts = format!(
+        "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part></CompleteMultipartUpload>"
+    );
+    let done = s3.send(Method::POST, "/store/layer", &[upload], &[], parts).await;
+    assert_eq!(
+        done.expect(200).element("Location").unwrap(),
+        format!("http://{}/store/layer", other.port.address())
+    );
+    assert_eq!(s3.get("/store/layer").await.expect(200).text(), CANARY);
+    assert_eq!(direct(&server).list("store").await, ["layer"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn abandoned_upload_does_not_keep_a_bucket() {
+    let Some(server) = RealServer::start(ServerKind::Minio) else {
+        return;
+    };
+    let proxy = Proxy::encrypting(&server, &[]).await;
+    let s3 = proxy.client();
+    s3.put("/brief", "").await.expect(200);
+    s3.send(Method::POST, "/brief/key", &[("uploads", "")], &[], "")
+        .await
+        .expect(200);
+    assert!(s3.list("brief").await.is_empty());
+    s3.send(Method::DELETE, "/brief", &[], &[], "").await.expect(204);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ciphertext_has_no_content_encoding() {
+    let Some(server) = RealServer::start(ServerKind::Minio) else {
+        return;
+    };
+    let proxy = Proxy::encrypting(&server, &[]).await;
+    let s3 = proxy.client();
+    let gzip = ("content-encoding", "gzip");
+    let source = ("x-amz-copy-source", "/store/put");
+    let replace = ("x-amz-metadata-directive", "REPLACE");
+    for (path, headers) in [
+        ("/store/put", vec![gzip]),
+        ("/store/copied", vec![source]),
+        ("/store/replaced", vec![source, replace, gzip]),
+    ] {
+        s3.send(Method::PUT, path, &[], &headers, "").await.expect(200);
+        assert_eq!(direct(&server).head(path).await.expect(200).header(gzip.0), None);
+        assert_eq!(s3.get(path).await.expect(200).header(gzip.0), Some("gzip"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn preflights_and_forms_need_no_credentials() {
+    let Some(server) = RealServer::start(ServerKind::Minio) else {
+        return;
+    };
+    let proxy = Proxy::encrypting(&server, &[]).await;
+    let browser = Client::new(proxy.port.address(), "unknown", "unknown");
+    let cors = [
+        ("origin", "https://app.test"),
+        ("access-control-request-method", "PUT"),
+    ];
+    let allowed = browser.send(Method::OPTIONS, "/store/key", &[], &cors, "").await;
+    assert_eq!(
+        allowed.header("access-control-allow-origin"),
+        Some("https://app.test")
+    );
+    browser
+        .send(Method::OPTIONS, "/minio/admin", &[], &cors, "")
+        .await
+        .expect(403);
+    let form = [("content-type", "multipart/form-data; boundary=a")];
+    browser
+        .send(Method::POST, "/store", &[], &form, "")
+        .await
+        .expect(501);
+}
+
 fn passing_store_through(server: &RealServer) -> String {
     format!(
         "master_credentials: {{endpoint: 'http://{}', access_key: {}, secret_key: {}}}\npass_through: {{buckets: [store]}}\n",

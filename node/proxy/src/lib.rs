@@ -2,6 +2,8 @@
 //! [`Encrypting`] encrypts and decrypts objects on their way. Neither keeps state that a restart would lose.
 
 mod encrypt;
+mod health;
+mod redact;
 mod upstream;
 
 pub use encrypt::{Encrypting, EncryptionOptions};

@@ -5,11 +5,11 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use api::s3::ErrorCode;
-use api::s3::proxy::{Body, Failure, Forward, Provider, Response};
+use api::s3::proxy::{Body, Failure, Forward, MAX_DOCUMENT, Provider, Response};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
-use http::header::{CONTENT_LENGTH, HeaderValue};
+use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, HeaderValue};
 use http::{Method, StatusCode};
 use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt;
@@ -22,13 +22,13 @@ use raft_trace::Instrument;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
+use crate::health::{Health, Outcome};
+use crate::redact::{self, BAD_CREDENTIALS};
+
 /// The `backend` label of the account.
 const NAME: &str = "pass-through";
 /// Providers may stay silent while they copy or complete an object.
 const COPY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
-/// After this many failed requests in a row the provider counts as down, until one succeeds or for `DOWN_FOR`.
-const FAILURES: u32 = 5;
-const DOWN_FOR: Duration = Duration::from_secs(15);
 
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
@@ -38,31 +38,35 @@ const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC
 const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 
 /// Response headers that are about the provider's connection or host.
-const NOT_FORWARDED: [&str; 9] = [
+const NOT_FORWARDED: &[&str] = &[
     "alt-svc",
     "connection",
+    "content-location",
     "date",
     "keep-alive",
     "location",
+    "nel",
+    "proxy-authenticate",
+    "report-to",
     "server",
     "set-cookie",
     "strict-transport-security",
     "transfer-encoding",
+    "upgrade",
+    "via",
+    "www-authenticate",
+    "x-amz-error-message",
+    "x-minio-error-desc",
 ];
 
 const UNAVAILABLE: Failure = Failure::new(ErrorCode::ServiceUnavailable, "The provider does not respond.");
-const BAD_CREDENTIALS: Failure = Failure::new(
-    ErrorCode::InternalError,
-    "The provider rejects the gateway's signature. Check master_credentials and the gateway's clock.",
-);
 
 /// A provider account.
 #[derive(Debug)]
 pub struct Upstream {
     account: Account,
     timeout: Duration,
-    /// Consecutive failures, and the time of the last.
-    failures: Mutex<(u32, Instant)>,
+    health: Mutex<Health>,
 }
 
 impl Upstream {
@@ -71,14 +75,62 @@ impl Upstream {
         Self {
             account,
             timeout,
-            failures: Mutex::new((0, Instant::now())),
+            health: Mutex::default(),
         }
     }
 
     /// Whether the last requests have failed. Sends none.
     pub fn is_down(&self) -> bool {
-        let (count, last) = *self.failures.lock();
-        count >= FAILURES && last.elapsed() < DOWN_FOR
+        self.health.lock().is_down()
+    }
+
+    /// Repeats a GET without `Accept-Encoding` if its error is compressed, because errors must be inspected.
+    async fn exchange_readable(&self, request: Forward) -> Result<Option<Response>, String> {
+        if request.method != Method::GET || !request.headers.contains_key(ACCEPT_ENCODING) {
+            return self.exchange(request).await;
+        }
+        let mut plain = Forward::new(Method::GET, &request.bucket, &request.key);
+        plain.query.clone_from(&request.query);
+        plain.headers.clone_from(&request.headers);
+        plain.headers.remove(ACCEPT_ENCODING);
+        let response = self.exchange(request).await?;
+        let is_compressed_error = response.as_ref().is_some_and(|response| {
+            is_error(response.status()) && response.headers().contains_key(CONTENT_ENCODING)
+        });
+        if is_compressed_error {
+            self.exchange(plain).await
+        } else {
+            Ok(response)
+        }
+    }
+
+    /// Classifies an error response for `path`, and returns what the client may see of it.
+    async fn inspect_error(&self, response: Response, path: String) -> (Outcome, Result<Response, Failure>) {
+        let (mut head, body) = response.into_parts();
+        let bytes = body.collect(MAX_DOCUMENT).await.unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
+        let code = redact::error_code(&text).unwrap_or_default();
+        if let Some(failure) = redact::own_failure(head.status, &code) {
+            tracing::error!(code, %failure, "the pass-through provider refused the gateway");
+            let outcome = if failure == BAD_CREDENTIALS {
+                Outcome::BadCredentials
+            } else {
+                Outcome::Declined
+            };
+            return (outcome, Err(failure));
+        }
+        let outcome = match head.status {
+            _ if code.starts_with("SlowDown") => Outcome::Declined,
+            // The provider lacks a feature.
+            StatusCode::NOT_IMPLEMENTED => Outcome::Success,
+            status if status.is_server_error() => Outcome::ServerError(path),
+            _ => Outcome::Success,
+        };
+        let private = self.account.private_strings().await;
+        let shown = redact::error(&text, &private).unwrap_or_default();
+        head.headers.remove(CONTENT_LENGTH);
+        head.headers.remove(CONTENT_ENCODING);
+        (outcome, Ok(Response::from_parts(head, shown.into())))
     }
 
     /// `Ok(None)` if the request's own body failed.
@@ -114,7 +166,7 @@ impl Upstream {
         };
         let (mut head, body) = response.map_err(|error| chain(&*error))?.into_parts();
         for name in NOT_FORWARDED {
-            head.headers.remove(name);
+            head.headers.remove(*name);
         }
         let (length, limit) = (body.size_hint().exact(), self.timeout);
         let pieces = stream::try_unfold(body.into_data_stream(), move |mut pieces| async move {
@@ -133,12 +185,9 @@ impl Upstream {
         )))
     }
 
-    fn count(&self, operation: &'static str, began: Instant, failure: Option<&'static str>) {
-        let mut failures = self.failures.lock();
-        *failures = failure.map_or((0, failures.1), |_| {
-            (failures.0.saturating_add(1), Instant::now())
-        });
-        drop(failures);
+    fn count(&self, operation: &'static str, began: Instant, outcome: Outcome) {
+        let failure = outcome.reason();
+        self.health.lock().record(outcome);
         let status = if failure.is_some() { "error" } else { "success" };
         metrics::counter!(BACKEND_METRICS.requests, "backend" => NAME, "operation" => operation, "status" => status).increment(1);
         metrics::histogram!(BACKEND_METRICS.seconds, "backend" => NAME, "operation" => operation)
@@ -160,7 +209,7 @@ impl Provider for Upstream {
         let operation = match request.method {
             Method::GET if request.key.is_empty() => "list",
             Method::GET => "get",
-            Method::HEAD => "head",
+            Method::HEAD | Method::OPTIONS => "head",
             Method::DELETE => "delete",
             _ => "put",
         };
@@ -172,37 +221,36 @@ impl Provider for Upstream {
         );
         Box::pin(async move {
             let began = Instant::now();
-            let response = self.exchange(request).instrument(span).await.map_err(|error| {
-                tracing::warn!(error, "a request to the pass-through provider failed");
-                self.count(operation, began, Some("unavailable"));
-                UNAVAILABLE
-            })?;
+            let path = format!("{}/{}", request.bucket, request.key);
+            let lists_buckets = request.bucket.is_empty();
+            let response = self
+                .exchange_readable(request)
+                .instrument(span)
+                .await
+                .map_err(|error| {
+                    tracing::warn!(error, "a request to the pass-through provider failed");
+                    self.count(operation, began, Outcome::NoResponse);
+                    UNAVAILABLE
+                })?;
             let mut response = response.ok_or(ErrorCode::IncompleteBody)?;
-            // The client would take these errors for its own, and they name the gateway's access key.
-            if response.status() == StatusCode::FORBIDDEN {
-                let text = std::mem::take(response.body_mut()).text().await?;
-                let codes = [
-                    "SignatureDoesNotMatch",
-                    "InvalidAccessKeyId",
-                    "RequestTimeTooSkewed",
-                ];
-                if let Some(code) = codes.iter().find(|code| text.contains(&format!("<Code>{code}<"))) {
-                    tracing::error!(
-                        code,
-                        "the provider rejects the signature; check master_credentials and the clock"
-                    );
-                    self.count(operation, began, Some("denied"));
-                    return Err(BAD_CREDENTIALS);
-                }
-                *response.body_mut() = text.into();
+            if is_error(response.status()) {
+                let (outcome, shown) = self.inspect_error(response, path).await;
+                self.count(operation, began, outcome);
+                return shown;
             }
-            // 501 says that the provider lacks a feature.
-            let is_failure =
-                response.status().is_server_error() && response.status() != StatusCode::NOT_IMPLEMENTED;
-            self.count(operation, began, is_failure.then_some("unavailable"));
+            self.count(operation, began, Outcome::Success);
+            if lists_buckets {
+                let text = std::mem::take(response.body_mut()).text().await?;
+                let private = self.account.private_strings().await;
+                *response.body_mut() = redact::bucket_list(&text, &private)?.into();
+            }
             Ok(response)
         })
     }
+}
+
+fn is_error(status: StatusCode) -> bool {
+    !status.is_success() && status != StatusCode::NOT_MODIFIED
 }
 
 /// The encoded path and query, without the leading slash.

@@ -1,10 +1,11 @@
 //! Turns a client's request into a [`Forward`], and decides whether it is allowed.
 
-use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE};
 use http::request::Parts;
-use http::{HeaderValue, Method};
+use http::{HeaderMap, HeaderValue, Method};
 
 use super::document::{MALFORMED, elements, root};
+use super::headers::{is_forwarded, is_unambiguous};
 use super::{Failure, Forward};
 use crate::port::ChecksumAlgorithm;
 use crate::s3::ErrorCode;
@@ -15,23 +16,6 @@ use crate::s3::request::{Headers, Query, Target};
 
 /// Holdfast's own folder on a backend.
 pub(super) const OWN_FOLDER: &str = ".holdfast";
-
-/// The headers without the `x-amz-` prefix that are forwarded.
-const STANDARD: [&str; 13] = [
-    "cache-control",
-    "content-disposition",
-    "content-encoding",
-    "content-language",
-    "content-md5",
-    "content-type",
-    "expires",
-    "if-match",
-    "if-modified-since",
-    "if-none-match",
-    "if-unmodified-since",
-    "origin",
-    "range",
-];
 
 /// The `x-amz-` headers that describe the client's signature and framing.
 const OF_THE_CLIENT: [&str; 8] = [
@@ -85,6 +69,10 @@ const NEEDS_RIGHT_TO_BYPASS: Failure = Failure::new(
     ErrorCode::AccessDenied,
     "Bypassing governance retention requires a user listed in pass_through.access_admins.",
 );
+pub(super) const NO_FORMS: Failure = Failure::new(
+    ErrorCode::NotImplemented,
+    "Form uploads are not passed through. Use a presigned PUT.",
+);
 const UNREACHABLE: Failure = Failure::new(
     ErrorCode::AccessDenied,
     "Keys with a path segment `.`, `..` or `.holdfast` are not passed through.",
@@ -108,10 +96,8 @@ fn forward_to(method: Method, target: &Target) -> Forward {
 
 /// The request without its body and without the body's checksum.
 pub(super) fn forward(parts: &Parts, target: &Target, query: &Query<'_>) -> Result<Forward, S3Error> {
-    let (mut forward, headers) = (
-        forward_to(parts.method.clone(), target),
-        Headers::new(&parts.headers, query)?,
-    );
+    let mut forward = forward_to(parts.method.clone(), target);
+    let headers = Headers::new(&parts.headers, query)?;
     forward.query = query
         .asked()
         // Presigned URLs of Signature Version 2 repeat these headers.
@@ -121,7 +107,7 @@ pub(super) fn forward(parts: &Parts, target: &Target, query: &Query<'_>) -> Resu
     for (name, value) in parts
         .headers
         .iter()
-        .filter(|(name, _)| STANDARD.contains(&name.as_str()))
+        .filter(|(name, _)| is_forwarded(name.as_str(), &parts.headers))
     {
         let value = match value.to_str() {
             Ok(codings) if name == CONTENT_ENCODING => {
@@ -131,10 +117,17 @@ pub(super) fn forward(parts: &Parts, target: &Target, query: &Query<'_>) -> Resu
         };
         forward.headers.extend(value.map(|value| (name.clone(), value)));
     }
+    // Other responses are edited, so they must not be compressed.
+    if forward.key.is_empty() || !matches!(parts.method, Method::GET | Method::HEAD) {
+        forward.headers.remove(ACCEPT_ENCODING);
+    }
     // The checksum of a completion is that of the object.
     let is_completion = parts.method == Method::POST && query.has("uploadId");
     for header in headers.all_amz() {
         let (name, value) = header?;
+        if !name.as_str().starts_with("x-amz-meta-") && !is_unambiguous(name.as_str()) {
+            continue;
+        }
         let is_checksum = ChecksumAlgorithm::ALL
             .iter()
             .any(|algorithm| name == algorithm.header());
@@ -152,6 +145,26 @@ pub(super) fn forward(parts: &Parts, target: &Target, query: &Query<'_>) -> Resu
         forward.source = Some(Box::new(source));
     }
     Ok(forward)
+}
+
+/// A CORS preflight. It is not authenticated, so only its path and its CORS headers are kept.
+pub(super) fn preflight(parts: &Parts, target: &Target) -> Forward {
+    let mut forward = forward_to(Method::OPTIONS, target);
+    for (name, value) in &parts.headers {
+        if name == "origin" || name.as_str().starts_with("access-control-request-") {
+            forward.headers.append(name, value.clone());
+        }
+    }
+    forward
+}
+
+pub(super) fn is_form(headers: &HeaderMap) -> bool {
+    headers.get_all(CONTENT_TYPE).iter().any(|kind| {
+        kind.as_bytes()
+            .trim_ascii()
+            .to_ascii_lowercase()
+            .starts_with(b"multipart/form-data")
+    })
 }
 
 pub(super) fn authorize(
@@ -188,20 +201,12 @@ pub(super) fn authorize(
     } else {
         &["restore", "select", "uploadId", "uploads"]
     };
-    let is_form = request.headers.get_all(CONTENT_TYPE).iter().any(|kind| {
-        kind.as_bytes()
-            .trim_ascii()
-            .to_ascii_lowercase()
-            .starts_with(b"multipart/form-data")
-    });
     let has = |name: &&str| request.parameter(name).is_some();
     if request.method == Method::POST
-        && (!posts.iter().any(has) || (is_form && (request.key.is_empty() || !has(&"uploads"))))
+        && (!posts.iter().any(has)
+            || (is_form(&request.headers) && (request.key.is_empty() || !has(&"uploads"))))
     {
-        return Err(Failure::new(
-            ErrorCode::NotImplemented,
-            "Form uploads are not passed through.",
-        ));
+        return Err(NO_FORMS);
     }
     let known: &[&str] = if request.key.is_empty() {
         &OF_BUCKET
@@ -316,6 +321,58 @@ mod tests {
                 is_allowed,
                 "{line} {header:?}"
             );
+        }
+    }
+
+    fn forwards(path: &str, name: &str) -> bool {
+        let request = http::Request::get(path)
+            .header("connection", "X-Hop, if-match")
+            .header(name, "1");
+        let (parts, ()) = request.body(()).unwrap().into_parts();
+        let target = Target::parse(path, "host", None).unwrap();
+        let request = forward(&parts, &target, &Query::parse(None).unwrap()).unwrap();
+        request.headers.contains_key(name)
+    }
+
+    #[test]
+    fn end_to_end_headers_are_forwarded() {
+        for name in [
+            "accept-encoding",
+            "cache-control",
+            "content-md5",
+            "if-match",
+            "if-range",
+            "origin",
+            "referer",
+            "x-amz-meta-a_b",
+            "x-goog-if-generation-match",
+            "x-request-id",
+        ] {
+            assert!(forwards("/mine/key", name), "{name}");
+        }
+        assert!(!forwards("/mine", "accept-encoding"));
+    }
+
+    #[test]
+    fn unsafe_headers_are_dropped() {
+        for name in [
+            "authorization",
+            "cookie",
+            "host",
+            "x-amz-copy_source",
+            "x-amz-security-token",
+            "x-copy-from",
+            "x-forwarded-for",
+            "x-goog-acl",
+            "x-goog-copy-source",
+            "x-hop",
+            "x-http-method-override",
+            "x-minio-force-delete",
+            "x-unknown-bypass-governance",
+            "x-unknown-grant-read",
+            "x_amz_acl",
+        ] {
+            assert!(!forwards("/mine/key", name), "{name}");
         }
     }
 

@@ -5,7 +5,9 @@
 
 mod access;
 pub mod document;
+mod headers;
 mod listing;
+mod location;
 mod service;
 mod upload;
 

@@ -6,11 +6,12 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
+use http::header::{CONTENT_LENGTH, VARY};
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
 use raft_trace::span;
 
-use super::{Forward, Provider, Users, access, listing, upload};
+use super::{Forward, Provider, Users, access, listing, location, upload};
 use crate::port::{self, Credential, RequestId};
 use crate::s3::auth::{AuthConfig, PayloadMode, SigningKeys, unverified_payload};
 use crate::s3::body::{BodyKind, BodyResources, BodySpec};
@@ -144,6 +145,13 @@ impl ProxyService {
             parts.headers.contains_key(COPY_SOURCE),
         )
         .ok();
+        if parts.method == Method::OPTIONS {
+            return self.preflight(parts, &target).await;
+        }
+        // A form has its signature in the body, so it would be refused as anonymous.
+        if parts.method == Method::POST && target.key().is_none() && access::is_form(&parts.headers) {
+            return Err(access::NO_FORMS.into());
+        }
         if !self.config.allows_any_client {
             self.users.refresh().await?;
         }
@@ -176,7 +184,11 @@ impl ProxyService {
         if let Some(error) = failure.get() {
             return Err((*error).into());
         }
-        let (head, mut body) = response?.into_parts();
+        let (mut head, mut body) = response?.into_parts();
+        if parts.method == Method::POST && query.has("uploadId") && head.status == StatusCode::OK {
+            head.headers.remove(CONTENT_LENGTH);
+            body = location::replace(body, location::client_url(parts, host(parts)?));
+        }
         if parts.method == Method::GET && head.status == StatusCode::OK {
             body = match target {
                 Target::Service => listing::allowed_buckets(&body.text().await?, may_use)?.into(),
@@ -202,6 +214,23 @@ impl ProxyService {
             headers: head.headers,
             content,
         })
+    }
+
+    /// Browsers do not sign preflights, so the client sees only the provider's CORS headers.
+    async fn preflight(&self, parts: &Parts, target: &Target) -> Result<Reply<Pieces>, S3Error> {
+        let request = access::preflight(parts, target);
+        access::authorize(&request, |bucket| self.passes(bucket), false)?;
+        let response = self.provider.send(request).await?;
+        if response.status().is_client_error() {
+            return Err(ErrorCode::AccessForbidden.into());
+        }
+        let mut reply = Reply::empty(response.status());
+        for (name, value) in response.headers() {
+            if name == VARY || name.as_str().starts_with("access-control-") {
+                reply.headers.append(name, value.clone());
+            }
+        }
+        Ok(reply)
     }
 
     /// The credential is `None` if any client is allowed.
@@ -266,10 +295,8 @@ impl ProxyService {
             _ => return Err(ErrorCode::MethodNotAllowed.into()),
         };
         let spec = BodySpec::parse(parts, payload.mode, kind, limit)?;
-        let (is_streamed, (checksum, trailer)) = (
-            parts.method == Method::PUT && spec.length() > BUFFERED,
-            spec.checksum(),
-        );
+        let is_streamed = parts.method == Method::PUT && spec.length() > BUFFERED;
+        let (checksum, trailer) = spec.checksum();
         let body = self.bodies.open(spec, payload.body);
         if is_streamed {
             upload::add_checksum(&mut request.headers, checksum);

@@ -17,10 +17,22 @@ use super::direct::{AGENT, settings};
 use super::{Endpoint, KeySource};
 use crate::https::Trust;
 
+/// Prefixes of the headers that are signed. A provider's own proxies may rewrite others, such as `Accept-Encoding`.
+const SIGNED: &[&str] = &[
+    "cache-control",
+    "content-",
+    "expires",
+    "if-",
+    "range",
+    "x-amz-",
+    "x-goog-",
+];
+
 /// A provider account with its own connection pool. Buckets are addressed in path style.
 #[derive(Debug)]
 pub struct Account {
     url: String,
+    host: String,
     region: String,
     keys: KeySource,
     connector: Connector,
@@ -44,14 +56,26 @@ impl Account {
         };
         Ok(Self {
             url: endpoint.url(endpoint.scheme()),
+            host: endpoint.host().to_owned(),
             region: region.to_owned(),
             keys,
             connector: Connector::new(Some(endpoint.scheme().clone()), roots, timeout)?,
         })
     }
 
+    /// The host name and credentials, which must not be shown to clients.
+    #[doc(hidden)]
+    pub async fn private_strings(&self) -> Vec<String> {
+        let mut strings = vec![self.host.clone()];
+        if let Ok(credentials) = self.keys.credentials().await {
+            strings.push(credentials.access_key_id().to_owned());
+            strings.extend(credentials.session_token().map(str::to_owned));
+        }
+        strings
+    }
+
     /// Sends a request to `target`, an encoded path without its leading slash and a query. The payload is unsigned,
-    /// and framed as `x-amz-content-sha256` says if `headers` has that.
+    /// and framed as `x-amz-content-sha256` says if `headers` has that. A CORS preflight is sent without a signature.
     ///
     /// # Errors
     /// There is no response.
@@ -82,6 +106,7 @@ impl Account {
             .build()?;
         let signed = headers
             .iter()
+            .filter(|(name, _)| SIGNED.iter().any(|prefix| name.as_str().starts_with(prefix)))
             .filter_map(|(name, value)| Some((name.as_str(), str::from_utf8(value.as_bytes()).ok()?)));
         let (signature, _) = sign(
             SignableRequest::new(method.as_str(), &url, signed, payload)?,
@@ -94,7 +119,9 @@ impl Account {
             .body(SdkBody::from_body_1_x(body))?;
         headers.insert(USER_AGENT, AGENT);
         *request.headers_mut() = headers;
-        signature.apply_to_request_http1x(&mut request);
+        if request.method() != Method::OPTIONS {
+            signature.apply_to_request_http1x(&mut request);
+        }
         Ok(self.connector.send(request).await?)
     }
 }

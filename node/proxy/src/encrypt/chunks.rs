@@ -1,12 +1,15 @@
 //! Encrypts and decrypts streams chunk by chunk.
 
+use std::sync::Arc;
+
 use api::s3::ErrorCode;
 use api::s3::proxy::{Body, Failure};
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use node_common::CipherTime;
-use node_crypto::envelope::{DataKey, OVERHEAD, PREFIX, Part};
+use node_crypto::envelope::{DataKey, OVERHEAD, Part};
 
+use super::layout::{Layout, Location};
 use super::{DAMAGED, failure};
 
 /// A stream at the start of a chunk.
@@ -52,35 +55,35 @@ impl Chunks {
         })
     }
 
-    /// Decrypts `length` bytes, which start `skip` bytes into the given chunk. Verifies that chunk before it returns,
-    /// so that most failures are error responses instead of broken bodies.
+    /// Decrypts `length` bytes from `start`. Verifies the first chunk before it returns, so that most failures are
+    /// error responses instead of broken bodies.
     pub(super) async fn decrypt(
         body: Body,
         key: DataKey,
-        (part, index): (Part, u64),
-        skip: usize,
+        layout: Arc<Layout>,
+        start: Location,
         length: u64,
     ) -> Result<Body, Failure> {
         let mut chunks = Self {
             body,
             buffer: BytesMut::new(),
             key,
-            part,
-            index,
+            part: start.part,
+            index: start.index,
             time: CipherTime::decrypting(true),
         };
-        let first = chunks.open_next().await?.slice(skip..);
+        let first = chunks.open_next(&layout).await?.slice(start.skip..);
         let plaintext = stream::try_unfold(
-            (chunks, Some(first), length),
-            |(mut chunks, first, left)| async move {
+            (chunks, layout, Some(first), length),
+            |(mut chunks, layout, first, left)| async move {
                 let mut bytes = match first {
                     _ if left == 0 => return Ok(None),
                     Some(first) => first,
-                    None => chunks.open_next().await?,
+                    None => chunks.open_next(&layout).await?,
                 };
                 bytes.truncate(usize::try_from(left).unwrap_or(usize::MAX));
                 let left = left - bytes.len() as u64;
-                Ok(Some((bytes, (chunks, None, left))))
+                Ok(Some((bytes, (chunks, layout, None, left))))
             },
         );
         Ok(Body {
@@ -89,11 +92,11 @@ impl Chunks {
         })
     }
 
-    async fn open_next(&mut self) -> Result<Bytes, Failure> {
+    /// A chunk authenticates only if its part has the number and length that `layout` expects.
+    async fn open_next(&mut self, layout: &Layout) -> Result<Bytes, Failure> {
         if self.index == self.part.chunks() {
-            self.fill(PREFIX).await?;
-            let next = Part::claimed_by(&self.buffer).filter(|next| next.number > self.part.number);
-            (self.part, self.index) = (next.ok_or(DAMAGED)?, 0);
+            self.part = layout.after(self.part).ok_or(DAMAGED)?;
+            self.index = 0;
         }
         let chunk = self
             .take(self.part.chunk_length(self.index) + OVERHEAD as usize)
@@ -107,15 +110,10 @@ impl Chunks {
     }
 
     async fn take(&mut self, length: usize) -> Result<BytesMut, Failure> {
-        self.fill(length).await?;
-        Ok(self.buffer.split_to(length))
-    }
-
-    async fn fill(&mut self, length: usize) -> Result<(), Failure> {
         while self.buffer.len() < length {
             let bytes = self.body.stream.try_next().await?.ok_or(DAMAGED)?;
             self.buffer.extend_from_slice(&bytes);
         }
-        Ok(())
+        Ok(self.buffer.split_to(length))
     }
 }

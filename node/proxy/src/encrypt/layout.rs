@@ -1,22 +1,22 @@
 //! The sizes of an object's parts, which map plaintext offsets to stored ones.
 //!
-//! Nothing can be stored when an upload is completed, so the sizes are read from the first chunk of each part. After
-//! two parts of equal size, the search guesses that the others up to the last have that size too, and checks only
-//! the last. A wrong guess has the right total, and is noticed by the first read that it misplaces.
+//! Nothing can be stored when an upload is completed, so the sizes are read from the prefix of each part. No part can
+//! be skipped: parts with the same stored total can differ in their number of chunks, and so in their plaintext total.
 
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use api::s3::proxy::Failure;
+use futures_util::future::try_join_all;
 use node_crypto::envelope::{CHUNK, OVERHEAD, Part};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use super::DAMAGED;
 
-/// How many wrong guesses a search makes before it reads every part.
-const GUESSES: u32 = 3;
+/// The most concurrent probes of one search.
+const MAX_PROBES: u64 = 16;
 /// The cache is emptied at this many entries and runs, which take about 20 MB.
 const CACHED: usize = 200_000;
 
@@ -39,57 +39,79 @@ impl Layout {
         Self(vec![(part, 1)])
     }
 
-    /// `probe` returns the part whose authentic first chunk is at a stored offset.
-    pub(super) async fn search<F>(
-        stored: u64,
-        may_guess: bool,
-        probe: impl Fn(u64) -> F,
-    ) -> Result<Self, Failure>
+    /// For an object whose bytes cannot be read. The size is exact if all parts but the last consist of full chunks,
+    /// and is never too small.
+    pub(super) fn estimate(stored: u64) -> Self {
+        let length = stored.saturating_sub(stored.div_ceil(CHUNK + OVERHEAD) * OVERHEAD);
+        Self::single(Part { number: 1, length })
+    }
+
+    /// `probe` returns the part that the bytes at a stored offset claim to start.
+    ///
+    /// Within a run of equal parts it reads ahead, but uses a result only if the previous part ends at its offset.
+    pub(super) async fn search<F>(stored: u64, probe: impl Fn(u64) -> F) -> Result<Self, Failure>
     where
         F: Future<Output = Result<Option<Part>, Failure>>,
     {
-        let (mut runs, mut offset, mut guesses) =
-            (Vec::<(Part, u64)>::new(), 0, if may_guess { GUESSES } else { 0 });
-        let mut part = probe(0).await?.ok_or(DAMAGED)?;
-        while offset + part.stored_length() < stored {
-            let (stride, mut next) = (part.stored_length(), None);
-            let farthest = (stored - 1 - offset) / stride;
-            if guesses > 0 && runs.last().is_some_and(|(last, _)| last.length == part.length) {
-                guesses -= 1;
-                // Some clients add the remainder to the last part.
-                for count in [farthest, farthest - 1] {
-                    if count > 1 && next.is_none() {
-                        let found = probe(offset + count * stride).await?;
-                        next = found
-                            .filter(|found| u64::from(found.number) == u64::from(part.number) + count)
-                            .zip(Some(count));
-                    }
+        let mut layout = Self(Vec::new());
+        let mut offset = 0;
+        while offset < stored {
+            let offsets = layout.likely_starts(offset, stored);
+            let probes: Vec<_> = offsets.iter().copied().map(&probe).collect();
+            let found = try_join_all(probes).await?;
+            for (start, part) in offsets.into_iter().zip(found) {
+                if start == offset {
+                    let part = part.ok_or(DAMAGED)?;
+                    layout.push(part)?;
+                    offset += part.stored_length();
                 }
             }
-            let (next, count) = match next {
-                Some(guessed) => guessed,
-                None => (
-                    probe(offset + stride)
-                        .await?
-                        .filter(|next| next.number > part.number)
-                        .ok_or(DAMAGED)?,
-                    1,
-                ),
-            };
-            runs.push((part, count));
-            (offset, part) = (offset + count * stride, next);
         }
-        runs.push((part, 1));
-        if offset + part.stored_length() == stored {
-            Ok(Self(runs))
+        if offset == stored && stored > 0 {
+            Ok(layout)
         } else {
             Err(DAMAGED)
         }
     }
 
-    /// Whether every part has been read.
-    pub(super) fn is_exact(&self) -> bool {
-        self.0.iter().all(|(_, count)| *count == 1)
+    /// Where the next parts start if the last run continues at `offset`.
+    fn likely_starts(&self, offset: u64, stored: u64) -> Vec<u64> {
+        let Some(&(part, count)) = self.0.last() else {
+            return vec![offset];
+        };
+        (0..count.min(MAX_PROBES))
+            .map(|nth| offset + nth * part.stored_length())
+            .filter(|start| *start < stored)
+            .collect()
+    }
+
+    fn push(&mut self, part: Part) -> Result<(), Failure> {
+        let number = u64::from(part.number);
+        let next = self
+            .0
+            .last()
+            .map_or(1, |(first, count)| u64::from(first.number) + count);
+        if number < next {
+            return Err(DAMAGED);
+        }
+        match self.0.last_mut() {
+            Some((first, count)) if number == next && first.length == part.length => *count += 1,
+            _ => self.0.push((part, 1)),
+        }
+        Ok(())
+    }
+
+    /// The part that follows `part`.
+    pub(super) fn after(&self, part: Part) -> Option<Part> {
+        let number = part.number.checked_add(1)?;
+        let run = self
+            .0
+            .partition_point(|(first, count)| u64::from(first.number) + count <= u64::from(number));
+        let (first, _) = self.0.get(run)?;
+        Some(Part {
+            number: number.max(first.number),
+            length: first.length,
+        })
     }
 
     pub(super) fn size(&self) -> u64 {
@@ -113,9 +135,10 @@ impl Layout {
 
     /// Offset 0 of an empty object is in its only chunk.
     pub(super) fn locate(&self, offset: u64) -> Result<Location, Failure> {
+        let is_empty = self.size() == 0;
         let (part, start, stored) = self
             .parts()
-            .find(|(part, start, _)| offset < start + part.length.max(1))
+            .find(|(part, start, _)| offset < start + part.length || is_empty)
             .ok_or(DAMAGED)?;
         let index = (offset - start) / CHUNK;
         let stored = stored + index * (CHUNK + OVERHEAD);

@@ -11,7 +11,7 @@ use http::{Method, StatusCode};
 use node_crypto::envelope::LEGACY_OVERHEAD;
 
 use super::layout::{Layout, ObjectId};
-use super::read::{CHANGED, Stored, failure_of_head};
+use super::read::{ARCHIVED, CHANGED, Stored, failure_of_head};
 use super::write::as_plaintext;
 use super::{DAMAGED, Encrypting, Format};
 
@@ -92,9 +92,10 @@ impl Encrypting {
         let layout = match self.format(response.headers()) {
             Ok(None) | Err(_) => None,
             Ok(Some(Format::Multipart(wrapped))) if self.options.keys.data_key(&wrapped).is_err() => None,
-            Ok(Some(format)) => match self.layout(&stored, format, true).await {
+            Ok(Some(format)) => match self.layout(&stored, format).await {
                 Err(error) if error == DAMAGED => None,
-                // Replaced meanwhile, or archived.
+                Err(error) if error == ARCHIVED => return Ok(Some(Arc::new(Layout::estimate(stored.size)))),
+                // Replaced meanwhile.
                 Err(error) if error == CHANGED => return Ok(None),
                 layout => Some(layout?),
             },

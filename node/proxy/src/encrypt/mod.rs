@@ -6,12 +6,14 @@ mod listing;
 mod read;
 #[cfg(test)]
 mod tests;
+mod upload_keys;
 mod write;
 
 use std::sync::Arc;
 
 use api::s3::ErrorCode;
 use api::s3::proxy::{Failure, Forward, Provider, Response};
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use node_crypto::envelope::{self, EnvelopeKeys, LegacyDerivation};
@@ -22,11 +24,14 @@ use layout::Layouts;
 
 /// The metadata that holds `1s:` for a single PUT or `1m:` for an upload in parts, then the wrapped key in hex.
 const KEY_TAG: HeaderName = HeaderName::from_static("x-amz-meta-holdfast-key");
+/// The metadata that holds the plaintext's `Content-Encoding`. Some providers decompress what is labelled `gzip`.
+const ENCODING_TAG: HeaderName = HeaderName::from_static("x-amz-meta-holdfast-encoding");
 /// Ends the ETag of an encrypted object. Clients take an ETag without a hyphen for the MD5 of the plaintext.
 const ETAG_SUFFIX: &str = "-0";
-const ETAG_CONDITIONS: [&str; 4] = [
+const ETAG_CONDITIONS: [&str; 5] = [
     "if-match",
     "if-none-match",
+    "if-range",
     "x-amz-copy-source-if-match",
     "x-amz-copy-source-if-none-match",
 ];
@@ -84,6 +89,8 @@ impl Encrypting {
 
     async fn dispatch(&self, mut request: Forward) -> Result<Response, Failure> {
         self.remove_tags(&mut request.headers);
+        // Offsets and sizes must be those of the stored bytes.
+        request.headers.remove(header::ACCEPT_ENCODING);
         let had_suffix =
             text(&request.headers, "if-none-match").is_some_and(|etag| etag != without_suffix(etag));
         for name in ETAG_CONDITIONS {
@@ -102,6 +109,9 @@ impl Encrypting {
         .map(|names| names.iter().any(|name| request.parameter(name).is_some()));
         if is_unsupported || request.headers.contains_key("x-amz-write-offset-bytes") {
             return Err(UNSUPPORTED);
+        }
+        if request.key.is_empty() && request.method == Method::DELETE && request.query.is_empty() {
+            return self.delete_bucket(request).await;
         }
         if request.key.is_empty() {
             return self.on_bucket(request).await;
@@ -154,13 +164,23 @@ impl Encrypting {
     }
 
     fn remove_tags(&self, headers: &mut HeaderMap) {
-        for tag in self.options.legacy_tags.iter().flatten().chain([&KEY_TAG]) {
+        for tag in self
+            .options
+            .legacy_tags
+            .iter()
+            .flatten()
+            .chain([&KEY_TAG, &ENCODING_TAG])
+        {
             headers.remove(tag);
         }
     }
 
     /// Removes from a response what describes the ciphertext.
     fn show_as_plaintext(&self, headers: &mut HeaderMap) {
+        if let Some(encoding) = headers.remove(ENCODING_TAG) {
+            // `response-content-encoding` takes precedence.
+            headers.entry(header::CONTENT_ENCODING).or_insert(encoding);
+        }
         self.remove_tags(headers);
         remove_checksums(headers);
         if let Some(Ok(etag)) = text(headers, "etag").map(|etag| with_suffix(etag).try_into()) {
@@ -171,7 +191,10 @@ impl Encrypting {
 
 impl Provider for Encrypting {
     fn send(&self, request: Forward) -> BoxFuture<'_, Result<Response, Failure>> {
-        Box::pin(self.dispatch(request))
+        Box::pin(self.dispatch(request).map(|outcome| match outcome {
+            Err(error) if error == read::ARCHIVED => Ok(read::archived()),
+            outcome => outcome,
+        }))
     }
 
     fn stores_plaintext(&self) -> bool {

@@ -4,12 +4,15 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use api::s3::ErrorCode;
+use api::s3::proxy::document::document;
 use api::s3::proxy::{Body, Failure, Forward, Response, resolve_range};
 use futures_util::{StreamExt, stream};
-use http::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, IF_MATCH, RANGE};
+use http::header::{
+    CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, IF_MATCH, IF_RANGE, LAST_MODIFIED, RANGE,
+};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use node_common::{CipherTime, names};
-use node_crypto::envelope::{CHUNK, LEGACY_OVERHEAD, LegacyDerivation, OVERHEAD, Part};
+use node_crypto::envelope::{CHUNK, LEGACY_OVERHEAD, LegacyDerivation, PREFIX, Part};
 use node_crypto::keys::WrappedKey;
 
 use super::chunks::Chunks;
@@ -23,6 +26,11 @@ pub(super) const CHANGED: Failure = Failure::new(
 pub(super) const PLAINTEXT: Failure = Failure::new(
     ErrorCode::AccessDenied,
     "The object is not encrypted, and pass_through.refuse_unencrypted is set.",
+);
+/// Clients get [`archived`] instead.
+pub(super) const ARCHIVED: Failure = Failure::new(
+    ErrorCode::AccessDenied,
+    "The object is archived. Restore it first.",
 );
 /// Shorter than the read timeout of the AWS clients.
 const MEMORY_WAIT: std::time::Duration = std::time::Duration::from_secs(45);
@@ -88,7 +96,25 @@ fn whole(
         .collect();
     whole.headers = headers.clone();
     whole.headers.remove(RANGE);
+    whole.headers.remove(IF_RANGE);
     whole
+}
+
+/// The `InvalidObjectState` error, which only providers have.
+pub(super) fn archived() -> Response {
+    let error = format!("<Error><Code>InvalidObjectState</Code><Message>{ARCHIVED}</Message></Error>");
+    let mut response = Response::new(document(&error).into());
+    *response.status_mut() = StatusCode::FORBIDDEN;
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+    response
+}
+
+/// Whether `If-Range` names another version of the object, in which case the whole object is returned.
+fn is_range_outdated(request: &HeaderMap, object: &HeaderMap) -> bool {
+    let validator = request.get(IF_RANGE);
+    validator.is_some() && validator != object.get(ETAG) && validator != object.get(LAST_MODIFIED)
 }
 
 /// The response to a HEAD has no error document.
@@ -150,22 +176,22 @@ impl Encrypting {
                 Ok(response)
             };
         };
+        if is_range_outdated(&request.headers, response.headers()) {
+            request.headers.remove(RANGE);
+        }
         let stored = Stored::of(&request, response.headers())?;
-        let layout = self
-            .layout(&stored, format, request.parameter("partNumber").is_none())
-            .await?;
+        let layout = match self.layout(&stored, format).await {
+            // Clients poll with HEAD until a restore has finished.
+            Err(error) if error == ARCHIVED && !is_get && !is_partial => {
+                Arc::new(Layout::estimate(stored.size))
+            }
+            layout => layout?,
+        };
         let selected = select(&request, &layout)?;
         let range = selected.clone().unwrap_or(0..layout.size());
         if is_get {
             let opened = Some(response).filter(|_| !is_partial);
-            response = match self.decrypt(&stored, format, &layout, &range, opened).await {
-                // The layout may have been guessed wrong.
-                Err(error) if error == DAMAGED && is_partial && matches!(format, Format::Multipart(_)) => {
-                    let exact = self.layout(&stored, format, false).await?;
-                    self.decrypt(&stored, format, &exact, &range, None).await
-                }
-                decrypted => decrypted,
-            }?;
+            response = self.decrypt(&stored, format, &layout, &range, opened).await?;
         }
         *response.status_mut() = if selected.is_some() {
             StatusCode::PARTIAL_CONTENT
@@ -188,46 +214,30 @@ impl Encrypting {
         Ok(response)
     }
 
-    pub(super) async fn layout(
-        &self,
-        stored: &Stored<'_>,
-        format: Format,
-        may_guess: bool,
-    ) -> Result<Arc<Layout>, Failure> {
+    pub(super) async fn layout(&self, stored: &Stored<'_>, format: Format) -> Result<Arc<Layout>, Failure> {
         let part = match format {
             Format::Single(_) => Part::stored_in(0, stored.size),
             Format::Legacy(..) => stored
                 .size
                 .checked_sub(LEGACY_OVERHEAD)
                 .map(|length| Part { number: 0, length }),
-            Format::Multipart(wrapped) => return self.multipart_layout(stored, wrapped, may_guess).await,
+            Format::Multipart(_) => return self.multipart_layout(stored).await,
         };
         Ok(Arc::new(Layout::single(part.ok_or(DAMAGED)?)))
     }
 
-    async fn multipart_layout(
-        &self,
-        stored: &Stored<'_>,
-        wrapped: WrappedKey,
-        may_guess: bool,
-    ) -> Result<Arc<Layout>, Failure> {
-        if let Some(Some(layout)) = self.layouts.get(stored.id())
-            && (may_guess || layout.is_exact())
-        {
+    async fn multipart_layout(&self, stored: &Stored<'_>) -> Result<Arc<Layout>, Failure> {
+        if let Some(Some(layout)) = self.layouts.get(stored.id()) {
             return Ok(layout);
         }
-        let key = &self.options.keys.data_key(&wrapped).map_err(failure)?;
         let probe = |offset: u64| async move {
             let response = self
-                .fetch(stored, offset..stored.size.min(offset + CHUNK + OVERHEAD))
+                .fetch(stored, offset..stored.size.min(offset + PREFIX as u64))
                 .await?;
-            let mut chunk = response.into_body().collect((CHUNK + OVERHEAD) as usize).await?;
-            Ok(Part::claimed_by(&chunk).filter(|part| {
-                chunk.truncate(part.chunk_length(0) + OVERHEAD as usize);
-                key.open(*part, 0, std::mem::take(&mut chunk)).is_ok()
-            }))
+            let prefix = response.into_body().collect(PREFIX).await?;
+            Ok(Part::claimed_by(&prefix))
         };
-        let layout = Arc::new(Layout::search(stored.size, may_guess, probe).await?);
+        let layout = Arc::new(Layout::search(stored.size, probe).await?);
         self.layouts.insert(stored.id(), Some(Arc::clone(&layout)));
         Ok(layout)
     }
@@ -237,14 +247,12 @@ impl Encrypting {
         &self,
         stored: &Stored<'_>,
         format: Format,
-        layout: &Layout,
+        layout: &Arc<Layout>,
         range: &Range<u64>,
         opened: Option<Response>,
     ) -> Result<Response, Failure> {
-        let (first, last) = (
-            layout.locate(range.start)?,
-            layout.locate(range.end.saturating_sub(1))?,
-        );
+        let first = layout.locate(range.start)?;
+        let last = layout.locate(range.end.saturating_sub(1))?;
         let response = match (opened, format) {
             (Some(response), _) => response,
             (None, Format::Legacy(..)) => self.fetch(stored, 0..stored.size).await?,
@@ -258,14 +266,7 @@ impl Encrypting {
             }
             Format::Single(wrapped) | Format::Multipart(wrapped) => {
                 let key = self.options.keys.data_key(&wrapped).map_err(failure)?;
-                Chunks::decrypt(
-                    body,
-                    key,
-                    (first.part, first.index),
-                    first.skip,
-                    range.end - range.start,
-                )
-                .await?
+                Chunks::decrypt(body, key, Arc::clone(layout), first, range.end - range.start).await?
             }
         };
         Ok(Response::from_parts(head, body))
@@ -289,6 +290,11 @@ impl Encrypting {
             .insert(RANGE, bytes.try_into().map_err(|_| DAMAGED)?);
         request.headers.insert(IF_MATCH, stored.etag.clone());
         let response = self.provider.send(request).await?;
+        if response.status() == StatusCode::FORBIDDEN {
+            let error = response.into_body().text().await?;
+            let is_archived = error.contains("<Code>InvalidObjectState<");
+            return Err(if is_archived { ARCHIVED } else { CHANGED });
+        }
         let is_as_asked =
             response.status().is_success() && response.body().length == Some(range.end - range.start);
         if is_as_asked { Ok(response) } else { Err(CHANGED) }

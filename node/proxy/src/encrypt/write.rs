@@ -3,22 +3,22 @@
 use api::s3::ErrorCode;
 use api::s3::proxy::document::{Element, document, root};
 use api::s3::proxy::{Body, Failure, Forward, Response};
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG};
-use http::{HeaderName, HeaderValue, Method, StatusCode};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use node_crypto::envelope::Part;
 use node_crypto::keys::WrappedKey;
 
 use super::chunks::Chunks;
 use super::read::{PLAINTEXT, failure_of_head};
-use super::{Encrypting, KEY_TAG, failure, remove_checksums, text, with_suffix, without_suffix, wrapped_key};
+use super::upload_keys::KeyRecord;
+use super::{
+    ENCODING_TAG, Encrypting, KEY_TAG, failure, remove_checksums, text, with_suffix, without_suffix,
+    wrapped_key,
+};
 
 /// An upload's metadata cannot be read until it is complete, so its id carries the wrapped key: this prefix, the key in
 /// hex, a dot and the provider's id.
 const UPLOAD_PREFIX: &str = "hf1.";
-const FOREIGN_UPLOAD: Failure = Failure::new(
-    ErrorCode::InvalidRequest,
-    "Parts can only be added with the upload id that CreateMultipartUpload returned, because it carries the key.",
-);
 
 impl Encrypting {
     pub(super) async fn put(&self, mut request: Forward) -> Result<Response, Failure> {
@@ -29,11 +29,20 @@ impl Encrypting {
     pub(super) async fn create_upload(&self, mut request: Forward) -> Result<Response, Failure> {
         let key = hex::encode(self.tag(&mut request, "1m")?.0);
         remove_checksums(&mut request.headers);
+        let bucket = request.bucket.clone();
+        let mut record = None;
         let id = |field: Element<'_>| {
-            (field.name() == "UploadId")
-                .then(|| field.with(format!("{UPLOAD_PREFIX}{key}.{}", field.content)))
+            if field.name() != "UploadId" {
+                return None;
+            }
+            record = field.text().map(|id| KeyRecord::new(&bucket, &id));
+            Some(field.with(format!("{UPLOAD_PREFIX}{key}.{}", field.content)))
         };
-        edit(self.provider.send(request).await?, id).await
+        let response = edit(self.provider.send(request).await?, id).await?;
+        if let Some(record) = record {
+            record.save(&*self.provider, &key).await;
+        }
+        Ok(response)
     }
 
     /// Adds a new data key to the object's metadata.
@@ -43,6 +52,7 @@ impl Encrypting {
         request
             .headers
             .insert(KEY_TAG, tag.map_err(|_| ErrorCode::InternalError)?);
+        move_encoding(&mut request.headers);
         Ok(wrapped)
     }
 
@@ -53,6 +63,7 @@ impl Encrypting {
         part: u16,
     ) -> Result<Response, Failure> {
         remove_checksums(&mut request.headers);
+        request.headers.remove(CONTENT_ENCODING);
         request.body = Chunks::encrypt(
             request.body,
             self.options.keys.data_key(wrapped).map_err(failure)?,
@@ -73,6 +84,9 @@ impl Encrypting {
             return Err(PLAINTEXT);
         }
         let is_encrypted = self.format(source.headers())?.is_some();
+        if is_encrypted {
+            move_encoding(&mut request.headers);
+        }
         for tag in self.options.legacy_tags.iter().flatten().chain([&KEY_TAG]) {
             request.headers.extend(
                 source
@@ -92,7 +106,8 @@ impl Encrypting {
     }
 
     pub(super) async fn on_upload(&self, mut request: Forward) -> Result<Response, Failure> {
-        let (mut wrapped, mut prefix) = (None, String::new());
+        let mut wrapped = None;
+        let mut prefix = String::new();
         if let Some((_, id)) = request.query.iter_mut().find(|(name, _)| name == "uploadId")
             && let Some((key, _)) = id
                 .strip_prefix(UPLOAD_PREFIX)
@@ -102,8 +117,22 @@ impl Encrypting {
             let length = UPLOAD_PREFIX.len() + key.len() + 1;
             prefix = id.drain(..length).collect();
         }
+        let record = KeyRecord::new(&request.bucket, request.parameter("uploadId").unwrap_or_default());
         match request.method {
-            Method::PUT => self.put_part(request, &wrapped.ok_or(FOREIGN_UPLOAD)?).await,
+            Method::PUT => {
+                let wrapped = match wrapped {
+                    Some(wrapped) => wrapped,
+                    None => record.load(&*self.provider).await?,
+                };
+                self.put_part(request, &wrapped).await
+            }
+            Method::DELETE => {
+                let response = self.provider.send(request).await?;
+                if response.status().is_success() {
+                    record.remove(&*self.provider).await;
+                }
+                Ok(response)
+            }
             Method::POST => {
                 remove_checksums(&mut request.headers);
                 let field = |field: Element<'_>| match field.name() {
@@ -118,7 +147,16 @@ impl Encrypting {
                 };
                 let parts = std::mem::take(&mut request.body).text().await?;
                 request.body = document(&root(&parts)?.edit(|part| Some(part.edit(field)))).into();
-                let mut response = edit(self.provider.send(request).await?, as_plaintext).await?;
+                // A completion can fail with status 200.
+                let mut is_complete = false;
+                let result = |field: Element<'_>| {
+                    is_complete |= field.name() == "ETag";
+                    as_plaintext(field)
+                };
+                let mut response = edit(self.provider.send(request).await?, result).await?;
+                if is_complete {
+                    record.remove(&*self.provider).await;
+                }
                 self.show_as_plaintext(response.headers_mut());
                 Ok(response)
             }
@@ -180,6 +218,21 @@ impl Encrypting {
             *response.body_mut() = document(&result).into();
         }
         Ok(response)
+    }
+}
+
+/// Moves `Content-Encoding` into the metadata, because it does not describe the ciphertext.
+fn move_encoding(headers: &mut HeaderMap) {
+    let lines: Vec<_> = headers
+        .get_all(CONTENT_ENCODING)
+        .iter()
+        .map(HeaderValue::as_bytes)
+        .collect();
+    let joined = HeaderValue::from_bytes(&lines.join(&b','));
+    if headers.remove(CONTENT_ENCODING).is_some()
+        && let Ok(encoding) = joined
+    {
+        headers.insert(ENCODING_TAG, encoding);
     }
 }
 
