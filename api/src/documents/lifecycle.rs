@@ -85,6 +85,56 @@ struct Abort {
     days_after_initiation: u32,
 }
 
+/// The default minimum size of objects that transition. It has no effect, but Terraform waits until it reads back.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum TransitionMinimum {
+    AllClasses,
+    ByClass,
+}
+
+impl TransitionMinimum {
+    pub(crate) const HEADER: &'static str = "x-amz-transition-default-minimum-object-size";
+    /// Ends the stored document. It is a comment because earlier releases refuse unknown elements.
+    const BY_CLASS: &'static str = "<!--varies_by_storage_class-->";
+
+    pub(crate) fn parse(header: Option<&str>) -> Result<Self, Invalid> {
+        match header {
+            None | Some("" | "all_storage_classes_128K") => Ok(Self::AllClasses),
+            Some("varies_by_storage_class") => Ok(Self::ByClass),
+            Some(_) => invalid(
+                ErrorCode::InvalidArgument,
+                format!(
+                    "{} must be all_storage_classes_128K or varies_by_storage_class.",
+                    Self::HEADER
+                ),
+            ),
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::AllClasses => "all_storage_classes_128K",
+            Self::ByClass => "varies_by_storage_class",
+        }
+    }
+
+    /// The stored form of a lifecycle document with this minimum.
+    pub(crate) fn join(self, document: String) -> String {
+        match self {
+            Self::AllClasses => document,
+            Self::ByClass => document + Self::BY_CLASS,
+        }
+    }
+
+    /// The inverse of [`join`](Self::join).
+    pub(crate) fn split(stored: &str) -> (Self, &str) {
+        match stored.strip_suffix(Self::BY_CLASS) {
+            Some(document) => (Self::ByClass, document),
+            None => (Self::AllClasses, stored),
+        }
+    }
+}
+
 /// S3 adds the days and rounds up to midnight UTC.
 fn after(start: u64, days: u32, day: u64) -> u64 {
     start

@@ -27,8 +27,9 @@ pub(crate) use acl::grantee_text;
 pub use acl::{acl_document, canned_acl, grant_header, parse_acl};
 pub use condition_key::ConditionKey;
 pub use cors::Cors;
-pub(crate) use encryption::check_encryption;
+pub(crate) use encryption::EncryptionRule;
 pub use facts::Facts;
+pub(crate) use lifecycle::TransitionMinimum;
 pub use lifecycle::{DAY_MILLIS, Lifecycle, Rule};
 pub use lock::{
     legal_hold_document, lock_document, mode_name, parse_legal_hold, parse_lock, parse_retention,
@@ -37,6 +38,7 @@ pub use lock::{
 pub(crate) use lock::{legal_hold_status, retention_of};
 pub use permission::{Audience, Permission};
 pub use policy::{ClientStatements, Effect, Policy};
+pub(crate) use tagging::bucket_tags;
 pub use tagging::{MAX_BUCKET_TAGS, MAX_OBJECT_TAGS, parse_tag_header, parse_tags, tags_document};
 
 use crate::s3::ErrorCode;
@@ -78,6 +80,7 @@ pub struct BucketDocuments {
     pub ownership: Option<Ownership>,
     /// Its ACL; empty if it is private.
     pub grants: Vec<AclGrant>,
+    pub(crate) encryption: EncryptionRule,
 }
 
 impl BucketDocuments {
@@ -96,6 +99,7 @@ impl BucketDocuments {
                 DocumentKind::PublicAccessBlock => parsed.block = PublicAccessBlock::parse(text)?,
                 DocumentKind::Ownership => parsed.ownership = Some(Ownership::parse(text)?),
                 DocumentKind::Acl => parsed.grants = parse_acl(text)?,
+                DocumentKind::Encryption => parsed.encryption = EncryptionRule::parse(text)?,
             }
         }
         Ok(Self { stored, ..parsed })
@@ -107,6 +111,11 @@ impl BucketDocuments {
             .iter()
             .find(|document| document.kind == kind)
             .map(|document| &*document.text)
+    }
+
+    /// Whether writes with SSE-C are refused.
+    pub fn blocks_customer_keys(&self) -> bool {
+        self.encryption.blocks_customer_keys()
     }
 
     /// Whether ACLs have an effect.

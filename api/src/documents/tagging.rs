@@ -55,6 +55,11 @@ pub fn parse_tag_header(value: &str) -> Result<Vec<MetadataPair>, Invalid> {
     checked(tags.into_iter(), MAX_OBJECT_TAGS)
 }
 
+/// Validates the keys and values of a new bucket's tags.
+pub(crate) fn bucket_tags(tags: Vec<(String, String)>) -> Result<Vec<MetadataPair>, Invalid> {
+    checked(tags.into_iter(), MAX_BUCKET_TAGS)
+}
+
 fn checked(tags: impl Iterator<Item = (String, String)>, max: usize) -> Result<Vec<MetadataPair>, Invalid> {
     let mut tags: Vec<_> = tags.map(|(name, value)| MetadataPair { name, value }).collect();
     tags.sort_by(|one, other| one.name.cmp(&other.name));

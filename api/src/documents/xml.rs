@@ -1,7 +1,7 @@
 //! XML through serde, within limits.
 
 use quick_xml::Reader;
-use quick_xml::events::Event;
+use quick_xml::events::{BytesStart, Event};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -36,10 +36,17 @@ pub(super) fn parse<T: DeserializeOwned>(text: &str, root: &str) -> Result<T, In
             return malformed("a character is incomplete");
         };
         // Only the local names count. Removing the namespace from tags lets the types refuse unknown fields.
-        if matches!(event, Event::Start(_) | Event::Empty(_)) {
-            stripped += &markup.replace(&declarations[0], "").replace(&declarations[1], "");
-        } else {
-            stripped += markup;
+        match &event {
+            Event::Start(tag) if has_only_namespaces(tag) => {
+                stripped.extend(["<", tag.name().into_inner(), ">"])
+            }
+            Event::Empty(tag) if has_only_namespaces(tag) => {
+                stripped.extend(["<", tag.name().into_inner(), "/>"])
+            }
+            Event::Start(_) | Event::Empty(_) => {
+                stripped += &markup.replace(&declarations[0], "").replace(&declarations[1], "");
+            }
+            _ => stripped += markup,
         }
         if let (Event::Start(start) | Event::Empty(start), 0) = (&event, depth) {
             roots += 1;
@@ -57,6 +64,13 @@ pub(super) fn parse<T: DeserializeOwned>(text: &str, root: &str) -> Result<T, In
         }
     }
     quick_xml::de::from_str(&stripped).or_else(malformed)
+}
+
+/// Whether every attribute of a tag declares a namespace.
+fn has_only_namespaces(tag: &BytesStart<'_>) -> bool {
+    tag.attributes()
+        .with_checks(false)
+        .all(|attribute| attribute.is_ok_and(|attribute| attribute.key.as_namespace_binding().is_some()))
 }
 
 pub(super) fn write(root: &str, value: &impl Serialize) -> String {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use raft_types::records::ObjectAttributes;
+use raft_types::records::{MetadataPair, ObjectAttributes};
 use zeroize::Zeroizing;
 
 use super::client::Client;
@@ -58,6 +58,8 @@ pub struct RequestContext {
     pub customer_key: Option<CustomerKey>,
     /// The settings of a new bucket.
     pub new_bucket: BucketChange,
+    /// The tags of a new bucket.
+    pub new_bucket_tags: Vec<MetadataPair>,
     /// The context in which a copy reads its source.
     pub source: Option<Box<Self>>,
 }

@@ -15,7 +15,7 @@ pub struct S3Config {
     pub domain: Option<String>,
     /// The region that requests must be signed for; any when there is none.
     pub region: Option<String>,
-    /// How clients reach this listener; stands in the location of completed uploads.
+    /// How clients reach this listener; used in response URLs if a request has no `Connection` extension.
     pub scheme: Scheme,
     /// Names this node in `x-amz-id-2`.
     pub host_id: String,

@@ -30,7 +30,7 @@ use super::ops::{COPY_SOURCE, Call, DocumentMemory, FORM_MEMORY, dispatch, post_
 use super::reply::{Content, Reply, ReplyBody};
 use super::request::{
     Headers, Query, Target, bucket_of_host, check_amz_headers, echo_customer_key, guard, host,
-    request_context, route,
+    refuse_blocked_key, request_context, route,
 };
 use super::xml::{DECLARATION, ErrorContext, error as error_document};
 use crate::port::{BucketName, Caller, Client, Connection, ObjectGateway, Operation, RequestId, RequestInfo};
@@ -197,7 +197,7 @@ impl<G: ObjectGateway> Inner<G> {
         let target = Target::parse(parts.uri.path(), host, self.config.domain.as_deref())?;
         record.bucket = target.bucket().cloned();
         record.key = target.key().cloned();
-        let query = Query::parse(parts.uri.query())?;
+        let query = Query::of_request(&parts.method, parts.uri.query())?;
         let copies = parts.headers.contains_key(COPY_SOURCE)
             || query
                 .hoisted()
@@ -267,6 +267,9 @@ impl<G: ObjectGateway> Inner<G> {
         let headers = Headers::new(&parts.headers, &query)?;
         check_amz_headers(&headers, &parts.method, operation, self.config.encryption)?;
         let caller = caller.with_context(request_context(operation, &headers, connection(parts), client)?);
+        if !parts.method.is_safe() {
+            refuse_blocked_key(caller.context(), &documents)?;
+        }
         let call = Call {
             service: self,
             parts,
@@ -288,6 +291,16 @@ impl<G: ObjectGateway> Inner<G> {
             })?;
         echo_customer_key(&headers, &mut reply.headers);
         Ok(reply)
+    }
+
+    /// The URL that the client has used, without its query.
+    pub(super) fn request_url(&self, parts: &Parts, host: &str) -> String {
+        let scheme = match parts.extensions.get::<Connection>() {
+            Some(connection) if connection.is_https => "https",
+            Some(_) => "http",
+            None => self.config.scheme.as_str(),
+        };
+        format!("{scheme}://{host}{}", parts.uri.path())
     }
 
     /// Without a view there are no headers, and the request itself reports why.

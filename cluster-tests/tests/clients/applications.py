@@ -1,6 +1,6 @@
 """Applications that store their data in S3, each used through several nodes.
 
-usage: applications.py opentofu|restic|delta_lake|duckdb|s3fs_fuse|browser
+usage: applications.py opentofu|aws_provider|restic|delta_lake|duckdb|s3fs_fuse|browser
 
 ENDPOINTS lists the URLs of three nodes, and the AWS_* variables hold the keys. The bucket `one` exists and is empty.
 The working directory has a folder `in` with some files.
@@ -24,7 +24,7 @@ from botocore.config import Config
 
 ENDPOINTS = os.environ["ENDPOINTS"].split()
 S3 = botocore.session.Session().create_client("s3", endpoint_url=ENDPOINTS[0], config=Config(signature_version="s3v4"))
-TIMEOUT_SECONDS = 120
+TIMEOUT_SECONDS = 240
 
 
 def run(*command, check=True):
@@ -113,6 +113,20 @@ def opentofu():
     run("tofu", "-chdir=tofu-1", "plan", "-detailed-exitcode")
     run("tofu", "-chdir=tofu-2", "destroy", "-auto-approve")
     assert applied() == [] and list(sizes()) == ["state"]
+
+
+def aws_provider():
+    """AWS_PROVIDER_PLUGINS is a plugin directory that holds the provider."""
+    os.environ.update(CHECKPOINT_DISABLE="1", TF_CLI_CONFIG_FILE=os.devnull, TF_CLI_ARGS="-no-color")
+    shutil.copy(Path(__file__).with_name("buckets.tf"), ".")
+    before = S3.list_buckets()["Buckets"]
+    run("tofu", "init", f"-plugin-dir={os.environ['AWS_PROVIDER_PLUGINS']}")
+    for changed in ["false", "true"]:
+        os.environ.update(TF_VAR_changed=changed, TF_VAR_endpoint=ENDPOINTS[0])
+        run("tofu", "apply", "-auto-approve")
+        run("tofu", "plan", "-detailed-exitcode", f"-var=endpoint={ENDPOINTS[1]}")
+    run("tofu", "destroy", "-auto-approve")
+    assert S3.list_buckets()["Buckets"] == before
 
 
 def restic():
@@ -326,4 +340,5 @@ def browser():
 
 
 if __name__ == "__main__":
-    {test.__name__: test for test in [opentofu, restic, delta_lake, duckdb, s3fs_fuse, browser]}[sys.argv[1]]()
+    tests = [opentofu, aws_provider, restic, delta_lake, duckdb, s3fs_fuse, browser]
+    {test.__name__: test for test in tests}[sys.argv[1]]()

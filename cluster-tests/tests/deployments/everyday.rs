@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::demo::{Demo, Ports, ports};
 
-const LIMIT: Duration = Duration::from_secs(240);
+const LIMIT: Duration = Duration::from_secs(600);
 
 /// A shell function that prints the body of a URL.
 const FETCH: &str = r#"fetch() { python3 -c 'import sys, urllib.request as r; sys.stdout.buffer.write(r.urlopen(sys.argv[1]).read())' "$1"; }"#;
@@ -187,6 +187,21 @@ async fn run_application(test: &str, function: &str, python: &str, programs: &[&
 async fn opentofu_locks_its_state_under_contention() {
     let test = "opentofu_locks_its_state_under_contention";
     run_application(test, "opentofu", &data_python(), &["tofu"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn aws_provider_plans_no_change_after_apply() {
+    let test = "aws_provider_plans_no_change_after_apply";
+    let plugins = std::env::var("AWS_PROVIDER_PLUGINS").unwrap_or_default();
+    let platform = if cfg!(target_arch = "aarch64") {
+        "linux_arm64"
+    } else {
+        "linux_amd64"
+    };
+    let provider = format!(
+        "{plugins}/registry.terraform.io/hashicorp/aws/6.46.0/{platform}/terraform-provider-aws_v6.46.0"
+    );
+    run_application(test, "aws_provider", &data_python(), &["tofu", &provider]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,7 +12,7 @@
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
 //! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`], [`Feature::NodeDisks`], [`Feature::Users`], [`Feature::BucketConfiguration`] |
-//! | 6 | [`FeatureV2::ManagedSettings`], [`FeatureV2::Tenants`], [`FeatureV2::LiveTransfers`], [`FeatureV2::StableEventCursors`] |
+//! | 6 | [`FeatureV2::ManagedSettings`], [`FeatureV2::Tenants`], [`FeatureV2::LiveTransfers`], [`FeatureV2::StableEventCursors`], [`FeatureV2::EncryptionRules`] |
 //!
 //! To add a level, add a [`FeatureV2`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
 //! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
@@ -73,6 +73,8 @@ pub enum FeatureV2 {
     LiveTransfers,
     /// The name of a webhook's cursor does not depend on the other webhooks, and a new cursor can continue an old one.
     StableEventCursors,
+    /// Buckets store the options of their encryption rule.
+    EncryptionRules,
 }
 
 impl FeatureV2 {
@@ -82,13 +84,14 @@ impl FeatureV2 {
         Self::Tenants,
         Self::LiveTransfers,
         Self::StableEventCursors,
+        Self::EncryptionRules,
     ];
 
     /// The first level that enables the feature.
     #[must_use]
     pub const fn since(self) -> FeatureLevel {
         match self {
-            Self::ManagedSettings | Self::Tenants | Self::LiveTransfers | Self::StableEventCursors => {
+            Self::ManagedSettings | Self::Tenants | Self::LiveTransfers | Self::StableEventCursors | Self::EncryptionRules => {
                 FeatureLevel(6)
             }
         }
@@ -106,6 +109,7 @@ impl FeatureV2 {
             }
             Self::LiveTransfers => "transfers that follow changes and copy versions, tags and locks",
             Self::StableEventCursors => "webhooks that share a URL keep their events when one is removed",
+            Self::EncryptionRules => "blocking SSE-C in a bucket",
         }
     }
 }

@@ -5,9 +5,10 @@ use http::StatusCode;
 use http::header::{HeaderName, HeaderValue, LOCATION};
 use http_body::Body;
 
-use super::document::{self, MAX_CONFIGURATION};
-use super::{Call, parameter};
-use crate::port::{BucketName, CreateBucket, ListBuckets, ObjectGateway};
+use super::configuration::size_limit;
+use super::{Call, document, parameter};
+use crate::documents::bucket_tags;
+use crate::port::{BucketName, CreateBucket, ListBuckets, ObjectGateway, Operation};
 use crate::s3::body::BodyKind;
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
@@ -73,17 +74,20 @@ where
     refuse_conditions(call.headers, &[])?;
     let name = call.bucket()?.clone();
     let (service, parts) = (call.service, call.parts);
-    let document = document::read(service, parts, payload, BodyKind::Document, MAX_CONFIGURATION).await?;
+    let limit = size_limit(Operation::CreateBucket);
+    let document = document::read(service, parts, payload, BodyKind::Document, limit).await?;
+    let mut caller = call.caller;
     if !document.bytes.is_empty() {
-        check_location(
-            xml::create_bucket_configuration(&document.bytes)?,
-            service.config.region.as_deref(),
-        )?;
+        let configuration = xml::create_bucket_configuration(&document.bytes)?;
+        check_location(configuration.location, service.config.region.as_deref())?;
+        let mut context = caller.context().clone();
+        context.new_bucket_tags = bucket_tags(configuration.tags)?;
+        caller = caller.with_context(context);
     }
     let location = location(&name)?;
     service
         .gateway
-        .create_bucket(call.view, call.caller, CreateBucket { name })
+        .create_bucket(call.view, caller, CreateBucket { name })
         .await?;
     let mut reply = Reply::empty(StatusCode::OK);
     reply.headers.insert(LOCATION, location);

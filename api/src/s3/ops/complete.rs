@@ -51,7 +51,7 @@ where
     let listed = xml::complete_upload(&document.bytes)?;
     drop(document);
 
-    let location = format!("{}://{}{}", service.config.scheme, call.host, parts.uri.path());
+    let location = service.request_url(parts, call.host);
     let request = CompleteUpload {
         upload,
         parts: listed,

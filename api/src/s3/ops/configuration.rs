@@ -1,12 +1,14 @@
 //! Getting, putting and deleting the configuration documents of a bucket.
 
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, StatusCode};
+use http::header::{CONTENT_TYPE, USER_AGENT};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use raft_types::records::{AclGrant, BucketDocument, DocumentKind};
 
 use super::Call;
 use crate::documents::{
-    self, Cors, Lifecycle, MAX_BUCKET_TAGS, Ownership, Permission, Policy, PublicAccessBlock,
+    self, Cors, EncryptionRule, Lifecycle, MAX_BUCKET_TAGS, Ownership, Permission, Policy, PublicAccessBlock,
+    TransitionMinimum,
 };
 use crate::port::{BucketChange, ObjectGateway, Operation};
 use crate::s3::code::ErrorCode;
@@ -21,7 +23,8 @@ pub(super) fn size_limit(operation: Operation) -> u64 {
     match operation {
         Operation::PutBucketPolicy => 20 << 10,
         Operation::PutBucketLifecycleConfiguration => 192 << 10,
-        Operation::PutBucketCors
+        Operation::CreateBucket
+        | Operation::PutBucketCors
         | Operation::PutBucketTagging
         | Operation::PutBucketAcl
         | Operation::PutObjectAcl => 64 << 10,
@@ -42,17 +45,11 @@ pub(super) async fn get<G: ObjectGateway>(
         Computed,
     }
     use Source::{Absent, Computed, Constant, Stored};
-    const AES256: &str = "<Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm>\
-                          </ApplyServerSideEncryptionByDefault><BucketKeyEnabled>false</BucketKeyEnabled></Rule>";
     let encrypts = call.service.config.encryption == ServerSideEncryption::Always;
     let (permission, source) = match operation {
         Op::GetBucketCors => (
             May::GetBucketCORS,
             Stored(Kind::Cors, Code::NoSuchCorsConfiguration),
-        ),
-        Op::GetBucketLifecycleConfiguration => (
-            May::GetLifecycleConfiguration,
-            Stored(Kind::Lifecycle, Code::NoSuchLifecycleConfiguration),
         ),
         Op::GetBucketOwnershipControls => (
             May::GetBucketOwnershipControls,
@@ -83,20 +80,14 @@ pub(super) async fn get<G: ObjectGateway>(
             May::GetBucketRequestPayment,
             Constant("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"),
         ),
-        Op::GetBucketEncryption if encrypts => (
-            May::GetEncryptionConfiguration,
-            Constant("ServerSideEncryptionConfiguration", AES256),
-        ),
-        Op::GetBucketEncryption => (
-            May::GetEncryptionConfiguration,
-            Absent(Code::NoEncryptionConfiguration),
-        ),
         Op::GetBucketReplication => (
             May::GetReplicationConfiguration,
             Absent(Code::NoReplicationConfiguration),
         ),
         Op::GetBucketWebsite => (May::GetBucketWebsite, Absent(Code::NoSuchWebsiteConfiguration)),
         Op::GetBucketAcl => (May::GetBucketAcl, Computed),
+        Op::GetBucketEncryption => (May::GetEncryptionConfiguration, Computed),
+        Op::GetBucketLifecycleConfiguration => (May::GetLifecycleConfiguration, Computed),
         Op::GetBucketPolicyStatus => (May::GetBucketPolicyStatus, Computed),
         Op::GetBucketVersioning => (May::GetBucketVersioning, Computed),
         Op::GetObjectLockConfiguration => (May::GetBucketObjectLockConfiguration, Computed),
@@ -108,11 +99,22 @@ pub(super) async fn get<G: ObjectGateway>(
         .gateway
         .bucket_settings(call.view, call.caller, resource)
         .await?;
+    let mut headers = HeaderMap::new();
     let mut reply = Reply::xml(match (source, operation) {
         (Stored(kind, absent), _) => bucket.documents.text(kind).ok_or(absent)?.to_owned(),
         (Constant(root, content), _) => constant(root, content),
         (Absent(code), _) => return Err(code.into()),
         (Computed, Op::GetBucketAcl) => documents::acl_document(&bucket.owner.id, &bucket.documents.grants),
+        (Computed, Op::GetBucketEncryption) => {
+            let document = bucket.documents.encryption.document(encrypts);
+            document.ok_or(Code::NoEncryptionConfiguration)?
+        }
+        (Computed, Op::GetBucketLifecycleConfiguration) => {
+            let stored = bucket.documents.text(Kind::Lifecycle);
+            let (minimum, text) = TransitionMinimum::split(stored.ok_or(Code::NoSuchLifecycleConfiguration)?);
+            write_minimum(&mut headers, minimum);
+            text.to_owned()
+        }
         (Computed, Op::GetBucketVersioning) => xml::versioning(bucket.versioning),
         (Computed, Op::GetObjectLockConfiguration) => {
             documents::lock_document(bucket.lock.ok_or(Code::NoObjectLockConfiguration)?)
@@ -123,11 +125,17 @@ pub(super) async fn get<G: ObjectGateway>(
         (Computed, _) => constant("PolicyStatus", "<IsPublic>false</IsPublic>"),
     });
     if operation == Op::GetBucketPolicy {
-        reply
-            .headers
-            .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     }
+    reply.headers.extend(headers);
     Ok(reply)
+}
+
+fn write_minimum(headers: &mut HeaderMap, minimum: TransitionMinimum) {
+    headers.insert(
+        TransitionMinimum::HEADER,
+        HeaderValue::from_static(minimum.name()),
+    );
 }
 
 /// Puts or deletes a document. A delete has an empty `text`.
@@ -142,6 +150,7 @@ pub(super) async fn change<G: ObjectGateway>(
         ..BucketChange::default()
     };
     let (delete, none) = (|kind| put(kind, String::new()), BucketChange::default());
+    let mut headers = HeaderMap::new();
     let (permission, change) = match operation {
         Op::PutBucketAcl => (
             May::PutBucketAcl,
@@ -151,10 +160,12 @@ pub(super) async fn change<G: ObjectGateway>(
             },
         ),
         Op::PutBucketCors => (May::PutBucketCORS, put(Kind::Cors, Cors::parse(text)?.document())),
-        Op::PutBucketLifecycleConfiguration => (
-            May::PutLifecycleConfiguration,
-            put(Kind::Lifecycle, Lifecycle::parse(text)?.document()),
-        ),
+        Op::PutBucketLifecycleConfiguration => {
+            let minimum = TransitionMinimum::parse(call.headers.amz(TransitionMinimum::HEADER)?)?;
+            write_minimum(&mut headers, minimum);
+            let stored = minimum.join(Lifecycle::parse(text)?.document());
+            (May::PutLifecycleConfiguration, put(Kind::Lifecycle, stored))
+        }
         Op::PutBucketOwnershipControls => (
             May::PutBucketOwnershipControls,
             put(Kind::Ownership, Ownership::parse(text)?.document()),
@@ -184,15 +195,12 @@ pub(super) async fn change<G: ObjectGateway>(
                 ..none
             },
         ),
-        // The cluster's configuration decides encryption, so a request can only confirm it.
         Op::PutBucketEncryption => {
-            documents::check_encryption(
-                text,
-                call.service.config.encryption == ServerSideEncryption::Always,
-            )?;
-            (May::PutEncryptionConfiguration, none)
+            let encrypts = call.service.config.encryption == ServerSideEncryption::Always;
+            let stored = EncryptionRule::parse(text)?.to_stored(encrypts)?;
+            (May::PutEncryptionConfiguration, put(Kind::Encryption, stored))
         }
-        Op::DeleteBucketEncryption => (May::PutEncryptionConfiguration, none),
+        Op::DeleteBucketEncryption => (May::PutEncryptionConfiguration, delete(Kind::Encryption)),
         Op::DeleteBucketCors => (May::PutBucketCORS, delete(Kind::Cors)),
         Op::DeleteBucketLifecycle => (May::PutLifecycleConfiguration, delete(Kind::Lifecycle)),
         Op::DeleteBucketOwnershipControls => (May::PutBucketOwnershipControls, delete(Kind::Ownership)),
@@ -206,13 +214,25 @@ pub(super) async fn change<G: ObjectGateway>(
         .gateway
         .configure_bucket(call.view, call.caller, resource, change)
         .await?;
-    let is_204 = call.parts.method == http::Method::DELETE
-        || matches!(operation, Op::PutBucketPolicy | Op::PutBucketTagging);
-    Ok(Reply::empty(if is_204 {
-        StatusCode::NO_CONTENT
-    } else {
-        StatusCode::OK
-    }))
+    let mut reply = Reply::empty(success_status(operation, call.parts));
+    reply.headers.extend(headers);
+    Ok(reply)
+}
+
+fn success_status(operation: Operation, parts: &Parts) -> StatusCode {
+    let agent = parts
+        .headers
+        .get(USER_AGENT)
+        .and_then(|agent| agent.to_str().ok());
+    match operation {
+        // AWS documents 200 and sends 204. minio-js accepts only 200.
+        Operation::PutBucketTagging if agent.is_some_and(|agent| agent.contains("minio-js/")) => {
+            StatusCode::OK
+        }
+        Operation::PutBucketPolicy | Operation::PutBucketTagging => StatusCode::NO_CONTENT,
+        _ if parts.method == Method::DELETE => StatusCode::NO_CONTENT,
+        _ => StatusCode::OK,
+    }
 }
 
 /// The ACL in the headers or in the body.

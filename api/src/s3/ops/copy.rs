@@ -5,7 +5,7 @@ use http::{HeaderMap, HeaderValue};
 
 use super::multipart::checksum_algorithm;
 use super::slow::SlowReply;
-use super::{Call, parameter, put, write_stored};
+use super::{Call, parameter, put, write_part_encryption, write_stored};
 use crate::port::{
     BucketName, ByteRange, CopyObject, CopyPart, CopySource, Error, ObjectGateway, ObjectKey, VersionId,
 };
@@ -71,6 +71,7 @@ pub(super) async fn copy_part<G: ObjectGateway>(call: Call<'_, G>) -> Result<Rep
         range: call.headers.amz(RANGE)?.map(range).transpose()?,
         part: put::part_of(&call)?,
     };
+    let encryption = call.service.config.encryption;
     let (reply, gateway) = (SlowReply::new(&call)?, call.service.gateway.clone());
     let (view, caller) = (call.view, call.caller);
     let source = request.source.clone();
@@ -79,10 +80,9 @@ pub(super) async fn copy_part<G: ObjectGateway>(call: Call<'_, G>) -> Result<Rep
             .copy_part(view, caller, request)
             .await
             .map_err(|error| copy_failed(error, &source))?;
-        Ok((
-            source_version(copied.source_version.as_ref()),
-            xml::copy_part_result(&copied),
-        ))
+        let mut headers = source_version(copied.source_version.as_ref());
+        write_part_encryption(&mut headers, encryption);
+        Ok((headers, xml::copy_part_result(&copied)))
     };
     reply.run(operation).await
 }

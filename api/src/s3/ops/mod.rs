@@ -31,6 +31,7 @@ pub(crate) use form::{FORM_MEMORY, post_object};
 use super::body::BodyKind;
 use super::checksum::encode_object;
 use super::code::ErrorCode;
+use super::config::ServerSideEncryption;
 use super::error::S3Error;
 use super::incoming::Payload;
 use super::reply::Reply;
@@ -183,6 +184,13 @@ fn write_encryption(headers: &mut HeaderMap, encryption: Encryption) {
         Encryption::ServerManaged => {
             headers.insert(SERVER_SIDE_ENCRYPTION, AES256);
         }
+    }
+}
+
+/// The gateway does not report the encryption of a part, so it is named only if the cluster encrypts every write.
+fn write_part_encryption(headers: &mut HeaderMap, encryption: ServerSideEncryption) {
+    if encryption == ServerSideEncryption::Always {
+        write_encryption(headers, Encryption::ServerManaged);
     }
 }
 

@@ -5,7 +5,7 @@ use http::StatusCode;
 use http::header::{CONTENT_RANGE, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use http_body::Body;
 
-use super::{Call, parameter, write_checksum, write_etag, write_stored};
+use super::{Call, parameter, write_checksum, write_etag, write_part_encryption, write_stored};
 use crate::port::{ObjectDetails, ObjectGateway, PutObject, UnixMillis, UploadPart, UploadRef};
 use crate::s3::body::{BodyKind, BodySpec};
 use crate::s3::checksum::encode;
@@ -94,6 +94,7 @@ where
         .await?;
     let mut reply = Reply::empty(StatusCode::OK);
     write_etag(&mut reply.headers, &stored.etag)?;
+    write_part_encryption(&mut reply.headers, service.config.encryption);
     if let Some(checksum) = &stored.checksum
         && let Ok(value) = HeaderValue::try_from(encode(checksum))
     {

@@ -11,7 +11,7 @@ use raft_types::records::{
 use zeroize::Zeroizing;
 
 use super::Headers;
-use crate::documents::{self, Ownership};
+use crate::documents::{self, BucketDocuments, Ownership};
 use crate::port::{BucketChange, Client, Connection, CustomerKey, Operation, RequestContext, Stated};
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
@@ -207,6 +207,20 @@ fn customer_key(
         (Some(_), Some(_), Some(_)) => Err(ErrorCode::InvalidEncryptionAlgorithm.into()),
         _ => refuse("SSE-C needs the algorithm, the key and the MD5 of the key."),
     }
+}
+
+/// Refuses a write with SSE-C to a bucket whose encryption rule blocks it.
+pub(crate) fn refuse_blocked_key(
+    context: &RequestContext,
+    documents: &BucketDocuments,
+) -> Result<(), S3Error> {
+    if context.customer_key.is_some() && documents.blocks_customer_keys() {
+        return Err(S3Error::with_message(
+            ErrorCode::AccessDenied,
+            "This bucket blocks uploads with SSE-C. Omit the key, or change the bucket's BlockedEncryptionTypes.",
+        ));
+    }
+    Ok(())
 }
 
 /// Confirms the request's SSE-C key in a successful response.

@@ -2,6 +2,9 @@
 
 use std::borrow::Cow;
 
+use http::Method;
+
+use super::route::is_s3_parameter;
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 use crate::s3::percent::{Plus, decode};
@@ -67,22 +70,42 @@ const PAYLOAD: &str = "x-amz-content-sha256";
 impl<'r> Query<'r> {
     /// Reads a query. A name without `=` has an empty value.
     pub(crate) fn parse(query: Option<&'r str>) -> Result<Self, S3Error> {
+        Self::read(query, |_| false)
+    }
+
+    /// Reads the query of a request to a managed bucket. Web pages add parameters such as cache busters to public URLs,
+    /// so on a read, one that means nothing to S3 may be repeated or have a value that is not UTF-8.
+    pub(crate) fn of_request(method: &Method, query: Option<&'r str>) -> Result<Self, S3Error> {
+        Self::read(query, |name| {
+            method.is_safe() && Part::of(name, Signed::VersionTwo) == Part::Request && !is_s3_parameter(name)
+        })
+    }
+
+    fn read(query: Option<&'r str>, may_skip: impl Fn(&str) -> bool) -> Result<Self, S3Error> {
         let mut parameters: Vec<Parameter<'r>> = Vec::new();
         let raw = query.unwrap_or_default();
-        for parameter in raw.split('&').filter(|parameter| !parameter.is_empty()) {
-            let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-            let malformed = |_| S3Error::from(ErrorCode::InvalidUri);
-            let name = decode(name, Plus::Space).map_err(malformed)?;
-            let value = decode(value, Plus::Space).map_err(malformed)?;
-            if parameters.iter().any(|known| known.name == name) {
-                let message = "A query parameter was given more than once.";
-                return Err(S3Error::invalid_argument(&name, &value, message));
-            }
-            if parameters.len() == MAX_PARAMETERS {
+        for (index, parameter) in raw
+            .split('&')
+            .filter(|parameter| !parameter.is_empty())
+            .enumerate()
+        {
+            if index == MAX_PARAMETERS {
                 return Err(S3Error::with_message(
                     ErrorCode::InvalidRequest,
                     "There are too many query parameters.",
                 ));
+            }
+            let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+            let name = decode(name, Plus::Space).map_err(|_| ErrorCode::InvalidUri)?;
+            let value = decode(value, Plus::Space);
+            let is_repeated = parameters.iter().any(|known| known.name == name);
+            if (is_repeated || value.is_err()) && may_skip(&name) {
+                continue;
+            }
+            let value = value.map_err(|_| ErrorCode::InvalidUri)?;
+            if is_repeated {
+                let message = "A query parameter was given more than once.";
+                return Err(S3Error::invalid_argument(&name, &value, message));
             }
             parameters.push(Parameter {
                 part: Part::Request,

@@ -155,6 +155,11 @@ pub(crate) fn names_feature(name: &str) -> bool {
         .any(|known| known.eq_ignore_ascii_case(name))
 }
 
+/// Whether any operation reads or refuses a parameter.
+pub(super) fn is_s3_parameter(name: &str) -> bool {
+    names_feature(name) || TABLE.iter().any(|row| row.parameters.contains(&name))
+}
+
 /// The operation of a request. `copies` says that it has an `x-amz-copy-source` header.
 pub(crate) fn route(
     method: &Method,

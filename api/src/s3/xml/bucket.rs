@@ -41,22 +41,54 @@ pub(super) fn owner(xml: &mut XmlWriter, name: &str, owner: &Owner) {
     });
 }
 
-/// Reads a `CreateBucketConfiguration`: its location constraint.
-pub(crate) fn create_bucket_configuration(bytes: &[u8]) -> Result<Option<String>, XmlError> {
+/// The content of a `CreateBucketConfiguration`.
+pub(crate) struct NewBucket {
+    pub(crate) location: Option<String>,
+    /// Keys and values, not validated yet.
+    pub(crate) tags: Vec<(String, String)>,
+}
+
+/// Reads a `CreateBucketConfiguration`.
+pub(crate) fn create_bucket_configuration(bytes: &[u8]) -> Result<NewBucket, XmlError> {
     let mut xml = XmlReader::document(bytes, &["CreateBucketConfiguration", "CreateBucketConstraint"])?;
     let mut location = None;
+    let mut tags = None;
     while let Some(child) = xml.child()? {
         match child.local_name().as_ref() {
             "LocationConstraint" => once(&mut location, xml.text()?)?,
-            "Location" | "Bucket" | "Tags" if xml.child()?.is_none() => {}
+            "Tags" => once(&mut tags, read_tags(&mut xml)?)?,
+            "Location" | "Bucket" if xml.child()?.is_none() => {}
             "Location" => return Err(XmlError::NotImplemented("Location")),
             "Bucket" => return Err(XmlError::NotImplemented("Bucket")),
-            "Tags" => return Err(XmlError::NotImplemented("Tags")),
             _ => return Err(XmlError::Malformed("an element is not known here")),
         }
     }
     xml.end()?;
-    Ok(location.filter(|location| !location.is_empty()))
+    Ok(NewBucket {
+        location: location.filter(|location| !location.is_empty()),
+        tags: tags.unwrap_or_default(),
+    })
+}
+
+fn read_tags(xml: &mut XmlReader<'_>) -> Result<Vec<(String, String)>, XmlError> {
+    let mut tags = Vec::new();
+    while let Some(tag) = xml.child()? {
+        if tag.local_name().as_ref() != "Tag" {
+            return Err(XmlError::Malformed("Tags takes only Tag elements"));
+        }
+        let mut key = None;
+        let mut value = None;
+        while let Some(child) = xml.child()? {
+            match child.local_name().as_ref() {
+                "Key" => once(&mut key, xml.text()?)?,
+                "Value" => once(&mut value, xml.text()?)?,
+                _ => return Err(XmlError::Malformed("a Tag takes only Key and Value")),
+            }
+        }
+        let key = key.ok_or(XmlError::Malformed("a Tag needs a Key"))?;
+        tags.push((key, value.unwrap_or_default()));
+    }
+    Ok(tags)
 }
 
 #[cfg(test)]
@@ -100,12 +132,13 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_names_a_location_and_nothing_else() {
+    fn a_configuration_is_read_strictly() {
         let read = |inner: &str| {
             create_bucket_configuration(
                 format!("<CreateBucketConfiguration xmlns=\"x\">{inner}</CreateBucketConfiguration>")
                     .as_bytes(),
             )
+            .map(|bucket| bucket.location)
         };
         assert_eq!(read(""), Ok(None));
         assert_eq!(read("<LocationConstraint/>"), Ok(None));
@@ -113,7 +146,10 @@ mod tests {
             read("<LocationConstraint>eu</LocationConstraint>"),
             Ok(Some("eu".to_owned()))
         );
-        assert_eq!(read("<Tags><Tag/></Tags>"), Err(XmlError::NotImplemented("Tags")));
+        assert_eq!(
+            read("<Tags><Tag/></Tags>"),
+            Err(XmlError::Malformed("a Tag needs a Key"))
+        );
         assert!(read("<LocationConstraint/><LocationConstraint/>").is_err());
         assert!(read("<Unknown/>").is_err());
         assert!(read("text").is_err());

@@ -135,13 +135,17 @@ impl Gateway {
             caller.context().new_bucket.clone(),
             (request.name.as_str(), &**caller.user()),
         );
-        // A key that may only write cannot open what it creates to others.
+        // A key that may only write cannot tag what it creates, or open it to others.
+        let tags = &caller.context().new_bucket_tags;
         let has_grants = change.grants.as_ref().is_some_and(|grants| !grants.is_empty());
-        if has_grants
-            && !Permission::PutBucketAcl
+        let lacks = |permission: Permission| {
+            !permission
                 .key_actions()
                 .iter()
                 .all(|action| policy.is_in_scope(caller.access_key(), names.0, Some((*action, ""))))
+        };
+        if (has_grants && lacks(Permission::PutBucketAcl))
+            || (!tags.is_empty() && lacks(Permission::PutBucketTagging))
         {
             return Err(Error::AccessDenied);
         }
@@ -152,6 +156,7 @@ impl Gateway {
                 names,
                 &BucketDocuments::default(),
                 change,
+                tags,
             )
             .await?;
         let command = configured.unwrap_or(Command::CreateBucket(create));

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use api::documents::{BucketDocuments, Permission, Policy, acl_document};
+use api::documents::{BucketDocuments, Permission, Policy, acl_document, tags_document};
 use api::port::{BucketChange, BucketName, BucketSettings, Caller, Error, Resource, Versioning};
 use api::s3::ErrorCode;
 use node_common::audit;
@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::records::{
-    self, AclGrant, AclPermission, BucketDocument, BucketRecord, DocumentKind, Grantee,
+    self, AclGrant, AclPermission, BucketDocument, BucketRecord, DocumentKind, Grantee, MetadataPair,
 };
 use raft_types::{BucketId, Command, Feature, FeatureV2, Outcome};
 
@@ -71,6 +71,13 @@ pub(super) fn require_level(tables: &impl ReadTables) -> Result<(), Error> {
         return Ok(());
     }
     Err(not_finalized())
+}
+
+async fn has_feature(view: &RequestView, feature: FeatureV2) -> Result<bool, Error> {
+    let enabled = view.decide(feature, |view, feature| {
+        queries::has_feature_v2(view.tables(), *feature).map_err(state_fault)
+    });
+    Ok(enabled.await?.1)
 }
 
 fn not_finalized() -> Error {
@@ -147,6 +154,7 @@ impl Gateway {
                 (name, owner),
                 &documents,
                 change,
+                &[],
             )
             .await?
         {
@@ -167,10 +175,7 @@ impl Gateway {
     async fn check_new_policy(&self, view: &RequestView, policy: &Policy) -> Result<(), Error> {
         let users = self.policy();
         policy.review(|name| users.has_user(name))?;
-        let has_level = view.decide((), |view, ()| {
-            queries::has_feature_v2(view.tables(), FeatureV2::Tenants).map_err(state_fault)
-        });
-        if policy.needs_level_6() && !has_level.await?.1 {
+        if policy.needs_level_6() && !has_feature(view, FeatureV2::Tenants).await? {
             return Err(not_finalized());
         }
         Ok(())
@@ -188,6 +193,7 @@ impl Gateway {
             grants,
             lock,
         }: BucketChange,
+        initial_tags: &[MetadataPair],
     ) -> Result<Option<Command>, Error> {
         let mut documents = Vec::from_iter(document);
         let new = BucketDocuments::parse(name, documents.clone())?;
@@ -196,6 +202,21 @@ impl Gateway {
         }
         if let Some(policy) = &new.policy {
             self.check_new_policy(view, policy).await?;
+        }
+        if new.text(DocumentKind::Encryption).is_some()
+            && !has_feature(view, FeatureV2::EncryptionRules).await?
+        {
+            if new.blocks_customer_keys() {
+                return Err(not_finalized());
+            }
+            // The other options have no effect, so they are accepted without being stored.
+            return Ok(None);
+        }
+        if !initial_tags.is_empty() {
+            documents.push(BucketDocument {
+                kind: DocumentKind::Tagging,
+                text: tags_document(initial_tags),
+            });
         }
         let grants = grants
             .map(|grants| self.checked_acl(grants, owner, old))

@@ -2,8 +2,8 @@
 
 use raft_types::commands::{BucketTarget, ChangeObject, ConfigureBucket, ObjectChange};
 use raft_types::keys::{BucketDocumentsKey, BucketKey, CurrentKey, Table, VersionKey};
-use raft_types::records::{Content, VersionEntry, Versioning};
-use raft_types::{Feature, Outcome, Record, Rejection, limits};
+use raft_types::records::{Content, DocumentKind, VersionEntry, Versioning};
+use raft_types::{Feature, FeatureV2, Outcome, Record, Rejection, limits};
 
 use super::context::Context;
 use super::stop::Stop;
@@ -15,6 +15,13 @@ pub(super) fn configure_bucket<T: ReadTables>(
     command: ConfigureBucket,
 ) -> Result<Outcome, Stop> {
     context.require(Feature::BucketConfiguration)?;
+    if command
+        .documents
+        .iter()
+        .any(|document| document.kind == DocumentKind::Encryption)
+    {
+        context.require_v2(FeatureV2::EncryptionRules)?;
+    }
     let (bucket, outcome) = match command.bucket {
         BucketTarget::Existing(bucket) => (bucket, Outcome::Done),
         BucketTarget::New(create) => match bucket::create(context, create)? {

@@ -170,6 +170,8 @@ numbered! {
         6 => Ownership,
         /// The bucket's ACL.
         7 => Acl,
+        /// The options of its encryption rule. Needs [`FeatureV2::EncryptionRules`](crate::FeatureV2::EncryptionRules).
+        8 => Encryption,
     }
 }
 

@@ -3,6 +3,7 @@
 //! A form does not declare the length of its file, so a file of more than one part is stored as a multipart upload,
 //! with one part in memory at a time.
 
+mod digests;
 mod parser;
 mod policy;
 
@@ -17,17 +18,18 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use http_body::Body;
 
+use self::digests::FileDigests;
 use self::parser::{Fields, Form, MAX_FIELDS};
-use super::{write_etag, write_stored};
+use super::multipart::checksum_algorithm;
+use super::{write_checksum, write_etag, write_stored};
 use crate::documents::{self, MAX_OBJECT_TAGS, Permission};
 use crate::port::{
-    AuthType, BodyError, BucketName, Caller, Checksum, ChecksumAlgorithm, Client, CompleteUpload,
-    CompletedPart, CreateUpload, Error, Intent, ObjectGateway, ObjectKey, PartNumber, PutObject, RequestInfo,
-    Resource, StoredObject, UploadPart, UploadRef, VerifiedBody, WriteConditions,
+    AuthType, BucketName, Caller, Client, CompleteUpload, CompletedPart, CreateUpload, Error, Intent,
+    ObjectGateway, ObjectKey, PartNumber, PutObject, RequestInfo, Resource, StoredObject, UploadPart,
+    UploadRef, VerifiedBody, WriteConditions,
 };
 use crate::s3::auth::{AuthError, FormSignature, PayloadMode};
-use crate::s3::body::{BodyKind, BodySpec, Checksummer};
-use crate::s3::checksum;
+use crate::s3::body::{BodyKind, BodySpec};
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 use crate::s3::incoming::Tracked;
@@ -35,7 +37,7 @@ use crate::s3::observe::RequestRecord;
 use crate::s3::percent::encode_for_listing;
 use crate::s3::reply::Reply;
 use crate::s3::request::{
-    Headers, Query, check_amz_headers, echo_customer_key, host, metadata, request_context,
+    Headers, Query, check_amz_headers, echo_customer_key, host, metadata, refuse_blocked_key, request_context,
 };
 use crate::s3::service::{Inner, connection, refused};
 use crate::s3::xml;
@@ -111,10 +113,11 @@ where
         key: Some(key.clone()),
         ..Resource::bucket(bucket.clone(), Permission::PutObject)
     };
-    service
+    let settings = service
         .gateway
         .bucket_settings(upload.view().await?, upload.caller.clone(), resource)
         .await?;
+    refuse_blocked_key(upload.caller.context(), &settings.documents)?;
     let memory = tokio::time::timeout(MEMORY_WAIT, service.forms.reserve(length.min(PART as u64))).await;
     let _memory = memory.map_err(|_| Error::SlowDown {
         retry_after: Duration::from_secs(1),
@@ -131,23 +134,20 @@ where
             form,
             request,
             *sizes.start()..=max_put.min(*sizes.end()),
-            declared_checksum(&fields)?,
+            FileDigests::new(&fields, checksum_algorithm(&headers)?)?,
         )
         .await?;
-    let scheme = if connection(parts).is_https {
-        "https"
-    } else {
-        "http"
-    };
     let location = format!(
-        "{scheme}://{}{}/{}",
-        host(parts)?,
-        parts.uri.path().trim_end_matches('/'),
+        "{}/{}",
+        service.request_url(parts, host(parts)?).trim_end_matches('/'),
         encode_for_listing(key.as_str())
     );
     let mut reply = respond(&fields, &location, (bucket, &key), &stored);
     write_etag(&mut reply.headers, &stored.etag)?;
     write_stored(&mut reply.headers, stored.version.as_ref(), stored.encryption);
+    if let Some(checksum) = &stored.checksum {
+        write_checksum(&mut reply.headers, checksum);
+    }
     echo_customer_key(&headers, &mut reply.headers);
     Ok(reply)
 }
@@ -206,17 +206,6 @@ fn as_headers(fields: &Fields) -> Result<HeaderMap, S3Error> {
     fields.keys().filter(is_header).map(header).collect()
 }
 
-fn declared_checksum(fields: &Fields) -> Result<Option<Checksum>, S3Error> {
-    let found = ChecksumAlgorithm::ALL
-        .into_iter()
-        .find_map(|algorithm| Some((algorithm, fields.get(algorithm.header())?)));
-    found
-        .map(|(algorithm, text)| {
-            checksum::decode(algorithm, text).ok_or_else(|| ErrorCode::InvalidDigest.into())
-        })
-        .transpose()
-}
-
 fn respond<R>(
     fields: &Fields,
     location: &str,
@@ -228,13 +217,14 @@ fn respond<R>(
         .or(fields.get("redirect"))
         .filter(|url| url.starts_with("http://") || url.starts_with("https://"));
     let redirect = redirect.and_then(|url| {
+        let (url, fragment) = url.split_at(url.find('#').unwrap_or(url.len()));
         let result = [
             ("bucket", bucket.as_str()),
             ("key", key.as_str()),
             ("etag", &format!("\"{}\"", stored.etag.as_str())),
         ];
         HeaderValue::try_from(format!(
-            "{url}{}{}",
+            "{url}{}{}{fragment}",
             if url.contains('?') { '&' } else { '?' },
             serde_urlencoded::to_string(result).ok()?
         ))
@@ -278,16 +268,18 @@ impl<G: ObjectGateway> Upload<G> {
         mut form: Form<impl VerifiedBody>,
         request: PutObject,
         sizes: RangeInclusive<u64>,
-        expected: Option<Checksum>,
+        mut digests: FileDigests,
     ) -> Result<StoredObject, S3Error> {
         let service = Arc::clone(&self.service);
-        let (gateway, algorithm) = (&service.gateway, expected.map(|checksum| checksum.algorithm()));
+        let gateway = &service.gateway;
+        let algorithm = digests.algorithm;
         let body = |bytes: Bytes, algorithm| {
             service
                 .bodies
                 .copied(stream::iter([bytes.clone()]), bytes.len() as u64, algorithm)
         };
-        let (mut size, mut parts, mut summer) = (0, Vec::new(), algorithm.map(Checksummer::new));
+        let mut size = 0;
+        let mut parts = Vec::new();
         let last = loop {
             let bytes = form.read_file(PART).await?;
             size += bytes.len() as u64;
@@ -297,7 +289,7 @@ impl<G: ObjectGateway> Upload<G> {
                 }
                 .into());
             }
-            summer.iter_mut().for_each(|summer| summer.update(&bytes));
+            digests.update(&bytes);
             if bytes.len() < PART {
                 break bytes;
             }
@@ -309,9 +301,7 @@ impl<G: ObjectGateway> Upload<G> {
                 S3Error::new(ErrorCode::EntityTooSmall).detail("MinSizeAllowed", sizes.start().to_string())
             );
         }
-        if let Some(algorithm) = algorithm.filter(|_| summer.and_then(Checksummer::finish) != expected) {
-            return Err(BodyError::ChecksumMismatch(algorithm).into());
-        }
+        digests.verify()?;
         let Some(upload) = self.open.clone() else {
             return Ok(gateway
                 .put_object(

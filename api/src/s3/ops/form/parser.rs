@@ -89,7 +89,7 @@ impl<B: VerifiedBody> Form<B> {
         }
     }
 
-    /// Reads up to the content of the file, and replaces `${filename}` in the key.
+    /// Reads up to the content of the file, and replaces `${filename}` in every field.
     pub(super) async fn fields(&mut self) -> Result<Fields, S3Error> {
         let (mut fields, delimiter) = (Fields::new(), self.delimiter.clone());
         self.text_until(&delimiter).await?;
@@ -110,15 +110,31 @@ impl<B: VerifiedBody> Form<B> {
                     .next()
                     .filter(|name| name.len() <= 1024)
                     .ok_or(ErrorCode::KeyTooLong)?;
-                fields
-                    .entry("key".to_owned())
-                    .and_modify(|key| *key = key.replace("${filename}", file_name));
+                self.insert_file_name(&mut fields, file_name)?;
                 return Ok(fields);
             }
-            if fields.insert(name, self.text_until(&delimiter).await?).is_some() {
-                return Err(malformed("A field of the form is given twice."));
+            let mut value = self.text_until(&delimiter).await?;
+            if let Some(earlier) = fields.get(&name) {
+                if !name.starts_with("x-amz-meta-") {
+                    return Err(malformed("A field of the form is given twice."));
+                }
+                value = format!("{earlier},{value}");
             }
+            fields.insert(name, value);
         }
+    }
+
+    /// The bytes that this adds count against the limit of the fields.
+    fn insert_file_name(&self, fields: &mut Fields, file_name: &str) -> Result<(), S3Error> {
+        const VARIABLE: &str = "${filename}";
+        let uses = fields.values().flat_map(|value| value.matches(VARIABLE)).count();
+        if uses * file_name.len().saturating_sub(VARIABLE.len()) > self.fields_left {
+            return Err(ErrorCode::MaxPostPreDataLengthExceeded.into());
+        }
+        for value in fields.values_mut() {
+            *value = value.replace(VARIABLE, file_name);
+        }
+        Ok(())
     }
 
     /// The next `limit` bytes of the file. Fewer mean that it has ended and the whole body is verified.

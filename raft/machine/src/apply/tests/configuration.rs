@@ -2,7 +2,7 @@
 
 use raft_types::commands::*;
 use raft_types::records::*;
-use raft_types::{Command, DeleteResult, MillisUtc, Outcome, Rejection, VersionId, limits};
+use raft_types::{Command, DeleteResult, FeatureLevel, MillisUtc, Outcome, Rejection, VersionId, limits};
 
 use super::fixture::{Machine, key};
 use crate::queries;
@@ -175,4 +175,20 @@ fn events_stay_until_every_endpoint_has_them_or_the_queue_is_full() {
         }));
     }
     assert!(queue(&machine).bytes <= limits::EVENT_QUEUE);
+}
+
+#[test]
+fn an_encryption_rule_needs_level_6() {
+    for (level, is_stored) in [(5, false), (6, true)] {
+        let mut machine = Machine::ready_at(FeatureLevel(level));
+        let outcome = machine.command(Command::ConfigureBucket(Box::new(ConfigureBucket {
+            bucket: BucketTarget::Existing(machine.bucket),
+            documents: vec![BucketDocument {
+                kind: DocumentKind::Encryption,
+                text: "rule".to_owned(),
+            }],
+            lock: None,
+        })));
+        assert_eq!(outcome == Outcome::Done, is_stored);
+    }
 }

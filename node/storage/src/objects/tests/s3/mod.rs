@@ -2,8 +2,10 @@
 
 mod access;
 mod attributes;
+mod browsers;
 mod buckets;
 mod conditions;
+mod configuration;
 mod copying;
 mod deleting;
 mod documents;
