@@ -91,9 +91,11 @@ impl FeatureV2 {
     #[must_use]
     pub const fn since(self) -> FeatureLevel {
         match self {
-            Self::ManagedSettings | Self::Tenants | Self::LiveTransfers | Self::StableEventCursors | Self::EncryptionRules => {
-                FeatureLevel(6)
-            }
+            Self::ManagedSettings
+            | Self::Tenants
+            | Self::LiveTransfers
+            | Self::StableEventCursors
+            | Self::EncryptionRules => FeatureLevel(6),
         }
     }
 
