@@ -106,6 +106,17 @@ impl RealServer {
         server.sockets = sockets;
         server.wait_until_succeeds(&mut server.curl(""));
         server.run(server.curl(BUCKET).args(["--request", "PUT", "--data", ""]));
+        // S3 is served before the volume server has registered, and writes fail until then.
+        let probe = format!("{BUCKET}/ready");
+        server.wait_until_succeeds(server.curl(&probe).args([
+            "--request",
+            "PUT",
+            "--header",
+            "content-type: text/plain",
+            "--data",
+            "x",
+        ]));
+        server.run(server.curl(&probe).args(["--request", "DELETE"]));
         Some(server)
     }
 

@@ -96,6 +96,17 @@ pub(crate) async fn check_settings(
     check_users(metadata, added).await
 }
 
+/// Refuses a bucket that a migration creates, if it would inherit grants.
+pub(crate) fn check_copied_bucket(
+    view: &View,
+    secret: &ClusterSecret,
+    settings: &ClusterSettings,
+    name: &BucketName,
+) -> Result<(), NameError> {
+    let grants = Grants::with_users(settings, view, secret)?;
+    check_declared_bucket(view, name, &grants, &grants)
+}
+
 /// Records the users that new settings remove.
 pub(crate) async fn record_removed_users(
     metadata: &Metadata,

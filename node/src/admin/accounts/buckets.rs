@@ -11,7 +11,9 @@ use raft_types::{BucketId, BucketName, Command, Outcome, PrincipalName};
 use super::bucket_policy::{BucketPolicy, PolicyReview};
 use super::source::SourceBucket;
 use crate::admin::service::{AdminService, fault, no_outcome};
+use crate::admin::tenants::name_refused;
 use crate::config::{EncryptionMode, OPERATOR};
+use crate::identity_access::names;
 
 const DIFFERS: &str = "the bucket has another one here, which is kept";
 
@@ -74,6 +76,10 @@ impl AdminService {
                     .settings_in(tables)
                     .map_err(|error| Error::Internal(error.to_string()))?;
                 let mut target = Target::read(tables, &name, &remote)?;
+                if target.id.is_none() {
+                    names::check_copied_bucket(tables, &agreement.secret, &settings, &name)
+                        .map_err(name_refused)?;
+                }
                 target.documents.block.block_public_policy |= settings.blocks_public_access;
                 Ok((target, settings.encryption.mode))
             })
@@ -227,6 +233,7 @@ impl Plan {
             }
             plan.lock = plan.unless_set("object-lock", target.lock, lock);
         }
+        plan.list_surplus(&target.documents, &source.documents);
         for (name, document) in source.documents {
             if document.kind == DocumentKind::Policy {
                 let added = plan.add_policy(&document.text, &target.documents, request, review);
@@ -239,6 +246,29 @@ impl Plan {
             }
         }
         Ok(plan)
+    }
+
+    /// Lists documents that grant access or delete objects here, but not at the source. It may have removed them.
+    fn list_surplus(&mut self, here: &BucketDocuments, source: &[(&str, BucketDocument)]) {
+        for (name, kind) in [
+            ("policy", DocumentKind::Policy),
+            ("lifecycle", DocumentKind::Lifecycle),
+            ("cors", DocumentKind::Cors),
+        ] {
+            let is_here = here.text(kind).is_some_and(|text| {
+                kind != DocumentKind::Policy || !BucketPolicy::parse(text).own().is_empty()
+            });
+            let is_listed = self.report.left_out.iter().any(|why| why.starts_with(name));
+            if is_here && !is_listed && source.iter().all(|(_, document)| document.kind != kind) {
+                self.record(
+                    name,
+                    Err(
+                        "the source has none, but one is in force here; delete it unless you want it"
+                            .to_owned(),
+                    ),
+                );
+            }
+        }
     }
 
     /// Returns the source's value if the bucket has none.

@@ -199,3 +199,20 @@ async fn new_conditions_need_level_6() {
     review.has_level_6 = false;
     assert!(review.check(policy, "photos").unwrap_err().contains("level 6"));
 }
+
+#[tokio::test]
+async fn documents_that_the_source_removed_are_listed() {
+    let node = Fixture::new().await;
+    node.copy(|request| request.allow_public = true).await.unwrap();
+    let mut request = CopyBucketRequest::default();
+    request.bucket = "photos".to_owned();
+    let report = Box::pin(node.service.copy_bucket(&request, SourceBucket::new("photos")))
+        .await
+        .unwrap();
+    let names: Vec<_> = report
+        .left_out
+        .iter()
+        .filter_map(|why| why.split(':').next())
+        .collect();
+    assert_eq!(names, ["policy", "lifecycle"]);
+}
