@@ -128,7 +128,9 @@ impl Plan {
         }
         if self.spec.copies_versions && !old.spec.copies_versions {
             return Some(
-                "ran without --versions, and older versions cannot be put under its copies; migrate into a new bucket",
+                "ran without --versions, and older versions cannot be put under its copies; repeat it without \
+                 --versions, or create a versioned bucket and run `holdfast admin migrate REMOTE --source-bucket SOURCE \
+                 --bucket NEW --versions`",
             );
         }
         // A run without versions would leave gaps in the histories.

@@ -131,6 +131,7 @@ impl TransferRuns for Administrator {
                 .obstacles
                 .extend(obstacle(&row, cursor.is_empty() && entries == 0));
         }
+        response.obstacles.extend(page.old_versions);
         response.matching_objects = page.matching.objects;
         response.matching_bytes = page.matching.bytes;
         response.unproven = page.unproven;

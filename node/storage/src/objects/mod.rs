@@ -37,6 +37,7 @@ mod list;
 mod lock_clock;
 mod memory;
 mod multipart;
+mod old_versions;
 mod put;
 mod read;
 mod read_only;

@@ -1,12 +1,33 @@
 //! Recognizes keys that [`queries::key_writer`] attributes to a client, although none has superseded the source's object.
 
-use raft_machine::queries::{self, KeyWriter};
+use raft_machine::queries::{self, KeyWriter, Lookup};
 use raft_machine::{Fault, ReadTables};
 use raft_types::keys::TransferKey;
 use raft_types::{BucketId, ObjectKey};
 
 pub(crate) const EXPIRED: &str = "a lifecycle rule has expired its key in the bucket; change the rule and upload it \
     with an S3 client, or delete it at the source";
+
+pub(crate) const NEWER_AT_SOURCE: &str = "it has changed at the source since a client or a rebuild wrote its key in the \
+    bucket; upload the right object to the bucket with an S3 client, or delete the key there";
+
+/// Whether the key's newest version or delete marker is too old to supersede what the source wrote at `source_ms`.
+///
+/// Equal times count: a copy has its original's time, possibly in whole seconds, and looks like a client's write after
+/// a rebuild. A delete without a marker leaves no time to compare.
+pub(crate) fn is_too_old(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    key: &ObjectKey,
+    source_ms: u64,
+    is_deleted_at_source: bool,
+) -> Result<bool, Fault> {
+    Ok(match queries::lookup(tables, bucket, key, None)? {
+        Lookup::Object(object) => object.modified.0 <= source_ms,
+        Lookup::DeleteMarker(marker) => !is_deleted_at_source && marker.modified.0 <= source_ms,
+        Lookup::Nothing => false,
+    })
+}
 
 /// Whether the key has no current version because a lifecycle rule has expired what a transfer wrote.
 pub(crate) fn is_expired(tables: &impl ReadTables, bucket: BucketId, key: &ObjectKey) -> Result<bool, Fault> {

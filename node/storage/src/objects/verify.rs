@@ -21,9 +21,9 @@ use super::compare::have_same_bytes;
 use super::external::shown_etag;
 use super::gateway::Gateway;
 use super::rewrite::RewriteError::{self, Impossible};
-use super::rewrite::USER;
+use super::rewrite::{StoredBody, USER};
 use super::source_metadata::{check_attributes, check_headers};
-use super::superseded;
+use super::{old_versions, superseded};
 
 /// Keys in flight.
 const CONCURRENCY: usize = 8;
@@ -36,6 +36,12 @@ const OTHER_BYTES: &str = "its bytes differ from the bucket's; upload the right 
 const MISSING_VERSION: &str =
     "the bucket lacks one of its versions or delete markers, which was not copied yet or was deleted since";
 const NOT_COPIED: &str = "its bytes are only at the source; migrate again, or import with --copy";
+const LOST: &str = "its copy in the bucket has no good replica; upload it from the source with an S3 client, or, \
+    with --versions, migrate into a new bucket";
+const UNREADABLE: &str = "it cannot be read from the bucket; check the backends with `holdfast admin status`, and if \
+    they are up, upload it from the source with an S3 client";
+const SAME_SIZE: &str =
+    "the bucket's version has its size, but is neither newer nor known to be its copy; pass --bytes";
 
 /// Compares the source of one transfer with its bucket, page by page.
 #[derive(Debug)]
@@ -59,6 +65,8 @@ pub struct Comparison {
     pub superseded: u64,
     /// All other entries, by their names at the source.
     pub differences: Vec<SkippedRecord>,
+    /// Why noncurrent versions need the source, if the migration leaves them out. Set on the last page.
+    pub old_versions: Option<String>,
     /// The cursor of the next page.
     pub next: Option<String>,
 }
@@ -76,11 +84,15 @@ pub(super) struct Pair {
     pub(super) source: Version,
     pub(super) copy: Box<ObjectRecord>,
     is_proven: bool,
+    is_lost: bool,
 }
 
 impl Verifier {
     /// Fails only if the source cannot be listed. An object that cannot be read is a difference.
     pub async fn page(&self, cursor: &str) -> node_backend::Result<Comparison> {
+        if let Some(cursor) = cursor.strip_prefix(old_versions::CURSOR) {
+            return Ok(self.find_old_versions(cursor, Comparison::default()).await);
+        }
         let limit = if self.reads_bytes { 100 } else { 1000 };
         let query = ScanQuery::new(self.spec.prefix.as_str(), cursor, limit);
         let page: ScanPage<History> = if self.spec.copies_versions {
@@ -116,6 +128,11 @@ impl Verifier {
                 }),
             }
         }
+        let omits_versions =
+            self.spec.backend.is_none() && !self.spec.copies_versions && !self.store.is_local();
+        if comparison.next.is_none() && omits_versions {
+            return Ok(self.find_old_versions("", comparison).await);
+        }
         Ok(comparison)
     }
 
@@ -144,8 +161,14 @@ impl Verifier {
         };
         let mut verdict = matcher.run(&self.gateway, versions).await?;
         for pair in &mut verdict.pairs {
+            if pair.is_lost {
+                return Err(Impossible(LOST));
+            }
             if self.reads_bytes {
-                Box::pin(self.read_both(&key, pair)).await?;
+                match Box::pin(self.read_both(&key, pair)).await {
+                    Err(RewriteError::Failed(_)) => return Err(Impossible(UNREADABLE)),
+                    result => result?,
+                }
                 pair.is_proven = true;
             } else if self.store.is_local() {
                 // The tag of a file is its size and time.
@@ -230,8 +253,15 @@ impl Matcher {
         }
         let origin = queries::origin(tables, bucket, self.key.as_str())?.unwrap_or_default();
         let original = origin.of(transfer);
-        let is_superseded = queries::key_writer(tables, bucket, &self.key)? == KeyWriter::Client
+        let is_clients = queries::key_writer(tables, bucket, &self.key)? == KeyWriter::Client
             && !superseded::is_recreated(tables, &self.transfer, &self.key)?;
+        let is_contested = match versions.last() {
+            Some(newest) if is_clients => {
+                superseded::is_too_old(tables, bucket, &self.key, newest.modified_ms, !exists)?
+            }
+            _ => false,
+        };
+        let is_superseded = is_clients && !is_contested;
         let held = if self.with_versions {
             all_versions(tables, bucket, &self.key)?
         } else {
@@ -239,18 +269,10 @@ impl Matcher {
             Vec::from_iter(current.map(|object| VersionEntry::Object(Box::new(object))))
         };
         if is_superseded && !self.with_versions {
-            // Recording a changed original unlinks it from its earlier copy, which then looks like a client's write.
-            let mut newest = versions.iter().zip(&held);
-            let is_stale = original.is_some_and(|original| !original.is_adopted)
-                && newest.any(|(source, copy)| source.modified_ms > copy.modified().0);
-            return if is_stale {
-                Err(Impossible(CHANGED))
-            } else {
-                Ok(Verdict {
-                    is_superseded,
-                    pairs: Vec::new(),
-                })
-            };
+            return Ok(Verdict {
+                is_superseded,
+                pairs: Vec::new(),
+            });
         }
         let mismatch = match (held.is_empty(), self.with_versions) {
             (true, _) => MISSING,
@@ -262,9 +284,12 @@ impl Matcher {
         for (age, source) in versions.into_iter().rev().enumerate() {
             let Some(position) = self.find(&source, older, original) else {
                 // A client's write replaces no version of a history. A missing delete marker loses no data.
-                let may_be_missing = is_superseded && (source.is_delete_marker || source.id.is_none());
+                let may_be_missing = is_clients && (source.is_delete_marker || source.id.is_none());
                 if !may_be_missing {
                     return Err(Impossible(mismatch));
+                }
+                if is_contested && age == 0 {
+                    return Err(Impossible(conflict(&source, &held)));
                 }
                 verdict.is_superseded = true;
                 continue;
@@ -280,6 +305,7 @@ impl Matcher {
                 }
                 verdict.pairs.push(Pair {
                     is_proven: has_same_tag(&source, entry, original),
+                    is_lost: is_lost(tables, object)?,
                     copy: object.clone(),
                     source,
                 });
@@ -307,8 +333,29 @@ impl Matcher {
     }
 }
 
+/// The reason to report if the source's newest entry is neither matched nor superseded by `held`.
+fn conflict(source: &Version, held: &[VersionEntry]) -> &'static str {
+    match held.first() {
+        Some(VersionEntry::Object(object)) if !source.is_delete_marker && object.size == source.size => {
+            SAME_SIZE
+        }
+        _ => superseded::NEWER_AT_SOURCE,
+    }
+}
+
+/// Whether one of the version's blobs has no present replica.
+fn is_lost(tables: &impl ReadTables, object: &ObjectRecord) -> Result<bool, Fault> {
+    let bodies = StoredBody::all_of(tables, object)?;
+    for piece in bodies.iter().flat_map(|body| &body.record.pieces) {
+        if queries::blob(tables, piece.blob)?.is_none_or(|blob| blob.present() == 0) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Whether the entry has the source's ETag, or was copied from an original with its tag. Delete markers are all alike.
-fn has_same_tag(source: &Version, entry: &VersionEntry, original: Option<&Original>) -> bool {
+pub(super) fn has_same_tag(source: &Version, entry: &VersionEntry, original: Option<&Original>) -> bool {
     let VersionEntry::Object(object) = entry else {
         return true;
     };
@@ -320,7 +367,7 @@ fn has_same_tag(source: &Version, entry: &VersionEntry, original: Option<&Origin
 }
 
 /// The versions and delete markers of a key, newest first.
-fn all_versions(
+pub(super) fn all_versions(
     tables: &impl ReadTables,
     bucket: BucketId,
     wanted: &ObjectKey,

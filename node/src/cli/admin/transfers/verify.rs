@@ -88,10 +88,10 @@ impl Verification {
                 self.unproven
             ));
         }
-        let verdict = match (self.can_drop_source, self.versions) {
-            (false, _) => "must be kept",
-            (true, true) => "can be dropped",
-            (true, false) => "can be dropped, unless it has noncurrent versions that you need",
+        let verdict = if self.can_drop_source {
+            "can be dropped"
+        } else {
+            "must be kept"
         };
         lines.push(format!("the source {:?} {verdict}", self.source));
         if self.may_hide_keys {

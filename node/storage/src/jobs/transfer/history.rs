@@ -7,7 +7,7 @@ use raft_types::{MillisUtc, ObjectKey};
 
 use super::listing::Listed;
 use super::run::Run;
-use crate::objects::{RewriteError, TakenOver};
+use crate::objects::{RewriteError, TakenOver, superseded};
 
 const KEY_TAKEN: RewriteError = RewriteError::Impossible(
     "its key was written in the bucket before all its versions were copied; migrate them into another bucket",
@@ -31,18 +31,23 @@ impl Run {
                 self.take_over(key, Some((id.to_owned(), time))).await?
             };
             if outcome == TakenOver::Superseded {
+                let newest = versions.last().unwrap_or(version);
                 // A missing delete marker loses no data.
                 if versions[position..].iter().all(|left| left.is_delete_marker)
                     && self.writer(key)? == KeyWriter::Client
                 {
+                    if self.is_too_old(key, newest.modified_ms, true)? {
+                        return Err(RewriteError::Impossible(superseded::NEWER_AT_SOURCE));
+                    }
                     return Ok(Listed::Superseded);
                 }
                 // Only another transfer's copy of the same object can stand in for a version.
                 if versions.len() > 1 || self.writer(key)? == KeyWriter::Client {
                     return Err(KEY_TAKEN);
                 }
-                let tag = versions.last().and_then(|newest| newest.tag.as_deref());
-                return self.account_for(key, tag).await;
+                return self
+                    .account_for(key, newest.tag.as_deref(), newest.modified_ms)
+                    .await;
             }
         }
         Ok(Listed::Present)

@@ -113,8 +113,11 @@ impl Run {
 
     async fn visit_and_refresh(&self, key: &ObjectKey, versions: &[Version]) -> Result<Listed, RewriteError> {
         let listed = self.visit(key, versions).await?;
-        // An external version gets its tags and lock when it is copied.
-        if self.row.spec.refreshes_attributes && self.external(key)?.is_none() {
+        // An external version gets its tags and lock when it is copied. A client's version keeps its own.
+        if self.row.spec.refreshes_attributes
+            && self.external(key)?.is_none()
+            && (self.row.spec.copies_versions || self.writer(key)? != KeyWriter::Client)
+        {
             Box::pin(self.source.refresh_attributes(key, versions)).await?;
         }
         Ok(listed)
@@ -133,7 +136,7 @@ impl Run {
         let mut tag = newest.tag.clone();
         // Once recorded, it would look like an original that a client has superseded.
         if self.is_recreated(key)? {
-            return self.account_for(key, tag.as_deref()).await;
+            return self.account_for(key, tag.as_deref(), newest.modified_ms).await;
         }
         if let Some(known) = self.original(key.as_str())? {
             if tag.is_none() {
@@ -146,7 +149,7 @@ impl Run {
             let is_unchanged = tag.as_ref() == Some(&known.tag) && !(spec.updates && is_rewritten);
             // The old tag of a changed object stays recorded, so that every run reports the change.
             if is_unchanged || (!spec.updates && self.is_copied(key)?) {
-                return self.account_for(key, tag.as_deref()).await;
+                return self.account_for(key, tag.as_deref(), newest.modified_ms).await;
             }
         }
         if spec.backend.is_some() || !queries::has_live_transfers(&self.shared.metadata.local())? {
@@ -154,7 +157,7 @@ impl Run {
         }
         match self.take_over(key, None).await? {
             TakenOver::Done(_) | TakenOver::Unchanged => Ok(Listed::Present),
-            TakenOver::Superseded => self.account_for(key, tag.as_deref()).await,
+            TakenOver::Superseded => self.account_for(key, tag.as_deref(), newest.modified_ms).await,
         }
     }
 
@@ -205,12 +208,13 @@ impl Run {
         }
         let mut tags = BTreeMap::new();
         for found in batch {
-            tags.insert(found.key.as_str().to_owned(), found.tag.clone());
+            tags.insert(found.key.as_str().to_owned(), (found.tag.clone(), found.modified));
         }
         let keys = tags.keys().cloned().collect();
         let tags = &tags;
         let checked = self.for_each(keys, &mut step.skipped, |key| async move {
-            self.account_for(&object_key(&key)?, Some(tags[&key].as_str()))
+            let (tag, modified) = &tags[&key];
+            self.account_for(&object_key(&key)?, Some(tag.as_str()), modified.0)
                 .await
         });
         for listed in checked.await? {
@@ -224,11 +228,15 @@ impl Run {
         &self,
         key: &ObjectKey,
         tag: Option<&str>,
+        modified_ms: u64,
     ) -> Result<Listed, RewriteError> {
         let known = self.original(key.as_str())?;
         let is_recorded = known.is_some_and(|known| known.is_adopted && tag == Some(known.tag.as_str()));
         let difference = match self.writer(key)? {
             KeyWriter::Transfer(other) if other != self.key.transfer => CONFLICT,
+            KeyWriter::Client if self.is_too_old(key, modified_ms, false)? => {
+                RewriteError::Impossible(superseded::NEWER_AT_SOURCE)
+            }
             _ if is_recorded => return Ok(Listed::Present),
             KeyWriter::Client if self.is_recreated(key)? => RECREATED,
             KeyWriter::Client => return Ok(Listed::Superseded),

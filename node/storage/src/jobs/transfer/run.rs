@@ -331,6 +331,18 @@ impl Run {
         Ok(superseded::is_expired(&view, self.key.bucket, key)?)
     }
 
+    /// See [`superseded::is_too_old`]. Never for an import, whose store stays in use and keeps a changed original.
+    pub(super) fn is_too_old(
+        &self,
+        key: &ObjectKey,
+        source_ms: u64,
+        is_deleted_at_source: bool,
+    ) -> Result<bool, RewriteError> {
+        let view = self.shared.metadata.local();
+        Ok(self.row.spec.backend.is_none()
+            && superseded::is_too_old(&view, self.key.bucket, key, source_ms, is_deleted_at_source)?)
+    }
+
     /// Whether the newest entry of a key is this transfer's, and no longer needs the store.
     pub(super) fn is_copied(&self, key: &ObjectKey) -> Result<bool, RewriteError> {
         Ok(self.writer(key)? == KeyWriter::Transfer(self.key.transfer) && self.external(key)?.is_none())

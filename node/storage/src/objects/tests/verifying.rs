@@ -8,10 +8,10 @@ use api::port::Versioning;
 use node_backend::Reply;
 use node_backend::plain::{Directory, PlainStore};
 use raft_machine::queries;
-use raft_types::commands::TransferChange;
+use raft_types::commands::{MarkSuspect, TransferChange};
 use raft_types::keys::TransferKey;
 use raft_types::records::TransferSpec;
-use raft_types::{BackendName, TransferId};
+use raft_types::{BackendName, Command, TransferId};
 use tempfile::TempDir;
 
 use crate::objects::{Comparison, Source, Stores, Throttle, Verifier};
@@ -160,4 +160,21 @@ async fn noncurrent_copies_are_compared() {
     let comparison = migration.verify(true).await;
     assert_eq!(differing(&comparison), ["k"]);
     assert_eq!(comparison.matching.objects, 1);
+}
+
+#[tokio::test]
+async fn a_copy_needs_a_good_replica() {
+    let migration = Migration::start().await;
+    let world = &migration.world;
+    migration.copy("k", "text").await;
+    let blob = world.blobs_of("k")[0];
+    for replica in world.blob(blob).replicas {
+        let address = replica.address();
+        let command = Command::MarkSuspect(MarkSuspect { blob, address });
+        world.metadata.execute(command).await.unwrap();
+    }
+    assert_eq!(differing(&migration.verify(false).await), ["k"]);
+
+    world.put("k", &"text".into()).await.unwrap();
+    assert_eq!(migration.verify(false).await.superseded, 1);
 }

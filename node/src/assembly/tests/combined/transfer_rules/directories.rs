@@ -1,6 +1,8 @@
 //! Migrations from a directory.
 
-use super::with_bucket;
+use std::time::Duration;
+
+use super::{set_modified, with_bucket};
 
 #[test]
 fn every_run_reports_stale_bytes() {
@@ -88,4 +90,33 @@ fn an_expired_key_is_not_superseded() {
     }
     world.send("PUT /data/k", &[], b"client").ok();
     assert_eq!(world.transfer("migrate remote").unwrap()["superseded"], 1);
+}
+
+#[test]
+fn a_later_write_at_the_source_conflicts() {
+    for (request, body) in [("PUT /data/k", "client"), ("DELETE /data/k", "")] {
+        let mut world = with_bucket();
+        world.enable_versions();
+        world.write_file("remote/k", "old");
+        world.transfer("migrate remote").unwrap();
+        world.send(request, &[], body.as_bytes()).ok();
+        world.advance(Duration::from_secs(2));
+        set_modified(&world.write_file("remote/k", "newer"), world.now());
+        assert!(!world.verifies("--bytes"));
+        world.transfer("migrate remote --update").unwrap_err();
+        world.assert_skipped(1, "k", "a client or a rebuild");
+
+        world.advance(Duration::from_secs(2));
+        world.send(request, &[], body.as_bytes()).ok();
+        assert_eq!(world.transfer("migrate remote").unwrap()["superseded"], 1);
+        assert!(world.verifies("--bytes"));
+    }
+}
+
+#[test]
+fn equal_bytes_are_no_conflict() {
+    let mut world = with_bucket();
+    world.send("PUT /data/k", &[], b"same").ok();
+    set_modified(&world.write_file("remote/k", "same"), world.now());
+    assert_eq!(world.transfer("migrate remote").unwrap()["superseded"], 0);
 }

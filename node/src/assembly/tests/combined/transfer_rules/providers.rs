@@ -17,6 +17,8 @@ const MD5_OF_X: &str = "9dd4e461268c8034f5c8564e155c67a6";
 struct Quirks {
     /// The keys that every listing returns, in this order and with ETags.
     listing: Option<[&'static str; 2]>,
+    /// The ETags of the versions of `k`, newest first.
+    versions: &'static [&'static str],
     /// Replaces the response to a GET or HEAD of an object, given how many came before.
     read: Option<fn(&RequestHead, usize) -> Option<Treatment>>,
     /// Added to the response to a GET or HEAD of an object.
@@ -28,6 +30,7 @@ impl Front for Quirks {
     fn before(&self, request: &RequestHead) -> Treatment {
         let treatment = match operation(request) {
             "ListObjectsV2" => self.listing.map(listing_of),
+            "ListObjectVersions" if !self.versions.is_empty() => Some(versions_of(self.versions)),
             "GetObject" | "HeadObject" => {
                 let earlier = self.reads.fetch_add(1, Ordering::Relaxed);
                 self.read.and_then(|read| read(request, earlier))
@@ -54,6 +57,20 @@ fn listing_of(keys: [&str; 2]) -> Treatment {
     let body = format!(
         "<ListBucketResult><IsTruncated>false</IsTruncated>{}</ListBucketResult>",
         entries.concat()
+    );
+    Treatment::Answer(200, body)
+}
+
+fn versions_of(etags: &[&str]) -> Treatment {
+    let entries = etags.iter().map(|etag| {
+        format!(
+            "<Version><Key>k</Key><VersionId>{etag}</VersionId><Size>1</Size><ETag>\"{etag}\"</ETag>\
+             <LastModified>2001-09-09T01:46:40Z</LastModified></Version>"
+        )
+    });
+    let body = format!(
+        "<ListVersionsResult><IsTruncated>false</IsTruncated>{}</ListVersionsResult>",
+        entries.collect::<Vec<_>>().concat()
     );
     Treatment::Answer(200, body)
 }
@@ -195,4 +212,18 @@ fn a_mirror_supplies_an_archived_object() {
         .admin_beside("transfer", "transfers cancel data 1 --yes")
         .unwrap();
     assert_eq!(world.text_of("k"), "x");
+}
+
+#[test]
+fn uncopied_versions_keep_the_source() {
+    const ETAGS: &[&str] = &[MD5_OF_X, "415290769594460e2e485922904f345d"];
+    for (versions, can_drop) in [(&ETAGS[..1], true), (ETAGS, false)] {
+        let quirks = Quirks {
+            versions,
+            ..Quirks::default()
+        };
+        let (mut world, _provider) = with_source(&["k"], quirks);
+        world.transfer("migrate old").unwrap();
+        assert_eq!(world.verifies("--bytes"), can_drop);
+    }
 }
