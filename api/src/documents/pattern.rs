@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use memchr::memmem::Finder;
+use memchr::arch::all::twoway::Finder;
 
 const WORD: usize = u64::BITS as usize;
 /// The cost of each `WORD` characters of a segment that is not literal, in literal searches.
-const SLOW_SEARCH: usize = 6;
+const SLOW_SEARCH: usize = 4;
 const USER_VARIABLES: [&str; 2] = ["${aws:username}", "${aws:userid}"];
 
 #[derive(Debug)]
@@ -34,7 +34,8 @@ enum Piece {
 
 #[derive(Debug)]
 enum Search {
-    Literal(Box<Finder<'static>>),
+    /// Two-Way search. `memmem` is faster on ordinary text, but several times slower on text that is made to be slow.
+    Literal(Finder, String),
     WithWildcard(ShiftAnd),
     /// Has a variable, so it is compiled once the user is known.
     Template(Segment),
@@ -202,7 +203,7 @@ impl Search {
 
     fn compile(characters: &[Option<char>]) -> Self {
         match characters.iter().copied().collect::<Option<String>>() {
-            Some(literal) => Self::Literal(Box::new(Finder::new(&literal).into_owned())),
+            Some(literal) => Self::Literal(Finder::new(literal.as_bytes()), literal),
             None => Self::WithWildcard(ShiftAnd::new(characters)),
         }
     }
@@ -210,7 +211,9 @@ impl Search {
     /// The text after the leftmost match.
     fn skip_past<'t>(&self, text: &'t str, user: Option<&str>) -> Option<&'t str> {
         match self {
-            Self::Literal(finder) => text.get(finder.find(text.as_bytes())? + finder.needle().len()..),
+            Self::Literal(finder, needle) => {
+                text.get(finder.find(text.as_bytes(), needle.as_bytes())? + needle.len()..)
+            }
             Self::WithWildcard(search) => search.skip_past(text),
             Self::Template(segment) => Self::compile(&segment.characters(user?)).skip_past(text, None),
         }
@@ -218,7 +221,7 @@ impl Search {
 
     fn cost(&self) -> usize {
         match self {
-            Self::Literal(_) => 1,
+            Self::Literal(..) => 1,
             Self::WithWildcard(search) => SLOW_SEARCH * search.wildcards.len(),
             Self::Template(segment) => {
                 SLOW_SEARCH * segment.characters(USER_VARIABLES[0]).len().div_ceil(WORD)

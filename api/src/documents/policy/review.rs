@@ -6,7 +6,7 @@ use crate::documents::pattern::{Cost, Pattern, has_variable};
 use crate::documents::{ConditionKey, Invalid, Permission};
 
 const MAX_COMPARISONS: usize = 1000;
-const MAX_SEARCHES: usize = 20;
+const MAX_SEARCHES: usize = 12;
 
 impl Policy {
     /// Checks a new policy.
@@ -89,7 +89,7 @@ impl Policy {
         }
         (searches > MAX_SEARCHES).then(|| format!(
             "its patterns need {searches} searches, and the limit is {MAX_SEARCHES}. Text between two `*`s is one \
-             search, or six per 64 characters if it has a `?` or a variable; match by prefix or suffix instead"
+             search, or four per 64 characters if it has a `?` or a variable; match by prefix or suffix instead"
         ))
     }
 }
