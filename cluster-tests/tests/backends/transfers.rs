@@ -154,7 +154,12 @@ async fn an_import_moves_no_bytes_and_deletes_originals_only_after_its_commit() 
         .put("/store/app/overwritten", "never imported")
         .await
         .expect(200);
-    run(&cluster, "import commit --bucket bucket --yes");
+    // Its exit code depends on whether a scheduled listing has already reported that original.
+    admin(&cluster, 0, "import commit --bucket bucket --yes");
+    until_transfer(&cluster, 0, "the report", |import| {
+        import["skipped"] == 1 && import["original_objects"] == 4
+    })
+    .await;
     assert!(!originals(&provider).await.contains(&"app/deleted".to_owned()));
     run(&cluster, "keys encrypt-existing");
     until_transfer(&cluster, 0, "the deletions", |import| {

@@ -253,6 +253,8 @@ impl Encrypting {
     ) -> Result<Response, Failure> {
         let first = layout.locate(range.start)?;
         let last = layout.locate(range.end.saturating_sub(1))?;
+        // After an empty first part, the first byte is not in the first chunk.
+        let opened = opened.filter(|_| first.chunk.start == 0);
         let response = match (opened, format) {
             (Some(response), _) => response,
             (None, Format::Legacy(..)) => self.fetch(stored, 0..stored.size).await?,
