@@ -38,10 +38,10 @@ pub(super) fn parse<T: DeserializeOwned>(text: &str, root: &str) -> Result<T, In
         // Only the local names count. Removing the namespace from tags lets the types refuse unknown fields.
         match &event {
             Event::Start(tag) if has_only_namespaces(tag) => {
-                stripped.extend(["<", tag.name().into_inner(), ">"])
+                stripped.extend(["<", tag.name().into_inner(), ">"]);
             }
             Event::Empty(tag) if has_only_namespaces(tag) => {
-                stripped.extend(["<", tag.name().into_inner(), "/>"])
+                stripped.extend(["<", tag.name().into_inner(), "/>"]);
             }
             Event::Start(_) | Event::Empty(_) => {
                 stripped += &markup.replace(&declarations[0], "").replace(&declarations[1], "");
