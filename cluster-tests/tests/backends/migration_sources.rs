@@ -42,7 +42,8 @@ async fn fill(source: &Client) -> Vec<String> {
             .await
             .expect(200)
     });
-    stream::iter(puts).buffer_unordered(8).count().await;
+    // One at a time: a SeaweedFS that has just started fails concurrent writes while it creates its volumes.
+    stream::iter(puts).buffered(1).count().await;
     source.put("/store/empty", "").await.expect(200);
     source
         .put_in_parts("/store/parts", &[vec![1; 5 << 20], vec![2; 1 << 20]])
