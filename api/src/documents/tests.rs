@@ -207,8 +207,8 @@ fn required_values_cannot_be_faked() {
 #[test]
 fn costly_patterns_load_and_fail_the_review() {
     for (path, is_accepted) in [
-        ("/*a".repeat(13), true),
-        ("/*a".repeat(14), false),
+        ("/*a".repeat(11), true),
+        ("/*a".repeat(12), false),
         ("/*/????-??-??/*".to_owned(), true),
         (format!("/*{}*", "a?".repeat(100)), false),
         (format!("/{}", "?".repeat(1000)), false),

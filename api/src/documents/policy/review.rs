@@ -6,7 +6,7 @@ use crate::documents::pattern::{Cost, Pattern, has_variable};
 use crate::documents::{ConditionKey, Invalid, Permission};
 
 const MAX_COMPARISONS: usize = 1000;
-const MAX_SEARCHES: usize = 12;
+const MAX_SEARCHES: usize = 10;
 
 impl Policy {
     /// Checks a new policy.
