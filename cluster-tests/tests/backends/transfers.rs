@@ -154,8 +154,10 @@ async fn an_import_moves_no_bytes_and_deletes_originals_only_after_its_commit() 
         .put("/store/app/overwritten", "never imported")
         .await
         .expect(200);
-    // Its exit code depends on whether a scheduled listing has already reported that original.
-    admin(&cluster, 0, "import commit --bucket bucket --yes");
+    // The commit fails only if it joins a scheduled listing, which reports that one original.
+    let commit = admin(&cluster, 0, "--json import commit --bucket bucket --yes");
+    let has_skipped = commit.json()[0]["skipped"] == 1;
+    commit.expect(i32::from(has_skipped));
     until_transfer(&cluster, 0, "the report", |import| {
         import["skipped"] == 1 && import["original_objects"] == 4
     })
