@@ -30,7 +30,7 @@ struct Child {
 
 /// The sorted entries of the large folders in which a page has ended.
 ///
-/// A walk that enters a folder reads it anew, so it misses only files that were created after it began.
+/// A walk rereads each folder that it descends into, so it misses only files that were created after it began.
 #[derive(Default)]
 pub(super) struct FolderCache(Mutex<VecDeque<CachedFolder>>);
 

@@ -172,7 +172,7 @@ async fn taken_or_invalid_key_is_left_out() {
 #[tokio::test]
 async fn policy_with_an_unknown_user_is_left_out() {
     let node = Fixture::new().await;
-    for (user, is_copied) in [("nobody", false), ("ann", true)] {
+    for (user, is_copied) in [("missing", false), ("ann", true)] {
         let policy = UPLOADS.replace(
             r#""Allow""#,
             &format!(r#""Allow","Principal":{{"AWS":"{user}"}}"#),

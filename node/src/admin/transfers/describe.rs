@@ -76,7 +76,8 @@ pub(super) fn describe(
         originals,
         ..
     } = row;
-    let (mut done, mut left) = (progress.copied, row.external);
+    let mut done = progress.copied;
+    let mut left = row.external;
     if spec.is_export && progress.phase != TransferPhase::Done {
         let all = queries::bucket_counters(tables, key.bucket).map_err(fault)?;
         done = progress.listed;

@@ -75,7 +75,8 @@ impl Transfers for Administrator {
     }
 
     async fn commit_import(&self, request: Request<TransferName>) -> Result<Response<Transfer>, Status> {
-        let (service, admin) = (self.service()?, api::admin::authenticated_admin(&request)?);
+        let service = self.service()?;
+        let admin = api::admin::authenticated_admin(&request)?;
         let (key, row) = service
             .query(move |tables| named(tables, &request.get_ref().bucket, request.get_ref().id))
             .await?;
@@ -99,7 +100,8 @@ impl Transfers for Administrator {
     }
 
     async fn cancel_transfer(&self, request: Request<TransferName>) -> Result<Response<Transfer>, Status> {
-        let (service, admin) = (self.service()?, api::admin::authenticated_admin(&request)?);
+        let service = self.service()?;
+        let admin = api::admin::authenticated_admin(&request)?;
         let (key, _) = service
             .query(move |tables| named(tables, &request.get_ref().bucket, request.get_ref().id))
             .await?;
@@ -211,7 +213,8 @@ fn bucket_named(tables: &impl ReadTables, name: &str) -> Result<(BucketId, Bucke
 }
 
 fn named(tables: &impl ReadTables, name: &str, id: u32) -> Result<(TransferKey, TransferRecord), Error> {
-    let (bucket, transfer) = (bucket_named(tables, name)?.0, TransferId(id));
+    let bucket = bucket_named(tables, name)?.0;
+    let transfer = TransferId(id);
     let row = queries::transfer(tables, bucket, transfer).map_err(fault)?;
     let missing = || {
         Error::NotFound(format!(

@@ -15,7 +15,7 @@ use crate::rows;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyWriter {
     /// The bucket neither has the key nor remembers it.
-    Nobody,
+    Unwritten,
     /// This transfer created its newest version or delete marker.
     Transfer(TransferId),
     /// A client or a lifecycle rule, or a transfer that has forgotten its original.
@@ -25,7 +25,7 @@ pub enum KeyWriter {
 impl KeyWriter {
     /// Whether a transfer may write or delete the key.
     pub fn allows(self, transfer: TransferId) -> bool {
-        self == Self::Nobody || self == Self::Transfer(transfer)
+        self == Self::Unwritten || self == Self::Transfer(transfer)
     }
 }
 
@@ -35,7 +35,7 @@ pub fn key_writer(tables: &impl ReadTables, bucket: BucketId, key: &ObjectKey) -
     let newest = match super::lookup(tables, bucket, key, None)? {
         Lookup::Object(object) => object.version,
         Lookup::DeleteMarker(marker) => marker.version,
-        Lookup::Nothing if origin.is_none() => return Ok(KeyWriter::Nobody),
+        Lookup::Nothing if origin.is_none() => return Ok(KeyWriter::Unwritten),
         Lookup::Nothing => return Ok(KeyWriter::Client),
     };
     let originals = origin.unwrap_or_default().originals;

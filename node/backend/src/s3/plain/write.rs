@@ -53,7 +53,8 @@ fn set_expires(value: Option<String>) -> impl Fn(&mut HttpRequest) + Send + Sync
 
 impl S3Backend {
     pub(super) async fn write_object(&self, key: &str, head: &Head, body: ReadBody) -> Result<()> {
-        let (bucket, key) = (&self.options.bucket, self.safe(Operation::Put, key)?);
+        let bucket = &self.options.bucket;
+        let key = self.safe(Operation::Put, key)?;
         let mut parts = Parts {
             body,
             size: PART_SIZE.max(head.size.div_ceil(PARTS as u64)),
@@ -92,7 +93,8 @@ impl S3Backend {
     }
 
     async fn put_parts(&self, key: &str, upload: &str, mut parts: Parts) -> Result<()> {
-        let (bucket, mut sent) = (&self.options.bucket, Vec::new());
+        let bucket = &self.options.bucket;
+        let mut sent = Vec::new();
         for number in (1..).take(parts.body.length().div_ceil(parts.size) as usize) {
             let (bytes, md5) = parts.next().await?;
             let request = self

@@ -161,8 +161,8 @@ fn declaring_a_tenants_bucket_needs_a_takeover() {
     assert!(world.reload_refusal().contains("belongs to user ann"));
     assert!(
         world
-            .admin_refusal("buckets set-owner team nobody")
-            .contains("no user nobody")
+            .admin_refusal("buckets set-owner team missing")
+            .contains("no user missing")
     );
     world.admin("buckets set-owner team operator");
     world.reload();

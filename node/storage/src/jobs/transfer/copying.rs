@@ -19,11 +19,9 @@ impl Run {
         if !(copies || row.spec.deletes || row.is_committed || row.is_cancelled) {
             return Ok(());
         }
-        let (view, bucket, after) = (
-            self.shared.metadata.local(),
-            self.key.bucket,
-            step.progress.after.clone(),
-        );
+        let view = self.shared.metadata.local();
+        let bucket = self.key.bucket;
+        let after = step.progress.after.clone();
         let page =
             tokio::task::spawn_blocking(move || queries::origins_after(&view, bucket, &after, TRANSFER_KEYS));
         let page = page.await.map_err(|_| api::port::Error::Internal)??;

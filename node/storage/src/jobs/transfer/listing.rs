@@ -241,7 +241,7 @@ impl Run {
             KeyWriter::Client if self.is_recreated(key)? => RECREATED,
             KeyWriter::Client => return Ok(Listed::Superseded),
             KeyWriter::Transfer(_) if self.external(key)?.is_none() => STALE,
-            KeyWriter::Transfer(_) | KeyWriter::Nobody => return Err(NOT_RECORDED),
+            KeyWriter::Transfer(_) | KeyWriter::Unwritten => return Err(NOT_RECORDED),
         };
         let current = queries::current(&self.shared.metadata.local(), self.key.bucket, key)?;
         let Some(object) = current else {
