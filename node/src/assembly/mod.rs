@@ -3,7 +3,11 @@
 //! This module owns the startup and shutdown order and builds each component from the settings. If a step
 //! fails, startup ends with an error that names the step, and everything already started is stopped.
 
+mod backends;
 pub(crate) mod ballast;
+mod components;
+mod context;
+mod data_path;
 mod digests;
 mod fatal_startup;
 mod gauges;
@@ -11,7 +15,9 @@ mod inventory;
 mod pass_through;
 mod raft_node;
 mod read_probe;
+mod register;
 mod running;
+mod services;
 mod start;
 #[cfg(test)]
 mod tests;

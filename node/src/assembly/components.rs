@@ -1,0 +1,98 @@
+//! The last startup step: combine the started components into a [`RunningNode`].
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::digests::Digests;
+use super::gauges::Gauges;
+use super::inventory::Inventory;
+use super::read_probe::ReadProbe;
+use super::running::{Parts, RunningNode};
+use crate::admin::{AdminServers, Console};
+use crate::attachment::keep_attaching::KeepAttaching;
+use crate::attachment::stores::ConfiguredStores;
+use crate::backup::shipper::Shipper;
+use crate::jobs::{Jobs, LocalNodeStatus};
+use crate::keys::BucketKeys;
+use crate::lifecycle::Failure;
+use crate::metadata::Metadata;
+use crate::peering::Peers;
+use crate::replicas::{Backends, Epochs};
+use crate::settings::adopted::{Adopted, KeepAdopted};
+use crate::settings::managed::LoadedConfig;
+
+/// The components of a running node, except for the Raft node.
+pub(super) struct NodeComponents {
+    pub(super) shipper: Option<Arc<Shipper>>,
+    pub(super) console: Console,
+    pub(super) tasks: tokio::task::JoinSet<()>,
+    pub(super) config: LoadedConfig,
+    pub(super) stores: Arc<ConfiguredStores>,
+    pub(super) metadata: Metadata,
+    pub(super) settings: Arc<Adopted>,
+    pub(super) local_status: Arc<LocalNodeStatus>,
+    pub(super) backends: Arc<Backends>,
+    pub(super) following: KeepAdopted,
+    pub(super) epochs: Arc<Epochs>,
+    pub(super) keys: Arc<BucketKeys>,
+    pub(super) jobs: Jobs,
+    pub(super) attaching: KeepAttaching,
+    pub(super) gauges: Gauges,
+    pub(super) failed: watch::Receiver<Option<Failure>>,
+}
+
+impl NodeComponents {
+    pub(super) fn running(self, node: raft::Node, peers: Option<Peers>, admins: AdminServers) -> RunningNode {
+        let Self {
+            shipper,
+            console,
+            tasks,
+            config,
+            stores,
+            metadata,
+            settings,
+            local_status,
+            backends,
+            following,
+            epochs,
+            keys,
+            jobs,
+            attaching,
+            gauges,
+            failed,
+        } = self;
+        let session_lost = jobs.session_lost();
+        let admin_api = admins.http_api();
+        let parts = Mutex::new(Some(Parts {
+            shipper,
+            tasks,
+            admins,
+            following,
+            jobs,
+            attaching,
+            gauges,
+            inventory: Inventory::start(&metadata),
+            node,
+            peers,
+        }));
+        RunningNode {
+            stores,
+            config,
+            admin_api,
+            console,
+            reads: ReadProbe::start(metadata.clone()),
+            metadata,
+            settings,
+            epochs,
+            keys,
+            local_status,
+            backends,
+            digests: Digests::default(),
+            parts,
+            fatal: failed,
+            session_lost,
+        }
+    }
+}

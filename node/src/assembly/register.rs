@@ -1,0 +1,50 @@
+//! Startup step: open a session and register this node in the metadata.
+
+use std::sync::Arc;
+
+use raft::TOLERANCE;
+use raft_machine::queries;
+use raft_types::records::Identity;
+
+use super::gauges::clock_ahead;
+use super::raft_node::{introduce, open_session};
+use crate::config::NodeConfig;
+use crate::lifecycle::AssembleError;
+use crate::metadata::{Metadata, Reads};
+use crate::settings::agreement::Agreement;
+use crate::settings::validator::SettingsValidator;
+use crate::{joining, secret};
+
+/// Registers the node. Returns the cluster's identity and the handle for reading and proposing its settings.
+pub(super) async fn register(
+    node: &raft::Node,
+    local: &NodeConfig,
+) -> Result<(Identity, Arc<Agreement>), AssembleError> {
+    let secret = Arc::new(secret::open(local)?);
+    let handle = node.handle();
+    let node_id = handle.identity().node;
+    let session = open_session(&handle).await?;
+    let metadata = Metadata::new(handle, session, Reads::default());
+    let identity = queries::identity(&metadata.local())?.ok_or("the metadata has no cluster identity")?;
+    introduce(&metadata, local, &identity).await?;
+    joining::admit_discovered(&metadata, local, &secret).await?;
+    let ahead = clock_ahead(&metadata.local())?;
+    if ahead > TOLERANCE {
+        tracing::warn!(
+            seconds = ahead.as_secs(),
+            "cluster time is ahead of this node's clock: either this clock is slow or a clock was \
+             wrong earlier; new objects are stamped with cluster time until the \
+             clock catches up"
+        );
+    }
+    let agreement = Arc::new(Agreement {
+        metadata,
+        node: node_id,
+        secret,
+        rules: SettingsValidator {
+            reserved_buckets: local.reserved_bucket_names(),
+            has_master_key: local.has_master_key(),
+        },
+    });
+    Ok((identity, agreement))
+}

@@ -1,0 +1,138 @@
+//! Startup steps: build the S3 and admin services, and start the background tasks.
+
+use std::sync::Arc;
+
+use api::s3::{Limits, RequestObserver, S3Config, S3Options, S3Service, ServerSideEncryption};
+use http::uri::Scheme;
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+
+use super::context::Context;
+use super::data_path::DataPath;
+use super::gauges::{GaugeParts, Gauges};
+use crate::admin::AdminService;
+use crate::attachment::stores::ConfiguredStores;
+use crate::backup::Backup;
+use crate::backup::shipper::Shipper;
+use crate::config::{Config, EncryptionMode};
+use crate::jobs::Schedule;
+use crate::objects::Gateway;
+use crate::secret;
+use crate::settings::managed::{LoadedConfig, keep_saved};
+
+impl Context<'_> {
+    pub(super) fn s3_service(
+        &self,
+        data: &DataPath,
+        observer: Arc<dyn RequestObserver>,
+    ) -> S3Service<Gateway> {
+        let config = S3Config {
+            domain: self.settings.domain.clone(),
+            region: self.settings.region.clone(),
+            scheme: if self.local.server.tls.is_some() {
+                Scheme::HTTPS
+            } else {
+                Scheme::HTTP
+            },
+            host_id: self.local.name.to_string(),
+            token_key: secret::token_key(&self.agreement.secret),
+            encryption: match self.settings.encryption.mode {
+                EncryptionMode::On => ServerSideEncryption::Always,
+                EncryptionMode::Off => ServerSideEncryption::NotAlways,
+            },
+            limits: Limits {
+                max_put: self.settings.max_object_size,
+                ..Limits::default()
+            },
+        };
+        let mut options = S3Options::default();
+        options.presigned_v2 = self.local.server.presigned_v2;
+        let observer = self.backends.usage().clients.counting(observer);
+        S3Service::with_options(
+            data.gateway.clone(),
+            config,
+            options,
+            data.bodies.clone(),
+            observer,
+        )
+    }
+
+    pub(super) fn admin_service(
+        &self,
+        data: &DataPath,
+        config: &LoadedConfig,
+        backup: Backup,
+    ) -> AdminService {
+        AdminService {
+            config: Arc::clone(config),
+            census: Default::default(),
+            stores: Arc::<ConfiguredStores>::clone(&data.stores),
+            reader: Arc::clone(&data.reader),
+            gateway: data.gateway.clone(),
+            legacy_objects: self.local.has_database.then(Default::default),
+            backup,
+            metadata: self.metadata.clone(),
+            identity: self.identity.clone(),
+            agreement: Arc::clone(&self.agreement),
+            keys: Arc::clone(&data.keys),
+            backends: Arc::clone(&self.backends),
+            local_status: Arc::clone(&self.local_status),
+        }
+    }
+
+    /// Returns `None` if automatic backups are off.
+    pub(super) fn backup_shipper(&self, backup: &Backup) -> Option<Arc<Shipper>> {
+        self.local.backup.enabled.then(|| {
+            Arc::new(Shipper {
+                backup: backup.clone(),
+                backends: Arc::clone(&self.backends),
+                identity: self.identity.clone(),
+                status: Arc::clone(&self.local_status),
+                config: self.local.backup.clone(),
+                log: self.local.metadata.clone(),
+                progress: Default::default(),
+            })
+        })
+    }
+
+    pub(super) fn start_gauges(&self, data: &DataPath) -> Gauges {
+        Gauges::start(GaugeParts {
+            metadata: self.metadata.clone(),
+            keys: Arc::clone(&data.keys),
+            backends: Arc::clone(&self.backends),
+            memory: self.memory.clone(),
+        })
+    }
+
+    pub(super) fn loaded_config(&self) -> LoadedConfig {
+        LoadedConfig::new(Mutex::new(Config {
+            node: self.local.clone(),
+            cluster: self.own.clone(),
+        }))
+    }
+
+    /// Starts automatic backups and the upkeep of local files.
+    pub(super) fn start_upkeep(
+        &self,
+        config: &LoadedConfig,
+        shipper: Option<Arc<Shipper>>,
+        schedule: Schedule,
+    ) -> JoinSet<()> {
+        let mut tasks = JoinSet::new();
+        if let Some(shipper) = shipper.filter(|_| schedule == Schedule::Timed) {
+            tasks.spawn(shipper.run());
+        }
+        tasks.spawn(super::ballast::keep(self.local.data_dir.clone()));
+        let data_dir_problem = self.own.file.data_dir_warning.as_ref().map(ToString::to_string);
+        self.local_status
+            .set_problem("default data_dir", data_dir_problem);
+        if self.own.file.is_managed() {
+            tasks.spawn(keep_saved(
+                Arc::clone(&self.agreement),
+                Arc::clone(config),
+                Arc::clone(&self.local_status),
+            ));
+        }
+        tasks
+    }
+}
