@@ -19,7 +19,7 @@ use node_crypto::{
     KeyVersion, MasterVersion,
 };
 
-/// Long enough to leave caches and clock ramps behind.
+/// Large enough that CPU caches and frequency ramp-up do not affect the result.
 const LARGE: usize = 64 << 20;
 const SMALL: usize = 4 << 10;
 /// Each figure is the best of several runs of at least this long.
@@ -116,7 +116,7 @@ struct Stored {
     bytes: Bytes,
 }
 
-/// Seals `plaintext` as it comes from a connection, in `piece` bytes; keeps the result if asked to.
+/// Seals `plaintext` in pieces of `piece` bytes, like a network body, and optionally keeps the output.
 fn seal(
     encryption: &Encryption,
     plaintext: &[u8],

@@ -16,13 +16,13 @@ pub const NONCE_LEN: usize = 12;
 /// Tag length in bytes.
 pub const TAG_LEN: usize = 16;
 
-/// Why an AEAD operation gave no result.
+/// An AEAD failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The tag does not belong to these bytes under this key. The buffer was wiped.
+    /// The tag does not match the data and key. The buffer was wiped.
     #[error("authentication failed")]
     TagMismatch,
-    /// The library refused to work: out of memory, or an input beyond GCM's limits.
+    /// The library failed: out of memory, or the input exceeds GCM's limits.
     #[error("the cipher operation failed")]
     Refused,
 }

@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-/// Running CRC-64/NVME over stored bytes: what the metadata keeps per blob, what providers call
-/// `x-amz-checksum-crc64nvme`, and what a scrub compares without any key.
+/// Incremental CRC-64/NVME of stored bytes. The metadata keeps it per blob, providers expose it as
+/// `x-amz-checksum-crc64nvme`, and a scrub can check it without a key.
 #[derive(Clone)]
 pub struct Crc64Nvme(crc_fast::Digest);
 
 impl Crc64Nvme {
-    /// The checksum of no bytes yet.
+    /// Starts an empty checksum.
     pub fn new() -> Self {
         Self(crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc64Nvme))
     }

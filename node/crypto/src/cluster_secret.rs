@@ -13,18 +13,17 @@ use crate::keys::{self, KeyFileError, read_key_file};
 use crate::secret::{NoEntropy, SecretKey, WeakKey, fill_random};
 use crate::{BlobId, DomainId, KeyId, KeyRef, KeyVersion};
 
-/// Bytes of a message authentication code.
+/// Length in bytes of a message authentication code.
 pub const MAC_LEN: usize = 32;
 /// Bytes that sealing adds.
 pub const SEALED_OVERHEAD: usize = 1 + SALT_LEN + TAG_LEN;
 
 const VERSION: u8 = 1;
-/// Random bytes per sealed message from which its key is derived: at 192 bits no number of messages
-/// brings two under one key, which random 96-bit nonces under one key could not promise.
+/// Length of the random salt from which each message's key is derived. At 192 bits, collisions are negligible for
+/// any number of messages, unlike with random 96-bit nonces under one key.
 const SALT_LEN: usize = 24;
 
-/// What a sealed message or a code is for. Each purpose has keys of its own, so nothing made for
-/// one is accepted for another.
+/// The purpose of a sealed message or MAC. Each purpose has its own keys, for domain separation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Purpose {
     /// Secret access keys at rest; the associated data is the access key id.
@@ -77,7 +76,7 @@ pub enum SealError {
     /// Written by a later release.
     #[error("sealed message version {0} is not supported by this release")]
     Version(u8),
-    /// No randomness.
+    /// The system's random number generator failed.
     #[error(transparent)]
     NoEntropy(#[from] NoEntropy),
     /// The cipher failed.
@@ -89,10 +88,10 @@ pub enum SealError {
 pub struct ClusterSecret(Prk);
 
 impl ClusterSecret {
-    /// Takes over the secret's bytes.
+    /// Creates the secret from its bytes.
     ///
     /// # Errors
-    /// Everything that cannot be 32 random bytes.
+    /// The bytes are clearly not random.
     pub fn new(bytes: &[u8; 32]) -> Result<Self, WeakKey> {
         SecretKey::from_operator(bytes).map(|secret| Self::from(&secret))
     }
@@ -102,8 +101,8 @@ impl ClusterSecret {
         read_key_file(path).map(|secret| Self::from(&secret))
     }
 
-    /// Encrypts and authenticates a short message, and `aad` with it, which the opener must know.
-    /// Sealing the same twice gives different bytes.
+    /// Encrypts a short message and authenticates it together with `aad`, which is needed to open it. The output is
+    /// randomized.
     pub fn seal(&self, purpose: Purpose, aad: &[u8], message: &[u8]) -> Result<Vec<u8>, SealError> {
         let mut salt = [0; SALT_LEN];
         fill_random(&mut salt)?;
@@ -142,8 +141,8 @@ impl ClusterSecret {
         self.mac(purpose, message).as_slice().ct_eq(mac).into()
     }
 
-    /// The right to write one blob sealed under this secret instead of a bucket key: for streams
-    /// that are too long to seal at once, such as backups.
+    /// Returns a sealer for one blob under this secret instead of a bucket key. For streams too long to seal in one
+    /// piece, such as backups.
     pub fn sealer(&self, purpose: Purpose, blob: BlobId, chunk: ChunkSize) -> Result<Sealer, keys::Error> {
         let data_key = SecretKey::generate()?;
         let wrapped = keys::wrapping(&self.stream_prk(purpose), KEY, blob).wrap(&data_key);
@@ -157,7 +156,7 @@ impl ClusterSecret {
         )?)
     }
 
-    /// The ability to read a blob that [`ClusterSecret::sealer`] wrote for the same purpose.
+    /// Returns an opener for a blob that [`ClusterSecret::sealer`] wrote for the same purpose.
     pub fn opener(
         &self,
         purpose: Purpose,
@@ -219,7 +218,7 @@ impl fmt::Debug for ClusterSecret {
     }
 }
 
-/// Stands for the cluster secret where frames name a bucket key; it has no versions.
+/// The placeholder for a bucket key in frames sealed under the cluster secret, which has no versions.
 const KEY: KeyRef = KeyRef {
     id: KeyId::CLUSTER_SECRET,
     version: KeyVersion(0),

@@ -6,16 +6,15 @@ use crate::frame::{ChunkSize, Sealer};
 use crate::keys::{self, Keyring};
 use crate::{BlobId, BucketId};
 
-/// The operator's word that bodies are to be stored unencrypted.
+/// A token showing that the operator has disabled encryption.
 ///
-/// Make it in the one place where `encryption.enabled: false` is read and hand it on from there.
-/// Nothing else leads to a plaintext blob: an [`Encryption::Enabled`] whose key is missing gives an
-/// error.
+/// Create it only where `encryption.enabled: false` is read, and pass it on. It is the only way to write a
+/// plaintext blob: [`Encryption::Enabled`] fails if its key is missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EncryptionDisabled(());
 
 impl EncryptionDisabled {
-    /// The settings in force say `encryption.enabled: false`.
+    /// Call only if the current settings have `encryption.enabled: false`.
     pub const fn by_settings() -> Self {
         Self(())
     }
@@ -24,18 +23,17 @@ impl EncryptionDisabled {
 /// How new bodies are written. Has no default.
 #[derive(Debug, Clone)]
 pub enum Encryption {
-    /// Suite 1 under the bucket's active key, or not at all.
+    /// Suite 1 under the bucket's active key. Never falls back to plaintext.
     Enabled(Arc<Keyring>),
     /// Suite 0.
     Disabled(EncryptionDisabled),
 }
 
 impl Encryption {
-    /// The right to write one new blob of a bucket. Draws a fresh data key when encryption is
-    /// enabled.
+    /// Returns a sealer for one new blob of a bucket. Generates a data key if encryption is enabled.
     ///
     /// # Errors
-    /// The bucket has no active key here, it is locked, or no randomness is to be had.
+    /// The bucket's active key is missing or locked on this node, or the random number generator failed.
     pub fn sealer(&self, bucket: BucketId, blob: BlobId, chunk: ChunkSize) -> Result<Sealer, keys::Error> {
         match self {
             Self::Enabled(keyring) => keyring.sealer(bucket, blob, chunk),

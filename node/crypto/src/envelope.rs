@@ -20,7 +20,7 @@ pub const OVERHEAD: u64 = (PREFIX + NONCE_LEN + TAG_LEN) as u64;
 /// Bytes that s3proxy adds to an object.
 pub const LEGACY_OVERHEAD: u64 = (NONCE_LEN + TAG_LEN) as u64;
 
-/// Why there is no plaintext or ciphertext.
+/// An encryption or decryption failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// No configured key unwraps the data key.
@@ -54,7 +54,7 @@ pub struct Part {
 }
 
 impl Part {
-    /// What the start of a chunk claims; `None` if it is too short or the length is absurd.
+    /// Parses a chunk's unauthenticated prefix. `None` if it is too short or the length is out of range.
     pub fn claimed_by(mut chunk: &[u8]) -> Option<Self> {
         let part = Self {
             number: chunk.try_get_u16().ok()?,
@@ -63,7 +63,7 @@ impl Part {
         (part.length < 1 << 48).then_some(part)
     }
 
-    /// The part that is stored in so many bytes, if one is.
+    /// The part with this stored length, or `None` if no part has that length.
     pub fn stored_in(number: u16, stored: u64) -> Option<Self> {
         let length = stored.checked_sub(stored.div_ceil(CHUNK + OVERHEAD) * OVERHEAD)?;
         Some(Self { number, length }).filter(|part| part.stored_length() == stored)

@@ -11,14 +11,14 @@ macro_rules! random_id {
         pub struct $name(pub [u8; 16]);
 
         impl $name {
-            /// Draws a new identifier from the system's random source.
+            /// Generates a new identifier from the system's random source.
             pub fn generate() -> Result<Self, NoEntropy> {
                 let mut bytes = [0; 16];
                 secret::fill_random(&mut bytes)?;
                 Ok(Self(bytes))
             }
 
-            /// The raw bytes, as they stand in stored formats.
+            /// The raw bytes, as used in stored formats.
             pub const fn as_bytes(&self) -> &[u8; 16] {
                 &self.0
             }
@@ -45,25 +45,24 @@ macro_rules! random_id {
 }
 
 random_id! {
-    /// Names one blob. Every chunk of the blob is bound to it, so bytes of one blob never pass for
-    /// those of another.
+    /// Identifies a blob. Every chunk is bound to it, so chunks cannot be substituted between blobs.
     BlobId
 }
 
 random_id! {
-    /// The cluster that wrote something.
+    /// Identifies the cluster that wrote the data.
     ClusterId
 }
 
 random_id! {
-    /// Encryption domain: the HKDF salt of every key derivation below a master key. Drawn once,
-    /// kept through recovery and restore, stored in clear.
+    /// Encryption domain: the HKDF salt of every key derivation below a master key. Generated once, kept through
+    /// recovery and restore, stored in clear.
     DomainId
 }
 
 random_id! {
-    /// Names one bucket key through all its versions. Random rather than the bucket's number: a
-    /// cluster restored from a backup may give a bucket number out a second time.
+    /// Identifies a bucket key across its versions. It is random, because a cluster restored from a backup may
+    /// reuse a bucket id.
     KeyId
 }
 
@@ -73,11 +72,11 @@ impl DomainId {
 }
 
 impl KeyId {
-    /// Stands where a bucket-key id is expected in frames sealed under the cluster secret.
+    /// The placeholder for a bucket key id in frames sealed under the cluster secret.
     pub const CLUSTER_SECRET: Self = Self(*b"cluster-secret\0\0");
 }
 
-/// The replicated number of a bucket; never given out twice within one incarnation.
+/// A bucket's id in the replicated state. Never reused within an incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct BucketId(pub u64);
 
@@ -85,7 +84,7 @@ pub struct BucketId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct KeyVersion(pub u32);
 
-/// Version of the master key as the cluster counts them, from 1.
+/// A master key version, assigned by the cluster from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct MasterVersion(pub u32);
 

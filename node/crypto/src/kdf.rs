@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::secret::{KEY_LEN, SecretKey};
 
-/// Bytes of a wrapped 32-byte key: AES-KWP adds one semiblock of 8 bytes.
+/// Length in bytes of a wrapped 32-byte key: AES-KWP adds one semiblock of 8 bytes.
 pub const WRAPPED_KEY_LEN: usize = KEY_LEN + 8;
 
 /// A 32-byte key wrapped by AES-256-KWP. Not secret.
@@ -26,7 +26,7 @@ impl std::fmt::Debug for WrappedKey {
     }
 }
 
-/// The wrapping key is another one, or the wrapped bytes are damaged.
+/// The wrapping key is wrong, or the wrapped bytes are corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct UnwrapFailed;
 
@@ -56,7 +56,7 @@ pub(crate) mod label {
     pub(crate) const KEYRING: &[u8] = b"holdfast/keyring/v1\0";
     /// Wraps the data keys of pass-through objects.
     pub(crate) const ENVELOPE: &[u8] = b"holdfast/pass-through/v1\0";
-    /// Salt of everything below the cluster secret.
+    /// The salt of all keys derived from the cluster secret.
     pub(crate) const CLUSTER_SECRET: &[u8] = b"holdfast/cluster-secret/v1\0";
 }
 
@@ -111,7 +111,7 @@ impl WrappingKey {
         WrappedKey(self.0.wrap_fixed_key::<U32>(key.expose().into()).into())
     }
 
-    /// Fails also when the bytes within are a key that cannot be one ([`SecretKey::from_bytes`]).
+    /// Also fails if [`SecretKey::from_bytes`] rejects the unwrapped key.
     pub(crate) fn unwrap(&self, wrapped: &WrappedKey) -> Result<SecretKey, UnwrapFailed> {
         let mut out = Zeroizing::new([0; KEY_LEN]);
         let len = self

@@ -8,7 +8,7 @@ use zeroize::{Zeroize, Zeroizing};
 /// Bytes in every symmetric key of this crate.
 pub(crate) const KEY_LEN: usize = 32;
 
-/// The system's random source failed; nothing was drawn.
+/// The system's random number generator failed.
 #[derive(Debug, thiserror::Error)]
 #[error("the system's random source failed: {0}")]
 pub struct NoEntropy(getrandom::Error);
@@ -30,20 +30,20 @@ pub enum WeakKey {
     Text,
 }
 
-/// 256 bits of key material. Lives on the heap so that moving it leaves no copies behind, is wiped
-/// when dropped, and shows nothing in `Debug`. Not `Clone`: whoever shares a key shares an `Arc`.
+/// 256 bits of key material. Boxed so that moves leave no copies, zeroized on drop and redacted in `Debug`. Not
+/// `Clone`; share it through an `Arc`.
 pub struct SecretKey(Box<[u8; KEY_LEN]>);
 
 impl SecretKey {
-    /// Draws a key from the system's random source.
+    /// Generates a key from the system's random source.
     pub fn generate() -> Result<Self, NoEntropy> {
         let mut key = Self(Box::new([0; KEY_LEN]));
         fill_random(key.0.as_mut_slice())?;
         Ok(key)
     }
 
-    /// Takes over key material that a machine produced, refusing only what no random source
-    /// yields. Keys that an operator supplies go through [`SecretKey::from_operator`].
+    /// Accepts machine-generated key material, rejecting only values that no random source produces. Keys from an
+    /// operator go through [`SecretKey::from_operator`].
     pub fn from_bytes(bytes: &[u8; KEY_LEN]) -> Result<Self, WeakKey> {
         if is_constant(bytes) {
             return Err(WeakKey::Constant);
@@ -51,8 +51,8 @@ impl SecretKey {
         Ok(Self(Box::new(*bytes)))
     }
 
-    /// Takes over a key that a person configured, refusing everything that is clearly not 32
-    /// random bytes. Each test rejects a truly random key with a probability below 10^-13.
+    /// Accepts a configured key unless it is clearly not 32 random bytes. Each test rejects a truly random key with
+    /// a probability below 10^-13.
     pub fn from_operator(bytes: &[u8; KEY_LEN]) -> Result<Self, WeakKey> {
         let key = Self::from_bytes(bytes)?;
         if is_sequence(bytes) {

@@ -26,29 +26,29 @@ pub use trailer::{TRAILER_LEN, TRAILER_MAGIC, Trailer};
 
 use crate::frame::{HeaderError, Opener, TAG_LEN};
 
-/// Bytes of a footer at most. A version's record stays below 16 KiB; the same facts fit here twice,
-/// and one ranged read of this length from the end of any blob yields its whole footer.
+/// Maximum footer length: twice the 16 KiB limit of a version's record. One range read of this length from the end
+/// of any blob returns its whole footer.
 pub const MAX_FOOTER_LEN: u32 = 32 << 10;
 
-/// The payload is padded to a multiple of this, which leaves the lengths of names a little vague.
+/// The payload is padded to a multiple of this, which partly hides the lengths of names.
 const PAYLOAD_ALIGN: usize = 64;
 
-/// Why some bytes are not the footer that they should be.
+/// An error parsing or opening a footer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FooterError {
-    /// These bytes do not end like a blob.
+    /// The bytes do not end with a blob trailer.
     #[error("no blob trailer found at the end of the data")]
     NotABlob,
     /// Written by a later release.
     #[error("footer version {0} is not supported by this release")]
     Version(u8),
-    /// The trailer's checksum does not hold.
+    /// The trailer's checksum does not match.
     #[error("the trailer is corrupt: checksum mismatch")]
     Damaged,
-    /// A field of the trailer has an impossible value although its checksum holds.
+    /// The checksum matches, but a trailer field is invalid.
     #[error("invalid {0} in the trailer")]
     Malformed(&'static str),
-    /// The header within the trailer is none.
+    /// The header in the trailer is invalid.
     #[error("invalid header in the trailer: {0}")]
     Header(#[from] HeaderError),
     /// Fewer bytes were given than the footer has.
@@ -56,24 +56,24 @@ pub enum FooterError {
     Incomplete {
         /// Length of the footer.
         needed: u32,
-        /// Bytes at hand.
+        /// Bytes available.
         given: usize,
     },
-    /// The blob is stored in more or fewer bytes than its trailer says.
+    /// The blob's stored length differs from that in its trailer.
     #[error("the trailer declares {said} stored bytes, found {found}")]
     StoredLength {
-        /// Length by the trailer.
+        /// Length according to the trailer.
         said: u64,
         /// Length found.
         found: u64,
     },
-    /// A sound footer, but of another blob or another geometry.
+    /// A valid footer, but for another blob or layout.
     #[error("the footer belongs to another blob")]
     OtherBlob,
-    /// The payload failed its check.
+    /// The payload failed authentication.
     #[error("the footer payload failed its integrity check")]
     Authentication,
-    /// The payload is authentic but not understood.
+    /// The payload is authentic but cannot be decoded.
     #[error("invalid footer payload: {0}")]
     Payload(#[from] PayloadError),
 }
@@ -91,7 +91,7 @@ impl Footer {
     /// stored in `stored_len` bytes.
     ///
     /// # Errors
-    /// Anything that is not exactly the footer written for the blob that `opener` opens.
+    /// The bytes are not exactly the footer that was written for `opener`'s blob.
     pub fn open(tail: &[u8], stored_len: u64, opener: &Opener) -> Result<Self, FooterError> {
         let trailer = Trailer::parse(tail)?;
         if trailer.header() != opener.header() {
@@ -131,17 +131,17 @@ impl Footer {
         })
     }
 
-    /// The part in clear.
+    /// The unencrypted part.
     pub const fn trailer(&self) -> &Trailer {
         &self.trailer
     }
 
-    /// What was known when the blob was begun.
+    /// The fields that are known before the blob's first byte is sent.
     pub const fn facts(&self) -> &FooterFacts {
         &self.facts
     }
 
-    /// What was known when it ended.
+    /// The fields that are known after the blob's last byte is verified.
     pub const fn results(&self) -> &FooterResults {
         &self.results
     }

@@ -2,24 +2,24 @@
 
 use crate::{BlobId, BucketId, ClusterId};
 
-/// Bytes of a bucket name at most; S3 allows 63, legacy buckets had up to 255.
+/// Maximum length of a bucket name in bytes. S3 allows 63; legacy buckets had up to 255.
 pub const MAX_BUCKET_NAME_LEN: usize = 255;
-/// Bytes of an object key at most, by S3.
+/// S3's maximum length of an object key in bytes.
 pub const MAX_OBJECT_KEY_LEN: usize = 1024;
-/// Bytes of an upload id at most.
+/// Maximum length of an upload id in bytes.
 pub const MAX_UPLOAD_ID_LEN: usize = 128;
-/// Bytes of an ETag at most: 32 hex digits, a dash and the number of parts.
+/// Maximum length of an ETag: 32 hex digits, a dash and the number of parts.
 pub const MAX_ETAG_LEN: usize = 40;
-/// Entries of system and of user metadata at most, each.
+/// Maximum number of entries, for system and user metadata each.
 pub const MAX_METADATA_ENTRIES: usize = 512;
 
-/// Why an authentic payload is not understood.
+/// An error decoding an authentic payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PayloadError {
-    /// The length before the message, or the padding behind it, is wrong.
+    /// The length prefix or the padding is invalid.
     #[error("invalid length prefix or padding")]
     Framing,
-    /// It is not the message that it should be.
+    /// The protobuf message is invalid.
     #[error("not a valid footer message")]
     Message,
     /// A field is missing, too long or out of range.
@@ -27,7 +27,7 @@ pub enum PayloadError {
     Field(&'static str),
 }
 
-/// What is known about a blob when its first byte is sent.
+/// The fields that are known before the blob's first byte is sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FooterFacts {
     /// The cluster that writes it.
@@ -38,9 +38,9 @@ pub struct FooterFacts {
     pub bucket_name: String,
     /// The object's key.
     pub object_key: String,
-    /// The multipart upload it is a part of, if it is.
+    /// Its multipart upload and part, if any.
     pub upload: Option<UploadPart>,
-    /// Its place among the blobs of the body.
+    /// Its position among the blobs of the body.
     pub place: Place,
     /// Headers that S3 keeps with an object (`content-type`, `cache-control`, …).
     pub system_metadata: Metadata,
@@ -62,10 +62,10 @@ pub struct UploadPart {
     pub part_number: u32,
 }
 
-/// Where a blob stands among the blobs of one body (one PUT, or one part).
+/// A blob's position among the blobs of one body (one PUT or one part).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Place {
-    /// First blob of the body; names the body.
+    /// The body's first blob, which identifies the body.
     pub body: BlobId,
     /// Number of blobs before this one.
     pub index: u32,
@@ -95,7 +95,7 @@ pub struct Order {
     pub unix_ms: u64,
 }
 
-/// What is known about a blob when its last byte has been verified.
+/// The fields that are known after the blob's last byte is verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FooterResults {
     /// Client bytes in this blob; less than its plaintext when the body was padded.
@@ -105,7 +105,7 @@ pub struct FooterResults {
     pub body: Option<BodyResults>,
 }
 
-/// What is known about a whole body after its last byte.
+/// The length and digests of a complete body.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BodyResults {
     /// Client bytes of the whole body.
@@ -150,7 +150,7 @@ impl ChecksumAlgorithm {
         Self::Sha256,
     ];
 
-    /// Bytes of a digest.
+    /// Length in bytes of a digest.
     pub const fn digest_len(self) -> usize {
         match self {
             Self::Crc32 | Self::Crc32c => 4,

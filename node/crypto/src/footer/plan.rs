@@ -9,26 +9,26 @@ use crate::footer::wire::{PREFIX_LEN, Payload};
 use crate::footer::{MAX_FOOTER_LEN, PAYLOAD_ALIGN, TRAILER_LEN, Trailer};
 use crate::frame::{Layout, Sealer, TAG_LEN};
 
-/// Why a footer cannot say what it should.
+/// An error fitting the fields into a footer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
-    /// A field is empty or longer than footers hold.
+    /// A field is empty or too long.
     #[error("footer field {field} has {len} bytes or entries; the allowed range is {min} to {max}")]
     Field {
         /// The field.
         field: &'static str,
         /// Its length.
         len: usize,
-        /// The least it may have.
+        /// The minimum length.
         min: usize,
-        /// The most it may have.
+        /// The maximum length.
         max: usize,
     },
     /// All fields together are too long.
     #[error("the footer would be {0} bytes; the limit is {MAX_FOOTER_LEN}")]
     TooLong(usize),
-    /// The results need more room than was reserved: a checksum that was not announced, or an ETag
-    /// in the footer of a blob that was not announced to be a body's last.
+    /// The results exceed the reserved space: they include an undeclared checksum, or an ETag although the blob was
+    /// not declared the last of its body.
     #[error("the ETag and checksums exceed the footer space reserved for them")]
     NotReserved,
     /// A digest does not have its algorithm's length.
@@ -46,7 +46,7 @@ pub(crate) enum SealError {
     Cipher(aead::Error),
 }
 
-/// Which results a blob's footer must have room for.
+/// The results for which a footer must reserve space.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Expected<'a> {
     /// More blobs of the same body follow.
@@ -55,7 +55,7 @@ pub enum Expected<'a> {
     Last(&'a [ChecksumAlgorithm]),
 }
 
-/// What a footer will say, and its exact length.
+/// A footer's planned contents and exact length.
 #[derive(Debug, Clone)]
 pub struct FooterPlan {
     payload: Payload,
@@ -64,7 +64,7 @@ pub struct FooterPlan {
 }
 
 impl FooterPlan {
-    /// Fixes the length: room for `facts` and for what is `expected` at its longest.
+    /// Computes the length from `facts` and the largest possible `expected` results.
     pub fn new(facts: FooterFacts, expected: Expected<'_>) -> Result<Self, PlanError> {
         check(&facts)?;
         let mut payload = Payload::of(facts);
@@ -81,7 +81,7 @@ impl FooterPlan {
         }
     }
 
-    /// Bytes of the footer.
+    /// Length in bytes of the footer.
     pub const fn footer_len(&self) -> u32 {
         self.footer_len
     }

@@ -26,7 +26,7 @@ use crate::frame::{
 use crate::kdf::{WRAPPED_KEY_LEN, WrappedKey};
 use crate::{DomainId, KeyId, KeyRef, KeyVersion};
 
-/// Bytes of a trailer.
+/// Length in bytes of a trailer.
 pub const TRAILER_LEN: usize = 184;
 /// Last bytes of every blob.
 pub const TRAILER_MAGIC: [u8; 8] = *b"HOLDFTR1";
@@ -35,11 +35,11 @@ const VERSION: u8 = 1;
 /// Bytes that the checksum covers.
 const CHECKED_LEN: usize = 160;
 
-/// What the trailer of a blob says in clear. Its checksum finds damage; only an opened
-/// [`super::Footer`] is proof against malice in suite 1, where the trailer is associated data.
+/// A blob's unencrypted trailer. Its checksum detects corruption. Tampering is detected only by opening the
+/// [`super::Footer`] in suite 1, where the trailer is associated data.
 ///
-/// A reader without trusted metadata must not take the suite from here on faith: where a bucket was
-/// encrypted, a trailer that says otherwise is a forgery.
+/// A reader without trusted metadata must not trust this suite: if the bucket was encrypted, a trailer that claims
+/// otherwise is forged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trailer {
     header: Header,
@@ -64,7 +64,7 @@ impl Trailer {
         &self.header
     }
 
-    /// The body's geometry.
+    /// The body's layout.
     pub const fn layout(&self) -> &Layout {
         &self.layout
     }
@@ -74,12 +74,12 @@ impl Trailer {
         &self.protection
     }
 
-    /// Bytes of the whole footer.
+    /// Length in bytes of the whole footer.
     pub const fn footer_len(&self) -> u32 {
         self.footer_len
     }
 
-    /// Bytes of the whole blob.
+    /// Length in bytes of the whole blob.
     pub const fn stored_len(&self) -> u64 {
         self.layout.stored_len(self.footer_len)
     }
@@ -108,7 +108,7 @@ impl Trailer {
     /// Parses the trailer at the end of `tail`, the last bytes of a blob.
     ///
     /// # Errors
-    /// Anything that this release would not have written.
+    /// The bytes are not an encoding that this release writes.
     pub fn parse(tail: &[u8]) -> Result<Self, FooterError> {
         let raw = tail.last_chunk::<TRAILER_LEN>().ok_or(FooterError::NotABlob)?;
         if raw[176..] != TRAILER_MAGIC {

@@ -13,7 +13,7 @@ use crate::footer::payload::{
 };
 use crate::{BlobId, BucketId, ClusterId};
 
-/// Bytes of the length before the message.
+/// Length in bytes of the length before the message.
 pub(crate) const PREFIX_LEN: usize = 4;
 /// Part numbers of S3.
 const PART_NUMBERS: std::ops::RangeInclusive<u32> = 1..=10_000;
@@ -87,7 +87,7 @@ struct Digest {
 }
 
 impl Payload {
-    /// The message of what is known at the start, with no results yet.
+    /// Builds the message from `facts`, without results.
     pub(crate) fn of(facts: FooterFacts) -> Self {
         let entries = |metadata: Metadata| {
             metadata
@@ -146,7 +146,7 @@ impl Payload {
         }
         let mut out = Vec::with_capacity(padded_len);
         out.extend_from_slice(&u32::try_from(len).ok()?.to_be_bytes());
-        // Writing into a vector with room fails only when the room is missing.
+        // Encoding fails only if the buffer lacks capacity.
         self.encode(&mut out).ok()?;
         out.resize(padded_len, 0);
         Some(out)

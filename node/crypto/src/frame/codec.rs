@@ -25,8 +25,7 @@ pub(crate) enum Position {
     Last,
 }
 
-/// One blob's protection, keyed. The AEAD is a parameter so that tests can put the other
-/// implementation in its place.
+/// The keyed cipher state of one blob. Generic over the AEAD so that tests can substitute the other implementation.
 pub(crate) struct Codec<A = AwsLc> {
     header: [u8; HEADER_LEN],
     suite: SuiteState<A>,
@@ -51,7 +50,7 @@ impl<A: Aead> Codec<A> {
         }
     }
 
-    /// Suite 1, for a data key that was just drawn. Returns the commitment to keep with the blob.
+    /// Suite 1, for a data key that was just generated. Returns the commitment to keep with the blob.
     pub(crate) fn seal_with(
         header: &Header,
         domain: &DomainId,
@@ -140,7 +139,7 @@ impl<A: Aead> Codec<A> {
         matches!(self.suite, SuiteState::Clear)
     }
 
-    /// Suite 0 only, fails in suite 1: checks a chunk where it lies.
+    /// Verifies a suite 0 chunk without copying it. Fails in suite 1.
     pub(crate) fn check_clear_chunk(
         &self,
         index: u32,

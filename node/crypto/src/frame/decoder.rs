@@ -7,56 +7,56 @@ use bytes::{Buf, Bytes, BytesMut};
 use crate::BlobId;
 use crate::frame::{HEADER_LEN, Opener, Position, RangeMap, TAG_LEN};
 
-/// Why a replica's bytes are not what was stored. Each of these means the replica is damaged, or
-/// was tampered with, or that the backend sent something else than it was asked for.
+/// A mismatch between the bytes read and the bytes written. The replica is corrupt or was tampered with, or the
+/// backend returned the wrong data.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The stored header is not that of the blob.
     #[error("blob {blob}: the stored header does not match the expected header")]
     Header {
-        /// The blob that was to be read.
+        /// The blob being read.
         blob: BlobId,
     },
-    /// A chunk failed its check; nothing of it was released.
+    /// A chunk failed verification. None of its bytes were returned.
     #[error("blob {blob}: chunk {index} failed its integrity check")]
     Chunk {
-        /// The blob that was to be read.
+        /// The blob being read.
         blob: BlobId,
         /// The chunk.
         index: u32,
     },
-    /// The bytes ended early.
+    /// The input ended early.
     #[error("blob {blob}: the stored data is truncated at or before chunk {index}")]
     Truncated {
-        /// The blob that was to be read.
+        /// The blob being read.
         blob: BlobId,
         /// The first chunk that was not complete.
         index: u32,
     },
-    /// More bytes came than the range holds.
+    /// The input is longer than the range.
     #[error("blob {blob}: received more stored bytes than requested")]
     Trailing {
-        /// The blob that was to be read.
+        /// The blob being read.
         blob: BlobId,
     },
     /// The decoder failed earlier and was not resumed from another source.
     #[error("blob {blob}: decoder used after an error")]
     AfterFailure {
-        /// The blob that was to be read.
+        /// The blob being read.
         blob: BlobId,
     },
 }
 
 /// Reads one range of one blob.
 ///
-/// Feed it the bytes of [`RangeMap::stored`] in pieces of any size. A chunk is handed out when it has
-/// been checked, never before. When a source fails, [`Decoder::resume`] says which stored bytes
-/// another replica must deliver; what was handed out so far stays valid.
+/// Feed it the bytes of [`RangeMap::stored`] in pieces of any size. A chunk is returned only after it is verified.
+/// If a source fails, [`Decoder::resume`] returns the stored range to read from another replica. Earlier output
+/// stays valid.
 #[derive(Debug)]
 pub struct Decoder {
     opener: Opener,
     map: RangeMap,
-    /// Next chunk to be handed out; one past the map's last when all are.
+    /// The next chunk to return, or one past the map's last chunk when done.
     next: u32,
     /// Header bytes still to be compared.
     header_left: usize,
@@ -90,7 +90,7 @@ impl Decoder {
         &self.opener
     }
 
-    /// Plaintext offset of the next byte that will be handed out.
+    /// Plaintext offset of the next byte that will be returned.
     pub fn position(&self) -> u64 {
         let Range { start, end } = self.map.plaintext();
         (u64::from(self.next) << self.map.layout().chunk().log2()).clamp(start, end)
@@ -100,7 +100,7 @@ impl Decoder {
     /// is ready. Call again with the rest.
     ///
     /// # Errors
-    /// The replica is damaged; nothing of the chunk concerned was or will be released.
+    /// The replica is corrupt. No byte of the affected chunk is ever returned.
     pub fn push(&mut self, input: &mut Bytes) -> Result<Option<Bytes>, DecodeError> {
         let blob = self.opener.header.blob;
         if self.failed {
@@ -114,7 +114,7 @@ impl Decoder {
         pushed
     }
 
-    /// Confirms that the whole range was handed out.
+    /// Confirms that the whole range was returned.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`] if it was not.
@@ -133,13 +133,13 @@ impl Decoder {
         }
     }
 
-    /// Whether the whole range was handed out.
+    /// Whether the whole range was returned.
     pub const fn is_complete(&self) -> bool {
         self.next > self.map.last_chunk()
     }
 
-    /// Forgets what the current source delivered of the next chunk, and any error, and returns the
-    /// stored range that the next source must deliver; `None` when nothing is left.
+    /// Discards the partial chunk and any error. Returns the stored range to read from the next source, or `None`
+    /// if the read is complete.
     pub fn resume(&mut self) -> Option<Range<u64>> {
         self.partial.clear();
         self.failed = false;
@@ -182,7 +182,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// The next chunk with its tag as one piece, once it is there.
+    /// Returns the next chunk and its tag as one buffer, once it is complete.
     fn next_chunk(&mut self, input: &mut Bytes) -> Option<Chunk> {
         let stored = self.map.layout().stored_in_chunk(self.next);
         let missing = stored - self.partial.len();
@@ -207,7 +207,7 @@ impl Decoder {
         let opened = match chunk {
             Chunk::Borrowed(chunk) if self.opener.codec.is_clear() => self.check(index, position, chunk),
             Chunk::Borrowed(chunk) => {
-                // Decrypt where the bytes lie if nobody else looks at them, else in a copy.
+                // Decrypt in place if the buffer is not shared; otherwise copy it.
                 let owned = chunk.try_into_mut().unwrap_or_else(|shared| self.copy(&shared));
                 self.open_in_place(index, position, owned)
             }
@@ -234,7 +234,7 @@ impl Decoder {
         Some(chunk.freeze())
     }
 
-    /// Suite 0 needs no copy: the bytes that were checked are handed out.
+    /// Suite 0 needs no copy: the bytes that were checked are returned.
     fn check(&self, index: u32, position: Position, mut chunk: Bytes) -> Option<Bytes> {
         let (data, tag) = chunk.split_last_chunk::<TAG_LEN>()?;
         self.opener

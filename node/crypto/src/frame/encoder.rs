@@ -7,18 +7,18 @@ use crate::footer::{self, FooterPlan, FooterResults};
 use crate::frame::{HEADER_LEN, Layout, LayoutError, Position, Protection, Sealer, TAG_LEN};
 use crate::{BlobId, Crc64Nvme};
 
-/// Stored bytes are handed out in batches of at least this size (and at least one chunk), so that
-/// small chunks do not become small writes. A blob that ends below it is handed out at once, by
-/// [`Encoder::finish`], as one contiguous piece.
+/// Stored bytes are returned in batches of at least this size (and at least one chunk), so that small chunks do not
+/// become small writes. A blob that ends below it is returned at once, by [`Encoder::finish`], as one contiguous
+/// piece.
 const BATCH_LEN: usize = 64 << 10;
 
-/// Why a blob cannot be written on. The encoder is of no more use after any of these.
+/// An encoding failure. The encoder is unusable afterwards.
 #[derive(Debug, thiserror::Error)]
 pub enum EncodeError {
     /// The blob would be too long.
     #[error(transparent)]
     Layout(#[from] LayoutError),
-    /// More plaintext came than was announced.
+    /// The plaintext is longer than declared.
     #[error("blob {blob}: plaintext exceeds the declared length of {announced} bytes")]
     Overrun {
         /// The blob.
@@ -26,22 +26,22 @@ pub enum EncodeError {
         /// Plaintext length given at the start.
         announced: u64,
     },
-    /// Less plaintext came than was announced.
+    /// The plaintext is shorter than declared.
     #[error("blob {blob}: {missing} of the declared {announced} plaintext bytes are missing")]
     Underrun {
         /// The blob.
         blob: BlobId,
         /// Plaintext length given at the start.
         announced: u64,
-        /// How much of it never came.
+        /// The number of missing bytes.
         missing: u64,
     },
-    /// What the footer should say does not fit the length that was reserved for it.
+    /// The footer's contents do not fit its reserved length.
     #[error("blob {blob}: {source}")]
     Footer {
         /// The blob.
         blob: BlobId,
-        /// What is wrong with it.
+        /// The cause.
         source: footer::PlanError,
     },
     /// The cipher failed.
@@ -49,7 +49,7 @@ pub enum EncodeError {
     Cipher {
         /// The blob.
         blob: BlobId,
-        /// Its reason.
+        /// The cause.
         source: aead::Error,
     },
     /// The encoder failed earlier and was used again.
@@ -63,10 +63,9 @@ pub enum EncodeError {
 /// The end of a blob.
 #[derive(Debug, Clone)]
 pub struct Sealed {
-    /// The last stored bytes: whatever was not handed out before, at least the last chunk, and the
-    /// footer. Nothing follows.
+    /// The final stored bytes: all remaining output, including at least the last chunk and the footer.
     pub tail: Bytes,
-    /// All stored bytes of the blob.
+    /// The blob's total stored length.
     pub stored_len: u64,
     /// CRC-64/NVME of all stored bytes.
     pub crc64_nvme: u64,
@@ -74,12 +73,11 @@ pub struct Sealed {
 
 /// Writes one blob.
 ///
-/// Push plaintext and send on what comes out; when the whole body has been *verified*, call
-/// [`Encoder::finish`], which yields the last chunk and the footer. Until then no complete blob can
-/// have left, so a body that fails verification leaves nothing that could be taken for one.
+/// Push plaintext and forward the output. Once the whole body is *verified*, call [`Encoder::finish`] for the last
+/// chunk and the footer. The output is incomplete until then, so a body that fails verification never leaves a
+/// valid blob.
 ///
-/// Chunks are sealed in place in the buffer that collected them; the buffer's memory is used again
-/// once what was handed out has been dropped.
+/// Chunks are sealed in place in the encoder's buffer, whose memory is reused once the output is dropped.
 #[derive(Debug)]
 pub struct Encoder {
     sealer: Sealer,
@@ -97,8 +95,7 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// Begins a blob of exactly `plaintext_len` bytes. The sealer is used up, so its data key
-    /// cannot seal anything else.
+    /// Starts a blob of exactly `plaintext_len` bytes. Consumes the sealer, so that its data key cannot be reused.
     pub fn new(sealer: Sealer, plaintext_len: u64, plan: FooterPlan) -> Result<Self, EncodeError> {
         let layout = Layout::new(sealer.header.chunk, plaintext_len)?;
         let mut encoder = Self {
@@ -123,17 +120,17 @@ impl Encoder {
         self.sealer.blob()
     }
 
-    /// What the metadata must keep about the blob's protection.
+    /// The protection descriptor to store in the metadata.
     pub const fn protection(&self) -> &Protection {
         self.sealer.protection()
     }
 
-    /// The geometry, which the metadata keeps by chunk size and plaintext length.
+    /// The layout, which the metadata stores as chunk size and plaintext length.
     pub const fn layout(&self) -> &Layout {
         &self.layout
     }
 
-    /// Bytes that will be stored in all, known before the first of them.
+    /// The total stored length, known before any output.
     pub const fn stored_len(&self) -> u64 {
         self.layout.stored_len(self.plan.footer_len())
     }
@@ -142,16 +139,15 @@ impl Encoder {
     /// ready. Call again with the rest.
     ///
     /// # Errors
-    /// [`EncodeError::Overrun`] when more comes than was announced.
+    /// [`EncodeError::Overrun`] if the plaintext is longer than declared.
     pub fn push(&mut self, input: &mut impl Buf) -> Result<Option<Bytes>, EncodeError> {
         let pushed = self.try_push(input);
         self.failed |= pushed.is_err();
         pushed
     }
 
-    /// Stands in for plaintext that never came: zero bytes up to the announced length. For bodies
-    /// that show their length only at their end and were announced by their bound. Call until it
-    /// returns `None`.
+    /// Pads the plaintext with zeros to the declared length. For bodies of unknown length that were declared with
+    /// an upper bound. Call until it returns `None`.
     pub fn pad(&mut self) -> Result<Option<Bytes>, EncodeError> {
         if self.failed {
             return Err(EncodeError::AfterFailure { blob: self.blob() });
@@ -221,7 +217,7 @@ impl Encoder {
                 });
             }
             if self.buf.is_empty() {
-                // Only now: the last batch may have been dropped since, and its memory is free again.
+                // Reserve late: the previous batch may have been dropped by now, so its memory can be reused.
                 self.buf.reserve(self.next_batch_len());
             }
             let filled = self.buf.len() - self.chunk_start;
@@ -231,7 +227,7 @@ impl Encoder {
             self.buf.put_slice(&piece[..taken]);
             input.advance(taken);
             self.missing -= taken as u64;
-            // The last chunk waits for the end: it is sealed when the body has been verified.
+            // The last chunk is sealed only after the body is verified.
             if taken < room || self.missing == 0 {
                 continue;
             }
@@ -275,7 +271,7 @@ impl Encoder {
             } else {
                 self.layout.chunk_offset(self.index)
             };
-        // What does not fill a batch is handed out together with the last chunk and the footer.
+        // A partial batch is returned together with the last chunk and the footer.
         if rest <= (batch + stored_chunk) as u64 + u64::from(self.plan.footer_len()) {
             rest as usize
         } else {

@@ -3,7 +3,7 @@
 use crate::BlobId;
 use crate::frame::ChunkSize;
 
-/// Bytes of a header.
+/// Length in bytes of a header.
 pub const HEADER_LEN: usize = 32;
 /// First bytes of every blob.
 pub const MAGIC: [u8; 8] = *b"HOLDFST1";
@@ -13,14 +13,14 @@ const VERSION: u8 = 1;
 /// How the chunks of a blob are protected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Suite {
-    /// 0: plaintext chunks, each with its XXH3-128. Finds damage, not malice.
+    /// 0: plaintext chunks, each with its XXH3-128. Detects corruption but not tampering.
     Clear,
     /// 1: AES-256-GCM per chunk.
     Aes256Gcm,
 }
 
 impl Suite {
-    /// The number that stands in the header.
+    /// The suite's number in the header.
     pub const fn number(self) -> u8 {
         match self {
             Self::Clear => 0,
@@ -38,9 +38,9 @@ impl Suite {
     }
 }
 
-/// What a blob's header says. Part of the associated data of every chunk and of the footer, and of
-/// every key derivation, hence neither a key version (re-wrapping must not touch it) nor a length
-/// (the last flag and the metadata carry that).
+/// A blob's header. It is part of the associated data of every chunk and the footer, and of every key derivation.
+/// So it contains no key version, which rewrapping changes, and no length, which the last-chunk flag and the
+/// metadata provide.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Header {
     /// Protection of the chunks.
@@ -51,7 +51,7 @@ pub struct Header {
     pub blob: BlobId,
 }
 
-/// Why 32 bytes are not a header.
+/// An error parsing a header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
     /// The magic is missing.
@@ -83,7 +83,7 @@ impl Header {
         out
     }
 
-    /// Parses the stored form; there is exactly one for each header.
+    /// Parses the stored form, which is canonical.
     pub fn decode(bytes: &[u8; HEADER_LEN]) -> Result<Self, HeaderError> {
         let [magic @ .., _, _, _, _, _, _, _, _] = bytes.first_chunk::<16>().ok_or(HeaderError::Magic)?;
         if *magic != MAGIC {

@@ -7,8 +7,8 @@ use crate::frame::HEADER_LEN;
 /// Bytes that follow the plaintext or ciphertext of each chunk, in both suites.
 pub const TAG_LEN: usize = 16;
 
-/// Plaintext bytes of one blob at most, 1 GiB: with all overhead a single PUT of any provider
-/// carries it, so backends never see a multipart upload, and a chunk index fits 32 bits.
+/// Maximum plaintext length of a blob, 1 GiB. With overhead it fits a single PUT at any provider, so backends never
+/// see a multipart upload, and a chunk index fits 32 bits.
 pub const MAX_PLAINTEXT_LEN: u64 = 1 << 30;
 
 /// Plaintext bytes per chunk: a power of two from 4 KiB to 1 MiB.
@@ -63,7 +63,7 @@ impl Default for ChunkSize {
     }
 }
 
-/// Geometry that cannot be.
+/// An invalid length or range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LayoutError {
     /// More plaintext than one blob holds.
@@ -72,16 +72,16 @@ pub enum LayoutError {
     /// An empty range, or one that reaches beyond the plaintext.
     #[error("range {start}..{end} is empty or not within {len} plaintext bytes")]
     Range {
-        /// First byte asked for.
+        /// Start of the requested range.
         start: u64,
-        /// Byte after the last one asked for.
+        /// End of the requested range, exclusive.
         end: u64,
-        /// Plaintext bytes that there are.
+        /// The plaintext length.
         len: u64,
     },
 }
 
-/// The geometry of one blob's body: header and chunks, without the footer.
+/// The layout of one blob's body: header and chunks, without the footer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Layout {
     chunk: ChunkSize,
@@ -89,7 +89,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// The geometry of `plaintext_len` bytes in chunks of this size.
+    /// The layout of `plaintext_len` bytes in chunks of this size.
     pub const fn new(chunk: ChunkSize, plaintext_len: u64) -> Result<Self, LayoutError> {
         if plaintext_len > MAX_PLAINTEXT_LEN {
             return Err(LayoutError::TooLong(plaintext_len));
@@ -182,7 +182,7 @@ impl Layout {
     }
 }
 
-/// A range of plaintext and the stored bytes that it takes to read it.
+/// A plaintext range and the stored range needed to read it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RangeMap {
     layout: Layout,
@@ -193,12 +193,12 @@ pub struct RangeMap {
 }
 
 impl RangeMap {
-    /// The geometry that this map was made from.
+    /// The layout that this map was made from.
     pub const fn layout(&self) -> &Layout {
         &self.layout
     }
 
-    /// The plaintext bytes asked for.
+    /// The requested plaintext range.
     pub const fn plaintext(&self) -> Range<u64> {
         self.start..self.end
     }
@@ -218,8 +218,8 @@ impl RangeMap {
         (self.start - ((self.first_chunk as u64) << self.layout.chunk.log2)) as usize
     }
 
-    /// Stored bytes to ask a backend for. A map of chunk 0 begins with the header, which is then
-    /// checked too.
+    /// The stored range to request from a backend. If it starts at chunk 0, it includes the header, which is then
+    /// verified too.
     pub const fn stored(&self) -> Range<u64> {
         self.stored_from(self.first_chunk)
     }

@@ -28,15 +28,15 @@ pub struct EncryptionDescriptor {
     pub domain: DomainId,
     /// The bucket key version that wraps the data key.
     pub key: KeyRef,
-    /// The data key, wrapped. Re-wrapping changes this and `key`, nothing stored.
+    /// The wrapped data key. Rewrapping changes this and `key`, but not the stored blob.
     pub wrapped: WrappedKey,
-    /// Recognises the right data key.
+    /// The commitment to the data key.
     pub commitment: Commitment,
 }
 
-/// How a blob is protected, as its metadata and its footer say.
+/// A blob's protection, as recorded in its metadata and footer.
 ///
-/// The suite is read from trusted metadata, never from the blob, so nobody can downgrade one.
+/// The suite is read from trusted metadata, never from the blob, which prevents downgrade attacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protection {
     /// Suite 0.
@@ -46,7 +46,7 @@ pub enum Protection {
 }
 
 impl Protection {
-    /// The suite that this protection is.
+    /// The corresponding suite.
     pub const fn suite(&self) -> Suite {
         match self {
             Self::Clear => Suite::Clear,
@@ -55,8 +55,8 @@ impl Protection {
     }
 }
 
-/// The right to write one blob, once. Not `Clone` and consumed by [`super::Encoder`], so no data key
-/// ever seals two different bodies.
+/// A single-use key handle for writing one blob. It is not `Clone` and [`super::Encoder`] consumes it, so no data
+/// key ever seals two different bodies.
 pub struct Sealer {
     pub(crate) codec: Codec,
     pub(crate) header: Header,
@@ -64,7 +64,7 @@ pub struct Sealer {
 }
 
 impl Sealer {
-    /// For a blob that is stored unencrypted because the operator said so.
+    /// A sealer for an unencrypted blob. Requires that the operator has disabled encryption.
     pub fn clear(blob: BlobId, chunk: ChunkSize, _disabled: EncryptionDisabled) -> Self {
         let header = Header {
             suite: Suite::Clear,
@@ -78,7 +78,7 @@ impl Sealer {
         }
     }
 
-    /// Takes the data key by value: it must have been drawn for this blob.
+    /// Takes the data key by value: it must have been generated for this blob.
     pub(crate) fn encrypted(
         blob: BlobId,
         chunk: ChunkSize,
@@ -111,7 +111,7 @@ impl Sealer {
         self.header.blob
     }
 
-    /// What the metadata must keep about the blob.
+    /// The protection descriptor to store in the metadata.
     pub const fn protection(&self) -> &Protection {
         &self.protection
     }
@@ -125,14 +125,14 @@ impl fmt::Debug for Sealer {
     }
 }
 
-/// The ability to read one blob.
+/// A key handle for reading one blob.
 pub struct Opener {
     pub(crate) codec: Codec,
     pub(crate) header: Header,
 }
 
 impl Opener {
-    /// For a blob whose metadata says that it is stored unencrypted.
+    /// An opener for a blob that its metadata records as unencrypted.
     pub fn clear(blob: BlobId, chunk: ChunkSize) -> Self {
         let header = Header {
             suite: Suite::Clear,

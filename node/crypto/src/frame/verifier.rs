@@ -15,7 +15,7 @@ pub enum VerifyError {
     /// The footer is damaged, or not this blob's.
     #[error(transparent)]
     Footer(#[from] FooterError),
-    /// More or fewer bytes than a blob of this length has.
+    /// The stored length differs from the expected one.
     #[error("found {found} stored bytes, expected {expected}")]
     Length {
         /// Stored bytes that were fed.
@@ -28,14 +28,14 @@ pub enum VerifyError {
 /// An intact blob.
 #[derive(Debug)]
 pub struct Verified {
-    /// What its footer says.
+    /// Its footer.
     pub footer: Footer,
     /// CRC-64/NVME of all its stored bytes.
     pub crc64_nvme: u64,
 }
 
-/// Checks all stored bytes of a blob without handing out plaintext. For scrubs that have the key
-/// and for rebuilding; a scrub without it compares [`Crc64Nvme`] alone.
+/// Checks all stored bytes of a blob without returning plaintext. For scrubs that have the key and for rebuilding;
+/// a scrub without it compares [`Crc64Nvme`] alone.
 #[derive(Debug)]
 pub struct Verifier {
     body: Decoder,

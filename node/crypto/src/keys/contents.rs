@@ -11,7 +11,7 @@ use crate::{BucketId, ClusterId, DomainId, KeyRef, MasterVersion};
 pub struct KeyringContents {
     /// The cluster that keeps these keys.
     pub cluster: ClusterId,
-    /// Salt of every derivation; drawn once.
+    /// Salt of every derivation; generated once.
     pub domain: DomainId,
     /// Incarnation counter, then revision of the keys within it: orders keyrings.
     pub incarnation: u64,
@@ -32,16 +32,16 @@ pub struct KeyringContents {
 pub struct MasterEntry {
     /// Counted from 1.
     pub version: MasterVersion,
-    /// Recognises the key.
+    /// The key check value.
     pub check: KeyCheck,
-    /// Where the key came from, for people ([`super::KeyProvider::name`]).
+    /// The key's source, for display ([`super::KeyProvider::name`]).
     pub provider: String,
     /// What the provider needs to obtain the key again, such as a key service's ciphertext of it;
     /// empty for providers that hold the key themselves.
     pub sealed: Vec<u8>,
 }
 
-/// One bucket, as far as a rebuilt namespace needs it.
+/// The fields of a bucket that a rebuild needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BucketEntry {
     /// The bucket.
@@ -72,28 +72,28 @@ pub struct KeyEntry {
     pub key: KeyRef,
     /// The bucket it is for.
     pub bucket: BucketId,
-    /// What wraps it.
+    /// The master key version that wraps it.
     pub master: MasterVersion,
     /// The bucket key, wrapped.
     pub wrapped: WrappedKey,
 }
 
-/// Contents that contradict themselves.
+/// An inconsistency in the keyring contents.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ContentsError {
     /// Versions count from 1.
     #[error("key version 0 is invalid; versions start at 1")]
     VersionZero,
-    /// A master version stands there twice.
+    /// A master key version is listed twice.
     #[error("duplicate master key version {}", .0.0)]
     DuplicateMaster(MasterVersion),
-    /// A master version that something names is missing.
+    /// A referenced master key version is missing.
     #[error("master key version {} is referenced but missing", .0.0)]
     MissingMaster(MasterVersion),
-    /// A bucket stands there twice.
+    /// A bucket is listed twice.
     #[error("duplicate bucket {}", .0.0)]
     DuplicateBucket(BucketId),
-    /// A bucket key version stands there twice.
+    /// A bucket key version is listed twice.
     #[error("duplicate bucket key {0}")]
     DuplicateKey(KeyRef),
     /// A bucket's active key is missing or another bucket's.
@@ -101,13 +101,13 @@ pub enum ContentsError {
     ActiveKey {
         /// The bucket.
         bucket: BucketId,
-        /// What it names.
+        /// The key that it references.
         key: KeyRef,
     },
 }
 
 impl KeyringContents {
-    /// Checks that everything named exists once. Keys of buckets that are gone may remain.
+    /// Checks that every referenced entry exists exactly once. Keys of deleted buckets may remain.
     pub fn validate(&self) -> Result<(), ContentsError> {
         let mut masters = HashSet::new();
         for MasterEntry { version, .. } in &self.masters {

@@ -13,8 +13,8 @@ use crate::secret::{KEY_LEN, NoEntropy, SecretKey, WeakKey};
 
 /// Maximum length of a key file: enough for 64 hex digits and surrounding white space.
 const MAX_FILE_LEN: usize = 256;
-/// Any right for others is too much. Owner and group are the operator's business: a service reads
-/// its key by group (`root:holdfast 0640`).
+/// The permission bits for other users, none of which may be set. Owner and group permissions are unrestricted,
+/// because a service reads its key through its group (`root:holdfast 0640`).
 const OTHERS: u32 = 0o007;
 const REGULAR_FILE: u32 = 0o100_000;
 const FILE_TYPE: u32 = 0o170_000;
@@ -27,7 +27,7 @@ pub enum KeyFileError {
     Io {
         /// The file.
         path: PathBuf,
-        /// The system's reason.
+        /// The cause.
         source: io::Error,
     },
     /// A directory, a device, a pipe.
@@ -44,15 +44,15 @@ pub enum KeyFileError {
     /// The contents are not 32 bytes in raw, base64 or hex form.
     #[error("key file {} must contain 32 bytes: raw, in base64 or in hex", .0.display())]
     Format(PathBuf),
-    /// A key that nobody drew.
+    /// The key is not random.
     #[error("key file {}: {source}", .path.display())]
     Weak {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         source: WeakKey,
     },
-    /// No randomness for a new key.
+    /// The system's random number generator failed.
     #[error(transparent)]
     NoEntropy(#[from] NoEntropy),
 }
@@ -60,14 +60,14 @@ pub enum KeyFileError {
 /// Reads a key file: exactly 32 raw bytes, or their base64 or hex, with or without a line end.
 ///
 /// # Errors
-/// The file is missing, open to others, of another form, or holds a key that is not random.
+/// The file is missing, accessible to other users or malformed, or its key is not random.
 pub fn read_key_file(path: &Path) -> Result<SecretKey, KeyFileError> {
     let io = |source| KeyFileError::Io {
         path: path.to_owned(),
         source,
     };
     let file = File::open(path).map_err(io)?;
-    // Of the open file, so that nobody can exchange it between check and use.
+    // Check the open file, so that it cannot be swapped between check and use.
     let mode = file.metadata().map_err(io)?.mode();
     if mode & FILE_TYPE != REGULAR_FILE {
         return Err(KeyFileError::NotAFile(path.to_owned()));
@@ -78,7 +78,7 @@ pub fn read_key_file(path: &Path) -> Result<SecretKey, KeyFileError> {
             mode: mode & 0o7777,
         });
     }
-    // Reserved at once: a vector that grows would leave copies of the key behind.
+    // Preallocate, because reallocation would leave copies of the key in memory.
     let mut contents = Zeroizing::new(Vec::with_capacity(MAX_FILE_LEN + 1));
     file.take(MAX_FILE_LEN as u64 + 1)
         .read_to_end(&mut contents)
@@ -90,9 +90,8 @@ pub fn read_key_file(path: &Path) -> Result<SecretKey, KeyFileError> {
     })
 }
 
-/// Draws a key and writes it to a new file of mode 0600, as base64 with a line end. The file and
-/// its name are on disk when this returns; before, the name does not stand for a part of a key, however
-/// the process or the machine ends.
+/// Generates a key and writes it to a new file of mode 0600, as base64 with a newline. The file and its directory
+/// entry are durable on return. A crash or power loss never leaves a partial key at `path`.
 ///
 /// # Errors
 /// The file exists already, or cannot be written.
@@ -113,12 +112,12 @@ pub fn create_key_file(path: &Path) -> Result<(), KeyFileError> {
     write_new(path, text.as_slice()).map_err(io)
 }
 
-/// Writes a file under a temporary name first, and links it: a link never replaces what is there.
+/// Writes a temporary file and hard-links it into place, which never overwrites an existing file.
 fn write_new(path: &Path, contents: &[u8]) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");
     let temporary = Path::new(&temporary);
-    // What a crash left of an earlier try was never a key.
+    // A temporary file left by a crash was never used as a key.
     match fs::remove_file(temporary) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -152,7 +151,7 @@ pub(crate) fn parse_text(text: &[u8]) -> Option<Zeroizing<[u8; KEY_LEN]>> {
         hex::decode_to_slice(text, key.as_mut_slice()).ok()?;
         return Some(key);
     }
-    // The decoder wants room for what it estimates, which is up to 2 bytes more.
+    // The decoder needs space for its length estimate, which is up to 2 bytes too high.
     let mut out = Zeroizing::new([0; KEY_LEN + 4]);
     let len = STANDARD.decode_slice(text, out.as_mut_slice()).ok()?;
     let key = out[..len].try_into().ok()?;

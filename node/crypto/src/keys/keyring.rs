@@ -11,7 +11,7 @@ use crate::keys::{BucketEntry, ContentsError, Error, KeyEntry, KeyringContents, 
 use crate::secret::SecretKey;
 use crate::{BlobId, BucketId, DomainId, KeyId, KeyRef, MasterVersion};
 
-/// What a node can do with a bucket key version.
+/// Whether this node can use a bucket key version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyState {
     /// Unwrapped.
@@ -22,9 +22,8 @@ pub enum KeyState {
     Damaged,
 }
 
-/// An immutable set of unwrapped bucket keys. Made anew whenever the stored keys or the configured
-/// master keys change; shared behind an `Arc` and safe to use on a request's path: nothing here
-/// does IO.
+/// An immutable set of unwrapped bucket keys, rebuilt whenever the stored keys or the configured master keys
+/// change. It is shared through an `Arc` and does no I/O, so it is safe on the request path.
 pub struct Keyring {
     domain: DomainId,
     slots: HashMap<KeyRef, Slot>,
@@ -46,11 +45,11 @@ struct BucketKey {
 }
 
 impl Keyring {
-    /// Unwraps what the given master keys unwrap. Keys that stay locked or prove damaged are kept
-    /// as such and fail only when they are used.
+    /// Unwraps the bucket keys with the given master keys. Locked or damaged keys are recorded, and fail only when
+    /// used.
     ///
     /// # Errors
-    /// The contents contradict themselves.
+    /// The contents are inconsistent.
     pub fn unlock(contents: &KeyringContents, masters: &[MasterKey]) -> Result<Self, ContentsError> {
         contents.validate()?;
         let domain = contents.domain;
@@ -97,28 +96,28 @@ impl Keyring {
         self.active.get(&bucket).copied()
     }
 
-    /// What this node can do with a key version; `None` if it was never heard of.
+    /// The state of a key version, or `None` if it is unknown.
     pub fn state(&self, key: KeyRef) -> Option<KeyState> {
         self.slots.get(&key).map(Slot::state)
     }
 
-    /// All key versions and what this node can do with them, in no particular order.
+    /// All key versions and their states, in no particular order.
     pub fn states(&self) -> impl Iterator<Item = (KeyRef, KeyState)> {
         self.slots.iter().map(|(key, slot)| (*key, slot.state()))
     }
 
-    /// The right to write one new blob of a bucket, under a data key drawn for it.
+    /// Returns a sealer for one new blob of a bucket, with a fresh data key.
     ///
     /// # Errors
-    /// The bucket has no usable active key, or no randomness is to be had.
+    /// The bucket has no usable active key, or the random number generator failed.
     pub fn sealer(&self, bucket: BucketId, blob: BlobId, chunk: ChunkSize) -> Result<Sealer, Error> {
         self.sealer_with(bucket, blob, chunk, SecretKey::generate()?)
     }
 
-    /// The ability to read a blob that its metadata describes so.
+    /// Returns an opener for the blob with this metadata.
     ///
     /// # Errors
-    /// Never a reason to suspect the stored bytes; see [`Error`].
+    /// A key error, which never implies that the stored bytes are corrupt; see [`Error`].
     pub fn opener(&self, blob: BlobId, chunk: ChunkSize, protection: &Protection) -> Result<Opener, Error> {
         let Protection::Encrypted(descriptor) = protection else {
             return Ok(Opener::clear(blob, chunk));

@@ -12,44 +12,44 @@ use crate::{BucketId, DomainId, KeyRef, MasterVersion};
 
 /// One version of the cluster's master key, in memory.
 ///
-/// Versions are numbers that the cluster gives out; a key carries none by itself. Which configured
-/// key is which version is found by [`KeyCheck`], never by position or by a hash of the key.
+/// The cluster assigns version numbers; a key does not contain one. Configured keys are matched to versions by
+/// [`KeyCheck`], never by position or by a hash of the key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MasterKey(Arc<SecretKey>);
 
-/// Wrapped under a master key version: a random value whose only use is to be unwrapped. Public.
+/// A key check value: random bytes wrapped under a master key version, used only to test unwrapping. Not secret.
 ///
-/// Kept per version, so that a node can tell "this is another key" from "that wrapped bucket key is
-/// damaged", and can prove to the cluster that it holds the version.
+/// Stored per version, so that a node can distinguish a wrong master key from a corrupt bucket key, and can prove
+/// to the cluster that it holds the version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyCheck(pub WrappedKey);
 
-/// The key is not the one that the check was made for.
+/// The key does not match the check value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the key does not match master key version {}", .0.0)]
 pub struct CheckFailed(pub MasterVersion);
 
-/// Shows that its maker held a master key version when it saw a certain context. Public.
+/// Proof of possession of a master key version, bound to a context. Not secret.
 #[derive(Debug, Clone, Copy)]
 pub struct MasterProof(pub [u8; 32]);
 
 impl MasterProof {
-    /// Whether this is the proof that somebody with the same key computed. Constant time.
+    /// Compares this proof with a locally computed one, in constant time.
     pub fn matches(&self, own: &Self) -> bool {
         self.0.ct_eq(&own.0).into()
     }
 }
 
 impl MasterKey {
-    /// Takes over key material, however it was obtained.
+    /// Creates a master key from raw key material.
     ///
     /// # Errors
-    /// Everything that cannot be 32 random bytes.
+    /// The bytes are clearly not random.
     pub fn new(bytes: &[u8; 32]) -> Result<Self, WeakKey> {
         SecretKey::from_operator(bytes).map(Self::from)
     }
 
-    /// Draws a master key, for a provider that makes its own (a key service wraps it then).
+    /// Generates a master key, for a provider whose key service then wraps it.
     pub fn generate() -> Result<Self, NoEntropy> {
         SecretKey::generate().map(Self::from)
     }
@@ -74,11 +74,10 @@ impl MasterKey {
         ))
     }
 
-    /// Proves possession of `version` for one `context` (session, nonce), so that a proof seen once
-    /// proves nothing later.
+    /// Proves possession of `version` for one `context` (session, nonce), so that the proof cannot be replayed.
     ///
     /// # Errors
-    /// This is another key.
+    /// The key does not match the check value.
     pub fn prove(
         &self,
         domain: DomainId,
@@ -97,7 +96,7 @@ impl MasterKey {
         self.open_check(domain, version, check).is_ok()
     }
 
-    /// Draws a bucket key and wraps it; the key itself is never seen by the caller.
+    /// Generates a bucket key and wraps it; the key itself is never seen by the caller.
     pub fn new_bucket_key(
         &self,
         domain: DomainId,

@@ -23,14 +23,14 @@ pub use provider::{InlineKey, KeyFileProvider, KeyProvider, LoadRequest, LoadedK
 pub use crate::kdf::{WRAPPED_KEY_LEN, WrappedKey};
 use crate::{BlobId, BucketId, DomainId, KeyId, KeyRef, MasterVersion, NoEntropy, aead};
 
-/// Why a blob cannot be sealed or opened although nothing says that its bytes are damaged. None of
-/// these makes a replica suspect: the fault lies with the keys, and no other replica would help.
+/// A key error while sealing or opening a blob. It never makes a replica suspect: it does not indicate corrupt
+/// bytes, and another replica would fail too.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The bucket has no active key in this keyring; encrypted writes into it must wait.
     #[error("bucket {} has no active key", .0.0)]
     NoActiveKey(BucketId),
-    /// The bucket key was never heard of.
+    /// The bucket key is unknown.
     #[error("bucket key {0} is unknown")]
     UnknownKey(KeyId),
     /// The bucket key is known, but not in this version.
@@ -41,7 +41,7 @@ pub enum Error {
     Locked {
         /// The bucket key.
         key: KeyRef,
-        /// What would unlock it.
+        /// The required master key version.
         master: MasterVersion,
     },
     /// The right master key does not unwrap the bucket key.
@@ -71,7 +71,7 @@ pub enum Error {
         /// The blob.
         blob: BlobId,
     },
-    /// No randomness for a new data key.
+    /// The system's random number generator failed.
     #[error(transparent)]
     NoEntropy(#[from] NoEntropy),
     /// The cipher failed.

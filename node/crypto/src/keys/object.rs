@@ -22,8 +22,8 @@ use crate::{DomainId, MasterVersion};
 
 /// First bytes of a keyring object.
 pub const KEYRING_MAGIC: [u8; 8] = *b"HOLDKEYS";
-/// Bytes of a keyring object at most: a hundred thousand buckets with a key version each take
-/// about 15 MiB, and a reader must hold it all.
+/// Maximum length of a keyring object, which a reader must hold in memory. 100,000 buckets with one key version
+/// each take about 15 MiB.
 pub const MAX_KEYRING_LEN: usize = 64 << 20;
 
 const VERSION: u8 = 1;
@@ -31,40 +31,39 @@ const PREFIX_LEN: usize = 24;
 const MAC_LEN: usize = 32;
 const CHECKSUM_LEN: usize = 16;
 
-/// Why bytes are not a keyring that can be trusted, or contents cannot become one.
+/// An error encoding, parsing or authenticating a keyring object.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyringError {
-    /// These bytes are no keyring object.
+    /// The bytes are not a keyring object.
     #[error("not a keyring object")]
     NotAKeyring,
     /// Written by a later release.
     #[error("keyring version {0} is not supported by this release")]
     Version(u8),
-    /// The checksum does not hold.
+    /// The checksum does not match.
     #[error("the keyring object is corrupt")]
     Damaged,
-    /// The checksum holds but a field is impossible.
+    /// The checksum matches, but a field is invalid.
     #[error("the keyring object is malformed")]
     Malformed,
-    /// The contents contradict themselves.
+    /// The contents are inconsistent.
     #[error("invalid keyring contents: {0}")]
     Contents(#[from] ContentsError),
-    /// More than a keyring object may hold.
+    /// The object exceeds the maximum length.
     #[error("the keyring object would be {0} bytes; the limit is {MAX_KEYRING_LEN}")]
     TooLong(usize),
     /// None of the configured keys is the master key that authenticates the object.
     #[error("none of the given keys matches master key version {}, which authenticates the keyring", .0.0)]
     NoMasterKey(MasterVersion),
-    /// The master key says that the object was altered.
+    /// The MAC does not match: the object was altered.
     #[error("the keyring object failed authentication: it has been modified")]
     Authentication,
-    /// The object holds wrapped keys but nothing authenticates it, or one that must be
-    /// authenticated was to be taken without.
+    /// The object has wrapped keys but no MAC, or the caller tried to skip a required authentication.
     #[error("the keyring object holds keys and must be authenticated by a master key")]
     Unauthenticated,
 }
 
-/// What vouches for a keyring object.
+/// The key that authenticates a keyring object.
 #[derive(Debug, Clone, Copy)]
 pub enum Authority<'a> {
     /// The active master key.
@@ -77,8 +76,8 @@ impl KeyringContents {
     /// The stored form.
     ///
     /// # Errors
-    /// The contents contradict themselves or are too long, the key is not the active master key, or
-    /// there are keys and nothing would authenticate them.
+    /// The contents are inconsistent or are too long, the key is not the active master key, or there are keys and
+    /// nothing would authenticate them.
     pub fn encode(&self, authority: Authority<'_>) -> Result<Vec<u8>, KeyringError> {
         self.validate()?;
         let signer = match (authority, self.active_master) {
@@ -116,13 +115,13 @@ impl KeyringContents {
     }
 }
 
-/// A keyring object that was read and is undamaged, but by whom it was written is not known yet.
+/// A parsed keyring object with a valid checksum, not yet authenticated.
 #[derive(Debug, Clone)]
 pub struct StoredKeyring {
     claims: KeyringContents,
     signer: Option<MasterVersion>,
     mac: [u8; MAC_LEN],
-    /// What the MAC covers.
+    /// The bytes that the MAC covers.
     covered: Vec<u8>,
 }
 
@@ -130,7 +129,7 @@ impl StoredKeyring {
     /// Parses the stored form.
     ///
     /// # Errors
-    /// Anything that this release would not have written.
+    /// The bytes are not an encoding that this release writes.
     pub fn parse(bytes: &[u8]) -> Result<Self, KeyringError> {
         let Some((prefix, _)) = bytes.split_first_chunk::<PREFIX_LEN>() else {
             return Err(KeyringError::NotAKeyring);
@@ -178,13 +177,12 @@ impl StoredKeyring {
         })
     }
 
-    /// What the object claims: for showing which master keys it needs, and for a provider that
-    /// must obtain one. Nothing may be decided by it.
+    /// The unauthenticated contents. Use them only to show or fetch the required master keys, never for a decision.
     pub const fn claims(&self) -> &KeyringContents {
         &self.claims
     }
 
-    /// The contents, if one of the given keys is the master key that vouches for them.
+    /// Returns the contents if one of the given master keys authenticates them.
     pub fn authenticate(self, masters: &[MasterKey]) -> Result<KeyringContents, KeyringError> {
         let version = self.signer.ok_or(KeyringError::Unauthenticated)?;
         let domain: DomainId = self.claims.domain;
@@ -203,7 +201,7 @@ impl StoredKeyring {
         Err(KeyringError::Authentication)
     }
 
-    /// The contents of a keyring without keys, where the operator says that nothing is encrypted.
+    /// Returns the contents of a keyring without keys. Requires that the operator has disabled encryption.
     pub fn accept_without_keys(self, _disabled: EncryptionDisabled) -> Result<KeyringContents, KeyringError> {
         if self.signer.is_some() || !self.claims.keys.is_empty() {
             return Err(KeyringError::Unauthenticated);

@@ -10,13 +10,13 @@ use crate::kdf::{Prk, label};
 use crate::keys::{KeyFileError, MasterKey, key_file};
 use crate::secret::WeakKey;
 
-/// Why a provider has no key to give.
+/// An error loading a master key.
 #[derive(Debug, thiserror::Error)]
 pub enum ProviderError {
     /// The configured text is not the base64 or hex of 32 bytes.
     #[error("the inline master key must be 32 base64-encoded bytes")]
     Inline,
-    /// The configured key was not drawn at random.
+    /// The configured key is not random.
     #[error("invalid inline master key: {0}")]
     Weak(#[from] WeakKey),
     /// The key file cannot be used.
@@ -27,12 +27,12 @@ pub enum ProviderError {
     Service {
         /// [`KeyProvider::name`].
         provider: String,
-        /// What it said, free of secrets.
+        /// The provider's error message, without secrets.
         reason: String,
     },
 }
 
-/// What a provider is told when it is asked for its key.
+/// The arguments for loading a key from a provider.
 #[derive(Debug, Clone, Copy)]
 pub struct LoadRequest<'a> {
     /// The encryption domain: the salt for providers that stretch a typed secret.
@@ -42,7 +42,7 @@ pub struct LoadRequest<'a> {
     pub sealed: Option<&'a [u8]>,
 }
 
-/// A master key and what it takes to obtain it again.
+/// A master key and the data needed to load it again.
 #[derive(Debug)]
 pub struct LoadedKey {
     /// The key.
@@ -52,11 +52,11 @@ pub struct LoadedKey {
     pub sealed: Vec<u8>,
 }
 
-/// A source of one master key. Asked at start and on reload, never on a request's path, so it may
-/// block on a file or on stretching a passphrase.
+/// A source of one master key. Called at startup and on reload, never on the request path, so it may block on file
+/// I/O or key stretching.
 ///
-/// A key service is asked by asynchronous code before: its provider holds what the service answered
-/// (the unwrapped key, and the ciphertext as `sealed`) and hands it over here.
+/// Asynchronous code calls a key service beforehand. Its provider stores the response (the unwrapped key, and the
+/// ciphertext as `sealed`) and returns it here.
 pub trait KeyProvider: fmt::Debug + Send + Sync {
     /// Shown to operators and stored with the versions that came from here. Free of secrets.
     fn name(&self) -> &str;
@@ -64,7 +64,7 @@ pub trait KeyProvider: fmt::Debug + Send + Sync {
     /// The key.
     ///
     /// # Errors
-    /// There is none, or it cannot be a key. Never falls back to another one.
+    /// The key is missing or invalid. Never falls back to another key.
     fn load(&self, request: LoadRequest<'_>) -> Result<LoadedKey, ProviderError>;
 }
 
@@ -72,7 +72,7 @@ pub trait KeyProvider: fmt::Debug + Send + Sync {
 pub struct InlineKey(Zeroizing<String>);
 
 impl InlineKey {
-    /// Takes the configured text, which is judged when the key is loaded.
+    /// Takes the configured text, which is validated when the key is loaded.
     pub fn new(base64: Zeroizing<String>) -> Self {
         Self(base64)
     }

@@ -5,7 +5,7 @@ use prost::Message as _;
 use crate::keys::{BucketEntry, KeyCheck, KeyEntry, KeyringContents, MasterEntry, Versioning, WrappedKey};
 use crate::{BucketId, ClusterId, DomainId, KeyId, KeyRef, KeyVersion, MasterVersion};
 
-/// The bytes are not keyring contents, or not such as this release writes.
+/// The bytes are not keyring contents that this release writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Malformed;
 

@@ -37,7 +37,7 @@ fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
 }
 
-// ---- Inputs: everything that is drawn at random elsewhere follows from a name here ----
+// ---- Inputs: values that are normally random are derived from names ----
 
 fn bytes32(name: &str) -> [u8; 32] {
     Sha256::digest(format!("holdfast golden {name}")).into()
@@ -224,7 +224,7 @@ fn cases() -> Vec<Case> {
     cases
 }
 
-// ---- What is written for them ----
+// ---- Expected output ----
 
 fn keyring(active: u32) -> Keyring {
     Keyring::unlock(&contents(active), &[master()]).unwrap()
@@ -312,7 +312,7 @@ fn describe(case: &Case, stored: &[u8], protection: &Protection) -> Value {
     })
 }
 
-/// Messages and codes under the cluster secret, with fixed salts.
+/// Sealed messages and MACs under the cluster secret, with fixed salts.
 fn cluster_secret_vectors() -> Value {
     let secret = ClusterSecret::new(&bytes32("cluster secret")).unwrap();
     let vectors = [
@@ -392,7 +392,7 @@ fn this_release_writes_the_golden_files_byte_for_byte() {
     assert_eq!(found, expected.keys().cloned().collect());
     for (name, bytes) in expected {
         let stored = fs::read(folder().join(&name)).unwrap();
-        // Not the order of its keys, which a feature of the JSON library decides.
+        // Ignore key order, which depends on a feature of the JSON library.
         let same = match name.as_str() {
             "manifest.json" => json_value(&stored) == json_value(&bytes),
             _ => stored == bytes,
@@ -405,7 +405,7 @@ fn json_value(bytes: &[u8]) -> Value {
     serde_json::from_slice(bytes).unwrap()
 }
 
-/// From the files alone, through what a node uses.
+/// Uses only the files and the API that a node uses.
 #[test]
 fn this_release_reads_the_golden_files() {
     let manifest = json_value(&fs::read(folder().join("manifest.json")).unwrap());
@@ -453,7 +453,7 @@ fn this_release_reads_the_golden_files() {
     );
 }
 
-/// No code of the library that wrote them.
+/// Uses no code from the library that wrote them.
 #[test]
 fn the_other_aead_reads_the_sealed_golden_files() {
     let mut read = 0;

@@ -89,7 +89,7 @@ fn any_results() -> impl Strategy<Value = FooterResults> {
         .prop_map(|(content_len, body)| FooterResults { content_len, body })
 }
 
-/// A clear blob's footer around any payload, with every hash in order.
+/// Builds an unencrypted footer with valid hashes around any payload.
 fn forge(payload: &[u8], layout: Layout) -> Vec<u8> {
     let sealer = Sealer::clear(BLOB, layout.chunk(), EncryptionDisabled::by_settings());
     let footer_len = (payload.len() + 16 + 184) as u32;
@@ -358,7 +358,7 @@ fn a_trailer_of_impossible_fields_is_refused_although_its_checksum_holds() {
     assert_eq!(parse(9, &[1]), Err(FooterError::Malformed("key version")));
 }
 
-/// The checksum is no defence against malice: in suite 1 the whole trailer is associated data.
+/// The checksum does not detect tampering, but in suite 1 the whole trailer is associated data.
 #[test]
 fn a_trailer_that_was_altered_and_checksummed_anew_does_not_open_in_suite_1() {
     let header = Header {

@@ -163,7 +163,7 @@ fn key_wrap_agrees_with_wycheproof() {
                 .unwrap_key(&test.ct, &mut out)
                 .map(<[u8]>::to_vec)
                 .ok();
-            // The library takes the wrapping of no key at all, 8 bytes; our type holds 40.
+            // The library accepts a wrapped empty key of 8 bytes; our type holds 40.
             if test.ct.len() >= 16 && test.result != TestResult::Acceptable {
                 assert_eq!(rust, expected, "case {}", test.tc_id);
             }

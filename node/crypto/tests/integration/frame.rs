@@ -138,7 +138,7 @@ fn bytes_of_one_piece_are_decrypted_where_they_lie_or_in_a_copy() {
             let mut chunk = Bytes::copy_from_slice(&body[32..]);
             let other_owner = shared.then(|| chunk.clone());
             assert_eq!(decoder.push(&mut chunk).unwrap().unwrap(), plaintext);
-            // Whoever shares the stored bytes still sees them as they were.
+            // Other owners of the buffer still see the original bytes.
             assert!(other_owner.is_none_or(|bytes| bytes == body[32..]));
         }
     }
@@ -441,7 +441,7 @@ fn memory_of_what_was_sent_and_received_is_used_again() {
         let opener = keyring.opener(blob, ChunkSize::DEFAULT, &protection).unwrap();
         let mut decoder = Decoder::new(opener, layout.whole());
         let (mut sent_from, mut received_in) = (HashSet::new(), HashSet::new());
-        // Takes whatever memory a batch gives back, so that only kept memory is met again.
+        // Allocate any memory that a batch frees, so that an address repeats only if its buffer was retained.
         let mut taken: Vec<Vec<u8>> = Vec::new();
         for mut piece in plaintext(len).chunks(10_000) {
             while let Some(batch) = encoder.push(&mut piece).unwrap() {

@@ -114,7 +114,7 @@ fn flipping_any_byte_of_a_keyring_object_is_seen() {
     assert!(StoredKeyring::parse(&[object.as_slice(), &[0]].concat()).is_err());
 }
 
-/// The checksum is no defence against malice, the MAC is.
+/// The MAC detects tampering; the checksum does not.
 #[test]
 fn a_keyring_that_was_altered_and_checksummed_anew_is_refused() {
     let [master] = masters();
@@ -133,7 +133,7 @@ fn a_keyring_that_was_altered_and_checksummed_anew_is_refused() {
     assert_eq!(stored.claims().buckets[0].name, "qhotos");
     assert_eq!(stored.authenticate(&[master]), Err(KeyringError::Authentication));
 
-    // Posing as a keyring that nobody needs to authenticate.
+    // Pose as a keyring that needs no authentication.
     let mut stripped = object;
     stripped[9] = 0;
     stripped[12..16].fill(0);

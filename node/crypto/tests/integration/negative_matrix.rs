@@ -16,8 +16,8 @@ const HEADER: usize = 32;
 /// Three chunks, the last one short.
 const LEN: usize = 2 * 4096 + 500;
 
-/// `bytes` in place of those stored: both readers must fail, and whatever is released must be a
-/// prefix of the truth that ends before the damage.
+/// Substitutes `bytes` for the stored bytes. Both readers must fail, and any output must be a prefix of the
+/// plaintext that ends before the damage.
 fn must_fail(stored: &Stored, keyring: &Keyring, bytes: &[u8], what: &str) {
     let truth = plaintext(stored.layout.plaintext_len() as usize);
     let body_len = stored.layout.body_len() as usize;
@@ -176,7 +176,7 @@ fn cutting_anywhere_around_a_boundary_is_seen() {
     }
 }
 
-/// A chunk of the middle that poses as the end: the metadata's length and the last flag both object.
+/// A middle chunk posing as the last fails both the length in the metadata and the last-chunk flag.
 #[test]
 fn a_blob_cut_at_a_chunk_boundary_is_no_shorter_blob() {
     for (encryption, keyring) in both_suites() {
@@ -273,7 +273,7 @@ fn replaying_an_older_blob_is_seen() {
     }
 }
 
-/// Even under a blob id that was wrongly given out twice, suite 1 tells the two apart by their keys.
+/// Even if a blob id is wrongly reused, suite 1 distinguishes the blobs by their keys.
 #[test]
 fn replaying_a_blob_of_the_same_id_is_seen_in_suite_1() {
     let keyring = keyring();

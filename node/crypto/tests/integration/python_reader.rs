@@ -21,7 +21,7 @@ fn repository() -> PathBuf {
         .to_owned()
 }
 
-/// A Python that has what the reader needs, or `None` after saying that `test` is skipped.
+/// A Python with the reader's dependencies. Otherwise reports `test` as skipped and returns `None`.
 fn python(test: &str) -> Option<PathBuf> {
     let venv = env::var_os("HOLDFAST_VENV").map(|venv| PathBuf::from(venv).join("bin/python"));
     let python = venv.clone().unwrap_or_else(|| PathBuf::from("python3"));

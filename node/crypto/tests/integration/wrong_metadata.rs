@@ -14,8 +14,7 @@ const HEADER: usize = 32;
 /// Three chunks, the last one short.
 const LEN: usize = 2 * 4096 + 500;
 
-/// What if the metadata itself is wrong about how the blob was written: the header is in every
-/// chunk's associated data, so nothing decrypts under another reading of it.
+/// The header is in every chunk's associated data, so nothing decrypts if the metadata implies another header.
 #[test]
 fn chunks_do_not_open_under_another_header() {
     for (encryption, keyring) in both_suites() {
@@ -27,7 +26,7 @@ fn chunks_do_not_open_under_another_header() {
                 .map_err(|error| error.to_string())?;
             let header = opener.header().encode();
             let layout = Layout::new(chunk, 4096).unwrap();
-            // Its own header in front, so that only the chunk can object.
+            // Prepend the matching header, so that only the chunk check can fail.
             decode(
                 Decoder::new(opener, layout.whole()),
                 &[&header, body].concat(),
@@ -192,7 +191,7 @@ fn a_re_wrapped_blob_reads_as_before_and_its_footer_too() {
     assert_ne!(new.wrapped, old.wrapped);
     stored.protection = Protection::Encrypted(new);
     let footer = stored.verify(&keyring, &stored.bytes).unwrap();
-    // What is stored still names the version that it was written under.
+    // The stored footer still references the original key version.
     assert_eq!(footer.trailer().protection(), &Protection::Encrypted(old));
     // A mistaken descriptor is not made permanent.
     let mut wrong = old;
@@ -203,8 +202,7 @@ fn a_re_wrapped_blob_reads_as_before_and_its_footer_too() {
     ));
 }
 
-/// Both suites behind one key: whoever says "suite 0" about a blob of an encrypted bucket is found
-/// out by the metadata, because a clear opener takes nothing that was encrypted.
+/// A false claim of suite 0 for an encrypted blob is detected, because a clear opener rejects encrypted data.
 #[test]
 fn an_encrypted_footer_does_not_open_as_a_clear_one() {
     let keyring = keyring();

@@ -12,13 +12,13 @@ use socket2::{SockFilter, SockRef};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-/// How long handshakes may take that had begun: some times the way to a balancer and back.
+/// Grace period for TCP handshakes in progress: a few round trips to a load balancer.
 const HANDSHAKES: Duration = Duration::from_millis(10);
 
-/// A program for the kernel that drops what begins a connection (SYN without ACK) and lets all else pass. It
-/// sees segments from their TCP header on, whose flags are the byte at 13.
+/// A BPF filter that drops connection requests (SYN without ACK) and accepts everything else. Its input starts at
+/// the TCP header, whose flags are at offset 13.
 const NO_BEGINNINGS: [SockFilter; 5] = [
-    // Load the flags; keep SYN and ACK of them; is it SYN alone? Then drop; else let pass.
+    // Load the flags and mask SYN and ACK. Drop the segment if only SYN is set.
     SockFilter::new(0x30, 0, 0, 13),
     SockFilter::new(0x54, 0, 0, 0x12),
     SockFilter::new(0x15, 0, 1, 0x02),
@@ -26,10 +26,10 @@ const NO_BEGINNINGS: [SockFilter; 5] = [
     SockFilter::new(0x06, 0, 0, u32::MAX),
 ];
 
-/// Closes the port and returns the connections that were waiting, `most` at most.
+/// Closes the listener and returns up to `most` queued connections.
 pub(super) async fn drain_and_close(listener: TcpListener, most: usize) -> Vec<TcpStream> {
     if let Err(error) = SockRef::from(&listener).attach_filter(&NO_BEGINNINGS) {
-        // Then a connection may come between the last look and the end, a moment of microseconds.
+        // Without the filter, a connection can arrive in the microseconds between the last accept and the close.
         tracing::debug!(%error, "cannot block new connections before closing the listener");
     }
     sleep(HANDSHAKES).await;
@@ -39,7 +39,7 @@ pub(super) async fn drain_and_close(listener: TcpListener, most: usize) -> Vec<T
     })
 }
 
-/// Asks the kernel itself: the runtime may not have heard of the last ones yet.
+/// Accepts directly from the kernel, because the runtime may not have seen the latest readiness events.
 fn waiting(listener: TcpListener, most: usize) -> io::Result<Vec<TcpStream>> {
     let listener = listener.into_std()?;
     let mut waiting = Vec::new();

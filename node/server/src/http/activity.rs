@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::offers::{Offer, Offers};
 use super::phase::after;
 
-/// Bounds of the times between requests.
+/// Timeouts that apply while no request is in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct IdleTimeouts {
     /// From the first byte of a head to its last.
@@ -30,17 +30,17 @@ pub(super) enum Multiplexing {
 /// What a connection is doing.
 #[derive(Clone, Copy, Debug)]
 enum ConnectionState {
-    /// Just opened, and nothing came.
+    /// Just opened; no bytes received yet.
     New(Instant),
     /// Waiting for a request since then.
     Idle(Instant),
     /// Receiving a head since then.
     Head(Instant),
-    /// Answering so many requests.
+    /// Serving this many requests.
     Busy(usize),
 }
 
-/// Shared by the socket, the service and the answers of one connection.
+/// Shared by the socket, the service and the responses of one connection.
 #[derive(Debug)]
 pub(super) struct Activity {
     opened: Instant,
@@ -49,11 +49,11 @@ pub(super) struct Activity {
     multiplexing: Multiplexing,
     /// The last request was answered without being read to its end.
     unread: AtomicBool,
-    /// What streams offer; none where there is one request at a time, and the socket tells.
+    /// Stall tracking for HTTP/2 streams. `None` for HTTP/1.1, where the socket detects stalls.
     offers: Option<Arc<Offers>>,
 }
 
-/// A connection on which nothing is answered.
+/// A connection with no request in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Quiet {
     pub(super) since: Instant,
@@ -61,17 +61,17 @@ pub(super) struct Quiet {
     pub(super) overdue: Overdue,
 }
 
-/// Why a connection is ended.
+/// The timeout that closes a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Overdue {
-    /// No request came.
+    /// No request arrived.
     Idle,
-    /// A head did not become whole.
+    /// A request head was not completed.
     Head,
 }
 
 impl Activity {
-    /// A new connection: it was opened to send a request, so it has as long as a head has.
+    /// A new connection is expected to send a request, so it starts with the head timeout.
     pub(super) fn new(patience: IdleTimeouts, multiplexing: Multiplexing) -> Arc<Self> {
         let opened = Instant::now();
         Arc::new(Self {
@@ -116,7 +116,7 @@ impl Activity {
         }
     }
 
-    /// Since when an answer waits for its client to take of it.
+    /// When the oldest response chunk started waiting for the client to read it.
     pub(super) fn untaken_since(&self) -> Option<Instant> {
         self.offers.as_ref()?.oldest()
     }
@@ -126,15 +126,15 @@ impl Activity {
         self.unread.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the client may still be sending what will never be looked at: a body that was not read,
-    /// or the rest of a head that was refused.
+    /// Whether the client may still be sending data that will be ignored: an unread body, or the rest of a rejected
+    /// head.
     pub(super) fn owes_reading(&self) -> bool {
         let refused_head = || matches!(*self.doing.lock(), ConnectionState::Head(_));
         self.multiplexing == Multiplexing::None && (self.unread.load(Ordering::Relaxed) || refused_head())
     }
 
-    /// Since when the connection is quiet, until when it may be, and what it is overdue for then;
-    /// `None` while it answers.
+    /// The start, deadline and timeout kind of the current wait for the client. `None` while a request is in
+    /// flight.
     pub(super) fn quiet(&self) -> Option<Quiet> {
         match *self.doing.lock() {
             ConnectionState::Idle(since) => Some(Quiet {
@@ -151,24 +151,24 @@ impl Activity {
         }
     }
 
-    /// What the connection is overdue for if nobody may be quiet for as long as that.
+    /// The timeout that has expired if waits for the client are limited to `limit`.
     pub(super) fn overdue_after(&self, limit: Duration) -> Option<Overdue> {
         let quiet = self.quiet()?;
         (quiet.since.elapsed() >= limit).then_some(quiet.overdue)
     }
 
-    /// Whether nothing has come since it was opened.
+    /// Whether the connection has received no bytes yet.
     pub(super) fn is_new(&self) -> bool {
         matches!(*self.doing.lock(), ConnectionState::New(_))
     }
 
-    /// How long it is open.
+    /// The time since the connection was opened.
     pub(super) fn age(&self) -> Duration {
         self.opened.elapsed()
     }
 }
 
-/// A request that is not answered to its end.
+/// Guard for a request whose response is not complete.
 #[derive(Debug)]
 pub(super) struct InFlight {
     activity: Arc<Activity>,
@@ -176,14 +176,14 @@ pub(super) struct InFlight {
 }
 
 impl InFlight {
-    /// A piece of the answer was handed over.
+    /// Records that a response chunk was passed to the connection.
     pub(super) fn offered(&self) {
         if let Some(offer) = &self.offer {
             offer.made();
         }
     }
 
-    /// A piece of the answer is asked for.
+    /// Records that the connection polled for the next response chunk.
     pub(super) fn asked(&self) {
         if let Some(offer) = &self.offer {
             offer.taken();

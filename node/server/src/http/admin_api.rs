@@ -22,7 +22,7 @@ use super::throttle::Throttle;
 pub(super) const PREFIX: &str = "/admin/api/";
 const MAX_BODY: usize = 1 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-/// After this many failures a client is turned away for the rest of the window, whatever token it sends.
+/// After this many failures a client is rejected for the rest of the window, whatever token it sends.
 const MAX_FAILURES: u32 = 10;
 const WINDOW: Duration = Duration::from_secs(60);
 

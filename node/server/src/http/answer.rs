@@ -17,7 +17,7 @@ use crate::lifecycle::ConsoleBody;
 use crate::telemetry::step_of_request;
 
 pin_project! {
-    /// The body of an answer. The request counts as running until this is dropped.
+    /// The body of a response. The request counts as running until this is dropped.
     pub struct AnswerBody<B> {
         #[pin]
         content: Content<B>,
@@ -36,7 +36,7 @@ pin_project! {
 }
 
 impl<B> AnswerBody<B> {
-    /// An answer of the listener itself.
+    /// A response from one of the listener's own routes.
     pub(super) fn own(body: Full<Bytes>, in_flight: InFlight) -> Self {
         Self {
             content: Content::Own { body },
@@ -45,7 +45,7 @@ impl<B> AnswerBody<B> {
         }
     }
 
-    /// An answer of the web console.
+    /// A response from the web console.
     pub(super) fn console(body: ConsoleBody, in_flight: InFlight, counted: Counted) -> Self {
         Self {
             content: Content::Console { body },
@@ -54,7 +54,7 @@ impl<B> AnswerBody<B> {
         }
     }
 
-    /// An answer of the surface.
+    /// A response from the S3 service.
     pub(super) fn surface(
         body: B,
         in_flight: InFlight,

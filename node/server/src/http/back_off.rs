@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// First and longest wait after the system had no descriptor or memory for a connection. Trying on
-/// without a wait would take the processor from those who could free one.
+/// Initial and maximum backoff after running out of file descriptors or memory. Retrying immediately would take CPU
+/// time from the tasks that could free them.
 const FIRST_BACK_OFF: Duration = Duration::from_millis(10);
 const LONGEST_BACK_OFF: Duration = Duration::from_secs(1);
 
-/// Waits after failures of the system, each longer than the one before.
+/// Increasing backoff after system errors.
 #[derive(Default)]
 pub(crate) struct BackOff {
     wait: Duration,
-    /// When the wait is over, while there is one.
+    /// The end of the current backoff, if any.
     pub(crate) until: Option<Instant>,
 }
 
 impl BackOff {
-    /// Begins a wait.
+    /// Starts the next backoff.
     pub(crate) fn begin(&mut self) {
         self.wait = (self.wait * 2).clamp(FIRST_BACK_OFF, LONGEST_BACK_OFF);
         self.until = Some(Instant::now() + self.wait);

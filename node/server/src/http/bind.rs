@@ -7,18 +7,18 @@ use node_config::{ListenAddr, ListenHost};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpListener;
 
-/// Connections that the kernel completes before they are accepted: enough for the moment in which
-/// every client of a restarted node comes back. The system caps it (`net.core.somaxconn`).
+/// The listen backlog, sized for all clients reconnecting after a restart. The kernel caps it at
+/// `net.core.somaxconn`.
 const BACKLOG: i32 = 4096;
 
-/// A port that was taken and does not serve yet.
+/// A bound socket that is not being served yet.
 #[derive(Debug)]
 pub struct Listener {
     pub(crate) socket: TcpListener,
     address: SocketAddr,
 }
 
-/// Why a port could not be taken.
+/// An error binding a listen address.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address}: {}", reason(source))]
 pub struct BindError {
@@ -35,17 +35,17 @@ fn reason(error: &io::Error) -> String {
 }
 
 impl Listener {
-    /// The address that was taken; tells the port where 0 was asked for.
+    /// The bound address, with the assigned port if port 0 was requested.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 }
 
-/// Takes the port. Connections wait in the kernel until a server accepts them.
+/// Binds the address. Connections queue in the kernel until a server accepts them.
 ///
 /// # Errors
-/// Why it could not be taken. Must be called within a tokio runtime.
+/// The address cannot be bound. Must be called within a tokio runtime.
 pub fn bind(address: &ListenAddr) -> Result<Listener, BindError> {
     let taken = take(address).and_then(|(socket, address)| {
         let socket = TcpListener::from_std(socket)?;
@@ -57,10 +57,10 @@ pub fn bind(address: &ListenAddr) -> Result<Listener, BindError> {
     })
 }
 
-/// Takes the port for a moment, to find out whether it can be had.
+/// Binds and releases the address, to check that it is available.
 ///
 /// # Errors
-/// Why it cannot.
+/// The address cannot be bound.
 pub fn try_bind(address: &ListenAddr) -> Result<(), BindError> {
     take(address).map(drop).map_err(|source| BindError {
         address: address.clone(),
@@ -72,10 +72,10 @@ fn take(address: &ListenAddr) -> io::Result<(std::net::TcpListener, SocketAddr)>
     first_that_works(&candidates(address)?)
 }
 
-/// What the address stands for, best first.
+/// Resolves the address to socket addresses, in order of preference.
 fn candidates(address: &ListenAddr) -> io::Result<Vec<SocketAddr>> {
     Ok(match &address.host {
-        // An IPv6 socket takes IPv4 too; where there is no IPv6, IPv4 is every interface.
+        // An IPv6 socket also accepts IPv4. Without IPv6, the IPv4 wildcard covers every interface.
         ListenHost::Any => {
             vec![
                 (Ipv6Addr::UNSPECIFIED, address.port).into(),
@@ -95,7 +95,7 @@ fn first_that_works(candidates: &[SocketAddr]) -> io::Result<(std::net::TcpListe
     for address in candidates {
         match listen(*address) {
             Ok(listener) => return Ok(listener),
-            // A port that is taken is taken; listening on less than was asked for would hide that.
+            // Falling back to a narrower address would hide that the port is in use.
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
             Err(error) => failure = error,
         }
@@ -105,7 +105,7 @@ fn first_that_works(candidates: &[SocketAddr]) -> io::Result<(std::net::TcpListe
 
 fn listen(address: SocketAddr) -> io::Result<(std::net::TcpListener, SocketAddr)> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    // A restarted process takes the port although connections of the one before linger in TIME_WAIT.
+    // Lets a restarted process bind the port while old connections are in TIME_WAIT.
     socket.set_reuse_address(true)?;
     if address.ip() == Ipv6Addr::UNSPECIFIED {
         socket.set_only_v6(false)?;

@@ -27,8 +27,8 @@ use super::stalls::Watched;
 use super::tls::ReloadableTls;
 use super::{BoxError, S3Surface};
 
-/// Read buffer of a connection that is sending a body: large enough that system calls do not count,
-/// small enough that a thousand uploads at once stay far below the memory of a node.
+/// Read buffer size for request bodies: large enough to amortize system calls, and small enough that a thousand
+/// concurrent uploads use a small part of a node's memory.
 const READ_BUFFER_BYTES: usize = 128 << 10;
 
 /// Streams that one HTTP/2 connection may have open. S3 clients open connections instead.
@@ -37,13 +37,13 @@ const HTTP2_STREAMS: u32 = 128;
 /// Bytes that an HTTP/2 client may have in flight on one stream.
 const HTTP2_WINDOW: u32 = 1 << 20;
 
-/// How often a silent HTTP/2 peer is asked whether it lives, and how long it has to answer.
+/// Interval and timeout of HTTP/2 keep-alive pings.
 const HTTP2_PING: Duration = Duration::from_secs(30);
 
-/// How long a connection that was told to end may take for it.
+/// Timeout for the graceful shutdown of a connection.
 const GOODBYE: Duration = Duration::from_secs(5);
 
-/// Serves one connection until it ends, is overdue, or the server says so.
+/// Serves one connection until it closes, times out, or is closed by the server.
 pub(super) async fn serve<S: S3Surface>(
     shared: Arc<Shared<S>>,
     mut stream: TcpStream,
@@ -51,7 +51,7 @@ pub(super) async fn serve<S: S3Surface>(
     options: ServerOptions,
 ) {
     let mut phases = shared.phases.subscribe();
-    // Nagle's algorithm would hold the last segment of an answer back.
+    // Nagle's algorithm would hold the last segment of a response back.
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "connection setup failed");
         return;
@@ -83,7 +83,7 @@ pub(super) async fn serve<S: S3Surface>(
     let accepted = TlsAcceptor::from(tls.current()).accept(stream);
     let handshake = tokio::select! {
         handshake = timeout(options.patience.head, accepted) => handshake,
-        // Nothing was asked yet, so nothing is lost.
+        // No request has been sent yet, so none is lost.
         () = in_the_way(&mut phases, begun) => return,
     };
     match handshake {
@@ -109,7 +109,7 @@ pub(super) async fn serve<S: S3Surface>(
     }
 }
 
-/// Resolves once a handshake that began then must make room or end.
+/// Resolves when a handshake that started at `begun` must be dropped, to free its slot or for shutdown.
 async fn in_the_way(phases: &mut watch::Receiver<Phase>, begun: Instant) {
     let is_in_the_way = |phase: &Phase| match phase {
         Phase::Serving | Phase::Leaving => false,
@@ -119,7 +119,7 @@ async fn in_the_way(phases: &mut watch::Receiver<Phase>, begun: Instant) {
     let phase = phases.wait_for(is_in_the_way).await.map(|phase| *phase);
     if matches!(phase, Ok(Phase::Draining)) {
         let over = phases.wait_for(|phase| *phase == Phase::Over);
-        // Whether it is over or took too long: it ends.
+        // Drop the handshake on either shutdown or timeout.
         let _ = timeout_at(begun + NEWCOMER_WAIT, over).await;
     }
 }
@@ -142,7 +142,7 @@ async fn http1<S, IO>(
     };
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        // The activity of the connection has its own bounds, which cost no timer per request.
+        // `Activity` enforces this timeout without a timer per request.
         .header_read_timeout(None)
         .max_header_size(options.max_header_bytes)
         .max_buf_size(READ_BUFFER_BYTES.max(options.max_header_bytes))
@@ -196,18 +196,18 @@ async fn http2<S, IO>(
     .await;
 }
 
-/// What ends a wait.
+/// An event that wakes the connection loop.
 enum Event<E> {
     Ended(Result<(), E>),
     Phase,
     Overdue(Overdue),
     GoodbyeTooLong,
-    /// Of an answer nothing was taken.
+    /// The client has stopped reading a response.
     Untaken,
 }
 
-/// Waits until `due`. The timer is only set when it would go off too late: one that goes off early looks
-/// again, which costs nothing compared with setting it anew for every request.
+/// Waits until `due`. The timer is reset only if it would fire too late. If it fires early, the deadline is checked
+/// again, which is far cheaper than a reset per request.
 fn poll_until(mut timer: Pin<&mut Sleep>, due: Instant, context: &mut Context<'_>) -> Poll<()> {
     if due < timer.deadline() {
         timer.as_mut().reset(due);
@@ -235,7 +235,7 @@ async fn attend<C, E>(
     let mut connection = pin!(connection);
     let mut timer = pin!(sleep_until(Instant::now()));
     let mut leave_by: Option<std::time::Instant> = None;
-    // The phase may have changed before anybody was there to be told.
+    // The phase may have changed before this receiver subscribed.
     phases.mark_changed();
     loop {
         let event = {
@@ -244,11 +244,11 @@ async fn attend<C, E>(
                 if let Poll::Ready(result) = connection.as_mut().poll(context) {
                     return Poll::Ready(Event::Ended(result));
                 }
-                // The sender lives as long as the server; were it gone, so would be the reason to go on.
+                // The sender lives as long as the server, so a closed channel also means shutdown.
                 if phase.as_mut().poll(context).is_ready() {
                     return Poll::Ready(Event::Phase);
                 }
-                // A request that came in while the connection was told to end is answered first.
+                // A request that arrived during graceful shutdown is served first.
                 let (due, event) = match (activity.quiet(), leave_by, activity.untaken_since()) {
                     (Some(_), Some(leave_by), _) if activity.is_new() => (leave_by, Event::GoodbyeTooLong),
                     (Some(quiet), Some(leave_by), _) => {
@@ -278,7 +278,7 @@ async fn attend<C, E>(
             Event::Overdue(overdue) => Some(overdue),
             Event::Phase => match *phases.borrow_and_update() {
                 Phase::Over => return,
-                // Its first answer ends it.
+                // The connection closes after its first response.
                 Phase::Draining if activity.is_new() => {
                     leave_by = Some(after(std::time::Instant::now(), NEWCOMER_WAIT));
                     None
@@ -292,7 +292,7 @@ async fn attend<C, E>(
             },
         };
         match overdue {
-            // What a head that never became whole was going to say is lost in any case.
+            // A request with an incomplete head is lost either way.
             Some(Overdue::Head) => return,
             Some(Overdue::Idle) => {
                 goodbye(connection.as_mut());

@@ -6,18 +6,18 @@ use parking_lot::RwLock;
 
 use crate::lifecycle::{Lifecycle, Readiness};
 
-/// Where a process stands.
+/// The state of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HealthState {
-    /// It starts; nothing can be served.
+    /// Starting; cannot serve requests yet.
     Starting,
-    /// It serves.
+    /// Serving requests.
     Serving,
-    /// It will stop.
+    /// Shutting down.
     Stopping,
 }
 
-/// Answers health checks. Costs no IO.
+/// Serves health checks without I/O.
 #[derive(Clone)]
 pub struct Health(Arc<Inner>);
 
@@ -36,7 +36,7 @@ impl Default for Health {
 }
 
 impl Health {
-    /// The node was put together and is asked from now on.
+    /// Delegates readiness checks to the assembled node from now on.
     pub fn assembled(&self, lifecycle: Arc<dyn Lifecycle>) {
         // Only the first one counts; a process assembles once.
         let _ = self.0.lifecycle.set(lifecycle);
@@ -50,12 +50,12 @@ impl Health {
         self.0.lifecycle.get()
     }
 
-    /// The process will stop.
+    /// Marks the process as shutting down.
     pub fn stopping(&self) {
         *self.0.state.write() = HealthState::Stopping;
     }
 
-    /// Where the process stands.
+    /// The state of the process.
     #[must_use]
     pub fn state(&self) -> HealthState {
         *self.0.state.read()

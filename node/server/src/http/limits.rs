@@ -20,7 +20,7 @@ use crate::telemetry::names;
 /// Clients that the rate limiter remembers, about 5 MB. If more than half of them are active, it starts afresh.
 const MAX_CLIENTS: usize = 100_000;
 
-/// Why a request is turned away.
+/// Why a request is rejected.
 pub(super) enum Rejection {
     /// The client may try again after this time.
     RateLimited(Duration),
@@ -101,7 +101,7 @@ impl Limits {
             && self.reloadable.read().config.trusts(peer)
     }
 
-    /// What bucket policies and SSE-C know of a request's client.
+    /// The client attributes that bucket policies and SSE-C check.
     pub(super) fn connection(&self, peer: IpAddr, has_tls: bool, headers: &HeaderMap) -> Connection {
         let address = client_address::client(&self.reloadable.read().config, peer, headers);
         Connection {

@@ -13,28 +13,28 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
-/// How much is thrown away, and for how long.
+/// Limits on the bytes discarded and the time spent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
     pub(super) bytes: u64,
-    /// In all.
+    /// Total timeout.
     pub(super) longest: Duration,
-    /// While nothing comes.
+    /// Idle timeout.
     pub(super) silence: Duration,
 }
 
-/// Eight parts of the size in which the usual tools upload them, and little enough that a client which
-/// goes on for ever costs a fraction of a second of one core. The times are those of nginx.
+/// The byte limit covers eight parts of the size that common tools upload, and caps the cost of an endless sender
+/// at a fraction of a CPU second. The timeouts match nginx.
 pub(super) const BOUNDS: Bounds = Bounds {
     bytes: 64 << 20,
     longest: Duration::from_secs(30),
     silence: Duration::from_secs(5),
 };
 
-/// Taken from the socket at a time.
+/// Bytes per socket read.
 const PIECE_BYTES: usize = 16 << 10;
 
-/// Throws away what a client sends, within bounds.
+/// Discards incoming data, up to the limits.
 #[derive(Debug)]
 pub(super) struct Linger {
     left: u64,
@@ -44,7 +44,7 @@ pub(super) struct Linger {
 }
 
 impl Linger {
-    /// Begins now.
+    /// Starts the timeouts.
     pub(super) fn new(bounds: Bounds) -> Self {
         Self {
             left: bounds.bytes,
@@ -54,7 +54,7 @@ impl Linger {
         }
     }
 
-    /// Ready when the client has ended its side, is silent, or was listened to long enough.
+    /// Ready when the client closes its side, goes idle, or reaches a limit.
     pub(super) fn poll(
         &mut self,
         socket: &mut (impl AsyncRead + Unpin),

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
-/// The pieces that wait for their client, of all streams of one connection.
+/// The response chunks that are waiting for the client, across all streams of a connection.
 #[derive(Debug, Default)]
 pub(super) struct Offers {
     waiting: Mutex<Waiting>,
@@ -22,7 +22,7 @@ struct Waiting {
     streams: u64,
 }
 
-/// One stream's part in that, until it is dropped.
+/// One stream's entry, removed on drop.
 #[derive(Debug)]
 pub(super) struct Offer {
     offers: Arc<Offers>,
@@ -30,7 +30,7 @@ pub(super) struct Offer {
 }
 
 impl Offers {
-    /// A stream that offers nothing yet.
+    /// Registers a stream with no pending chunk.
     pub(super) fn begin(self: &Arc<Self>) -> Offer {
         let mut waiting = self.waiting.lock();
         waiting.streams += 1;
@@ -40,14 +40,14 @@ impl Offers {
         }
     }
 
-    /// Since when the oldest piece waits.
+    /// When the oldest pending chunk started waiting.
     pub(super) fn oldest(&self) -> Option<Instant> {
         self.waiting.lock().since.values().min().copied()
     }
 }
 
 impl Offer {
-    /// A piece was handed over, and the next one will be asked for once the client took of it.
+    /// Records that a chunk was passed to the connection, which polls for the next once the client reads.
     pub(super) fn made(&self) {
         self.offers
             .waiting
@@ -56,7 +56,7 @@ impl Offer {
             .insert(self.stream, Instant::now());
     }
 
-    /// The next piece is asked for.
+    /// Records that the connection polled for the next chunk.
     pub(super) fn taken(&self) {
         self.offers.waiting.lock().since.remove(&self.stream);
     }

@@ -4,39 +4,38 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-/// The phases of a server, in the order in which they come.
+/// The phases of a server, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     /// Requests are served.
     Serving,
-    /// Every place is taken, or was a moment ago: connections that wait for nothing but their client make
-    /// room, and those that have had a place for a while give it up after their next answer.
+    /// The server is, or just was, at its connection limit. Connections that are only waiting for their client are
+    /// evicted, and old ones close after their next response.
     Crowded,
-    /// The process will stop: requests are served, and every answer ends its connection, so that
-    /// nothing is in flight on an idle one when it is closed.
+    /// Shutdown is imminent. Requests are served, but every response closes its connection, so that closing idle
+    /// connections later does not race with a request.
     Leaving,
     /// Running requests finish; idle connections are closed, and those that were just opened after their
     /// first request.
     Draining,
-    /// Everything ends now.
+    /// All connections close immediately.
     Over,
 }
 
-/// How long a connection must have waited for its client to make room for another: for the first byte of
-/// its handshake or request, the last one of its head, or the next request. Shorter and clients that send
-/// one request after the other would be cut off between two of them, and distant ones in their handshake.
+/// How long a connection must wait for its client before it can be evicted. Applies to the first byte of a
+/// handshake or request, the end of a head, and the next request. A shorter time would disconnect sequential
+/// clients between requests, and distant ones during the handshake.
 pub(super) const CROWDED_WAIT: Duration = Duration::from_secs(1);
 
-/// How long a connection keeps its place among answers while others wait for one: long enough that
-/// opening another costs nothing beside its requests, short enough that a crowd of clients which never
-/// pause lets others in.
+/// The maximum age of a busy connection at the connection limit: long enough to amortize reconnecting, and short
+/// enough that continuously active clients cannot starve others.
 pub(super) const CROWDED_AGE: Duration = Duration::from_secs(10);
 
-/// How long a connection that was just opened may take for the first byte of its request when the server
-/// drains: it was opened for that, and closing it would lose what is on its way.
+/// How long a draining server waits for the first byte on a new connection. Its request is probably in transit and
+/// would be lost by closing.
 pub(super) const NEWCOMER_WAIT: Duration = Duration::from_secs(1);
 
-/// How often connections are asked to make room.
+/// The interval between eviction rounds.
 pub(super) const CROWDED_EVERY: Duration = Duration::from_millis(500);
 
 /// Sets the phase of a server.
@@ -60,7 +59,7 @@ impl Phases {
         *self.current.borrow()
     }
 
-    /// Goes on to `phase`; never back to an earlier one of those that lead to the end.
+    /// Advances to `phase`. Shutdown phases never go backwards.
     pub(super) fn advance(&self, phase: Phase) {
         self.current.send_if_modified(|current| {
             let forward = rank(phase) > rank(*current);
@@ -71,7 +70,7 @@ impl Phases {
         });
     }
 
-    /// Asks connections to make room, each time anew; means nothing once the server ends.
+    /// Starts an eviction round on every call. Has no effect during shutdown.
     pub(super) fn crowd(&self) {
         self.current.send_if_modified(|current| {
             let serving = rank(*current) == 0;
@@ -82,7 +81,7 @@ impl Phases {
         });
     }
 
-    /// There is room again.
+    /// Ends eviction, because connection slots are free again.
     pub(super) fn relax(&self) {
         self.current.send_if_modified(|current| {
             let crowded = *current == Phase::Crowded;
@@ -95,7 +94,7 @@ impl Phases {
 }
 
 impl Phase {
-    /// Whether a connection that was opened so long ago ends with its next answer.
+    /// Whether a connection of this age closes after its next response.
     pub(super) fn ends_after_answer(self, age: impl FnOnce() -> Duration) -> bool {
         match self {
             Self::Serving => false,
@@ -114,9 +113,9 @@ fn rank(phase: Phase) -> u8 {
     }
 }
 
-/// When something next is due.
+/// The deadline `limit` after `start`.
 pub(super) fn after(start: Instant, limit: Duration) -> Instant {
-    // A limit that cannot be added is no limit; a day is as good.
+    // A limit that overflows means no limit, for which a day is enough.
     start
         .checked_add(limit)
         .unwrap_or_else(|| start + Duration::from_secs(86_400))

@@ -26,7 +26,7 @@ use crate::telemetry::{answered_for_the_surface, for_request, request_span};
 
 const CLOSE: HeaderValue = HeaderValue::from_static("close");
 
-/// What every connection of one server shares.
+/// State shared by all connections of a server.
 pub(super) struct Shared<S> {
     pub(super) surface: Arc<SetOnce<S>>,
     pub(super) routes: Routes,
@@ -66,18 +66,18 @@ impl Drop for Counted {
     }
 }
 
-/// Who answered a request.
+/// The source of a response.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Answered {
     /// The listener, which reads no body.
     ByListener,
-    /// The surface, which ends the connection where it has left a body unread.
+    /// The S3 service, which closes the connection if it leaves a body unread.
     BySurface,
-    /// The listener in the place of a handler that panicked.
+    /// The listener, after the handler panicked.
     AfterPanic,
 }
 
-/// Answers one request.
+/// Handles one request.
 pub(super) async fn answer<S: S3Surface>(
     shared: Arc<Shared<S>>,
     activity: Arc<Activity>,
@@ -97,7 +97,7 @@ pub(super) async fn answer<S: S3Surface>(
         }
         return Ok(response.map(|body| AnswerBody::own(body, in_flight)));
     }
-    // A proxy's own connection says nothing of the client's.
+    // A proxy's TLS version does not describe the client's connection.
     if let Some(tls_version) = tls_version
         && !shared.routes.limits().is_forwarded_https(peer, request.headers())
     {
@@ -155,7 +155,7 @@ pub(super) async fn answer<S: S3Surface>(
                 .connection(peer, shared.has_tls, request.headers());
             request.extensions_mut().insert(connection);
             let span = request_span(request.headers());
-            // The handler's state is thrown away with it, and the connection after it.
+            // Unwind safety: after a panic, the handler's state is dropped and the connection is closed.
             match AssertUnwindSafe(
                 for_request(id, async { surface.call(request).await }).instrument(span.clone()),
             )

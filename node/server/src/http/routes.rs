@@ -24,7 +24,7 @@ use crate::telemetry::{Metrics, names};
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 
-/// What a listener answers itself.
+/// The routes that a listener serves itself.
 #[derive(Clone)]
 pub struct Routes(Arc<Inner>);
 
@@ -38,7 +38,7 @@ struct Inner {
     health: Health,
     metrics: Option<(String, Metrics)>,
     root: RootAnswer,
-    /// Domain of virtual-hosted requests with a dot in front: below it `/health` is an object.
+    /// The virtual-host domain with a leading dot. On its subdomains, `/health` is an object key.
     domain: Option<String>,
     /// Names this node in errors.
     host_id: String,
@@ -60,7 +60,7 @@ enum Place {
 }
 
 impl Routes {
-    /// What the S3 listener answers itself.
+    /// The non-S3 routes of the S3 listener.
     #[must_use]
     pub fn of_s3_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
         let domain = config.cluster.domain.as_ref().map(|domain| format!(".{domain}"));
@@ -74,18 +74,18 @@ impl Routes {
         )
     }
 
-    /// What the listener of metrics answers.
+    /// The routes of the metrics listener.
     #[must_use]
     pub fn of_metrics_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
         Self::new(config, health, metrics, Place::Own, RootAnswer::S3, None)
     }
 
-    /// What the listener of the admin API answers.
+    /// The routes of the admin API listener.
     pub(crate) fn of_admin_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
         Self::new(config, health, metrics, Place::Admin, RootAnswer::S3, None)
     }
 
-    /// What the listener of the console answers.
+    /// The routes of the console listener.
     pub(crate) fn of_console_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
         Self::new(config, health, metrics, Place::Console, RootAnswer::S3, None)
     }
@@ -147,7 +147,7 @@ impl Routes {
         }))
     }
 
-    /// Answers S3 requests that come before the node can serve, and those whose handler failed.
+    /// The error response for an S3 request that arrives before the node can serve, or whose handler failed.
     pub(super) fn s3_error(&self, status: StatusCode, id: RequestId, path: &str) -> Response<Full<Bytes>> {
         let (code, message) = match status {
             StatusCode::SERVICE_UNAVAILABLE => {
@@ -256,7 +256,7 @@ impl Routes {
         response.map(|body| body.map_err(|never| match never {}).boxed_unsync())
     }
 
-    /// The response to a request that a limit has turned away.
+    /// The response to a request that a limit has rejected.
     pub(super) fn slow_down(
         &self,
         rejection: &Rejection,
@@ -282,7 +282,7 @@ impl Routes {
         id: RequestId,
         path: &str,
     ) -> Response<Full<Bytes>> {
-        // What else XML minds cannot stand in a path.
+        // The other characters that XML must escape cannot occur in a path.
         let resource = path.replace('&', "&amp;");
         let host = &self.0.host_id;
         let body = format!(
@@ -301,7 +301,7 @@ impl Routes {
         response
     }
 
-    /// The answer to a request for one of these paths; `None` for everything else.
+    /// The response to a request for one of these paths; `None` for everything else.
     pub(super) fn answer<B>(&self, request: &Request<B>) -> Option<Response<Full<Bytes>>> {
         if request.method() != Method::GET && request.method() != Method::HEAD {
             return None;
@@ -338,7 +338,7 @@ impl Routes {
                 text(metrics.render())
             }
         };
-        // Asked last: nearly no request gets here.
+        // Checked last, because few requests get this far.
         if inner.names_a_bucket(request) {
             None
         } else {
@@ -348,7 +348,7 @@ impl Routes {
 }
 
 impl Inner {
-    /// Whether the host is one of a bucket, so that every path below it is an object.
+    /// Whether the host is a bucket's virtual host, where every path is an object key.
     fn names_a_bucket<B>(&self, request: &Request<B>) -> bool {
         let Some(domain) = &self.domain else {
             return false;
@@ -404,7 +404,7 @@ fn answer(status: StatusCode, content: HeaderValue, body: Bytes) -> Response<Ful
     response
 }
 
-/// Stands where a listener serves nothing but its routes.
+/// A placeholder for listeners that do not serve S3.
 #[derive(Clone, Copy, Debug)]
 pub struct NoSurface;
 

@@ -27,18 +27,18 @@ use crate::telemetry::names;
 /// Caps `server.max_header_bytes`, because each connection can buffer that much before it is authenticated.
 const MAX_HEADER_BYTES: usize = 2 << 20;
 
-/// How long a request waits for a node that starts: several times what that takes after a stop in order. A
-/// balancer that looks at nobody's health sends some here as soon as the port is open.
+/// How long a request waits for the node to start: several times the startup time after a clean shutdown. A load
+/// balancer without health checks sends requests as soon as the port is open.
 const START_WAIT: Duration = Duration::from_secs(10);
 
-/// Bounds of one server.
+/// Limits and timeouts of one server.
 #[derive(Clone, Copy, Debug)]
 pub struct ServerOptions {
     pub(super) patience: IdleTimeouts,
     pub(super) write_timeout: Duration,
     pub(super) max_header_bytes: usize,
     pub(super) max_connections: usize,
-    /// How long a request waits for a node that starts.
+    /// How long a request waits for the node to start.
     pub(super) start_wait: Duration,
 }
 
@@ -81,19 +81,19 @@ impl Counters {
     }
 }
 
-/// A listener that serves. Dropping it ends every connection at once.
+/// A running server. Dropping it closes every connection immediately.
 pub struct Server<S> {
     shared: Arc<Shared<S>>,
     accepting: JoinHandle<()>,
     pub(super) remaining: watch::Receiver<usize>,
 }
 
-/// How a server ended.
+/// The result of draining a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Drained {
     /// Every request was answered.
     Whole,
-    /// So many connections were cut, because they took longer than they were given.
+    /// This many connections were closed at the drain timeout.
     Cut(usize),
 }
 
@@ -132,12 +132,12 @@ impl<S: S3Surface> Server<S> {
         }
     }
 
-    /// The process will stop: goes on serving, and has every answer end its connection.
+    /// Prepares for shutdown: keeps serving, but closes each connection after its next response.
     pub fn leave(&self) {
         self.shared.phases.advance(Phase::Leaving);
     }
 
-    /// Accepts nothing more, lets running requests finish, and cuts what takes longer than `limit`.
+    /// Stops accepting, waits up to `limit` for running requests, then closes the remaining connections.
     pub async fn drain(mut self, limit: Duration) -> Drained {
         self.shared.phases.advance(Phase::Draining);
         if timeout(limit, &mut self.accepting).await.is_ok() {
@@ -145,7 +145,7 @@ impl<S: S3Surface> Server<S> {
         }
         let cut = *self.remaining.borrow();
         self.shared.phases.advance(Phase::Over);
-        // Every connection ends at its next poll, which the phase has just caused.
+        // The phase change wakes every connection, which then closes.
         let _ = (&mut self.accepting).await;
         Drained::Cut(cut)
     }
@@ -165,7 +165,7 @@ struct Accepting<S> {
     count: watch::Sender<usize>,
 }
 
-/// What the accept loop waits for.
+/// An event that wakes the accept loop.
 enum Event {
     Phase,
     Ended(Result<(), JoinError>),
@@ -183,8 +183,8 @@ impl<S: S3Surface> Accepting<S> {
         while is_open(*phases.borrow_and_update()) {
             let full = connections.len() >= most;
             if full || back_off.until.is_some() {
-                // Room is asked for again and again, since connections grow idle at any time; but asking
-                // wakes every one of them, which is not for every place that is given up and taken again.
+                // Eviction repeats, because connections can become idle at any time. Each round wakes every
+                // connection, so it runs at an interval instead of whenever a slot is reused.
                 if crowd_at <= Instant::now() {
                     self.shared.phases.crowd();
                     crowd_at = Instant::now() + CROWDED_EVERY;
@@ -249,14 +249,14 @@ impl<S: S3Surface> Accepting<S> {
 
     fn counted(&self, connections: usize) {
         self.count.send_replace(connections);
-        // A number of connections is far below what a double holds exactly.
+        // An `f64` represents any realistic connection count exactly.
         self.shared.counters.connections.set(connections as f64);
     }
 }
 
-/// Resolves once the server accepts nothing more.
+/// Resolves when the server stops accepting.
 async fn ends(phases: &mut watch::Receiver<Phase>) {
-    // The sender lives in what this loop shares with its connections.
+    // The sender is in the shared state, so it outlives this loop.
     let _ = phases.wait_for(|phase| !is_open(*phase)).await;
 }
 

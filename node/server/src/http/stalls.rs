@@ -20,13 +20,13 @@ pub(super) struct Watched<S> {
     socket: S,
     activity: Arc<Activity>,
     limit: Duration,
-    /// Runs while a write waits. Made at the first wait and kept, since most connections never have
-    /// one and those that do have many.
+    /// Runs while a write is blocked. Allocated lazily and reused, because most connections never block and the
+    /// rest block often.
     timer: Option<Pin<Box<Sleep>>>,
-    /// Since when a write waits.
+    /// When the current write blocked.
     waiting: Option<Instant>,
     pace: Pace,
-    /// Begins once our side has ended.
+    /// Starts once the write side is shut down.
     linger: Option<Linger>,
 }
 
@@ -43,8 +43,7 @@ impl<S> Watched<S> {
         }
     }
 
-    /// Passes progress on, of so many bytes; turns a wait that lasts too long, or many that bring next to
-    /// nothing, into an error.
+    /// Records the bytes written. Fails if one write blocks for too long, or many make too little progress.
     fn bounded<T>(
         &mut self,
         context: &mut Context<'_>,
@@ -147,7 +146,7 @@ mod tests {
 
     const LIMIT: Duration = Duration::from_secs(1);
 
-    /// Writes for ever to a client that takes `bytes` every `pause`; how long it was put up with.
+    /// Writes endlessly to a client that reads `bytes` every `pause`, and returns the time until the write failed.
     async fn put_up_with(bytes: usize, pause: Duration, longest: Duration) -> Option<Duration> {
         let (near, mut far): (DuplexStream, DuplexStream) = duplex(64);
         let patience = IdleTimeouts {

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 const MAX_CLIENTS: usize = 10_000;
 
-/// Turns a client away for the rest of a window once it has failed too often within it.
+/// Blocks a client for the rest of a window once it has failed too often within it.
 #[derive(Debug)]
 pub struct Throttle {
     max_failures: u32,

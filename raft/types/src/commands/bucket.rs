@@ -8,13 +8,13 @@ record! {
     pub struct CreateBucket {
         /// Its name.
         1 => name: BucketName,
-        /// Who creates it.
+        /// The creating user.
         2 => owner: PrincipalName,
     }
 }
 
 record! {
-    /// Deletes a bucket without versions. Open uploads do not keep it; they are released.
+    /// Deletes a bucket that has no versions. Open uploads do not prevent this; they are reclaimed.
     pub struct DeleteBucket {
         /// The bucket.
         1 => bucket: BucketId,
@@ -22,11 +22,11 @@ record! {
 }
 
 record! {
-    /// Switches versioning on or suspends it. It is never switched off again.
+    /// Enables or suspends versioning. A bucket never becomes unversioned again.
     pub struct SetVersioning {
         /// The bucket.
         1 => bucket: BucketId,
-        /// What it becomes: enabled or suspended.
+        /// The new state: enabled or suspended.
         2 => versioning: Versioning,
     }
 }

@@ -83,7 +83,7 @@ record! {
     pub struct ExpireObjects {
         /// The bucket.
         1 => bucket: BucketId,
-        /// The revision of the bucket's documents that the job has read. Rejected if it is another now.
+        /// The revision of the bucket's documents that the job read. Rejected if it has changed.
         2 => documents_revision: u64,
         /// What to delete.
         3 => targets: Vec<ExpireTarget>,
@@ -107,7 +107,7 @@ record! {
 record! {
     /// Advances the [lock clock](crate::records::LockClockRecord).
     pub struct AdvanceLockClock {
-        /// The new time; at most the cluster time is taken.
+        /// The new time, capped at the cluster time.
         1 => to: MillisUtc,
     }
 }

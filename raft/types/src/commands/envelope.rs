@@ -3,7 +3,7 @@ use crate::codec::{choice, record};
 use crate::ids::SessionId;
 
 record! {
-    /// What is proposed: one command, and who sends it under which number.
+    /// A proposed command with its sender and sequence number.
     pub struct Envelope {
         /// Version of the format. A node that does not know it halts.
         1 => version: u32,
@@ -16,7 +16,7 @@ impl Envelope {
     /// The version that this code writes and understands.
     pub const VERSION: u32 = 1;
 
-    /// An envelope of the present version.
+    /// An envelope of the current version.
     pub fn new(proposal: Proposal) -> Self {
         Envelope {
             version: Self::VERSION,
@@ -24,7 +24,7 @@ impl Envelope {
         }
     }
 
-    /// A numbered command in an envelope of the present version.
+    /// A numbered command in an envelope of the current version.
     pub fn numbered(session: SessionId, seq: u64, settled_below: u64, command: Command) -> Self {
         Self::new(Proposal::Numbered(Numbered {
             session,
@@ -36,13 +36,13 @@ impl Envelope {
 }
 
 choice! {
-    /// A command, by how repetitions of it are told apart.
+    /// A command, classified by how its duplicates are detected.
     pub enum Proposal {
-        /// The first entry of a cluster. A repetition finds it bound.
+        /// The first entry of a cluster. A duplicate finds the cluster already bound.
         1 => BindCluster(BindCluster),
-        /// Begins a session. A repetition is known by its boot number and nonce.
+        /// Opens a session. Deduplicated by boot number and nonce.
         2 => OpenSession(OpenSession),
-        /// Everything else. A repetition is known by its number.
+        /// Any other command. Deduplicated by sequence number.
         3 => Numbered(Numbered),
         /// A node joins or has left. A duplicate is recognised by the node that it names.
         4 => Member(MemberChange),
@@ -58,11 +58,11 @@ record! {
     pub struct Numbered {
         /// The session.
         1 => session: SessionId,
-        /// The command's number, from 1, never given to another command.
+        /// The sequence number. Starts at 1 and is never reused.
         2 => seq: u64,
-        /// The node knows the outcomes of all numbers below this one.
+        /// The node has received the outcomes of all lower sequence numbers.
         3 => settled_below: u64,
-        /// What to do.
+        /// The command.
         4 => command: Command,
     }
 }

@@ -8,7 +8,7 @@ record! {
     pub struct ControlJob {
         /// Name of the job.
         1 => job: String,
-        /// What changes.
+        /// The change.
         2 => change: JobChange,
     }
 }
@@ -16,23 +16,23 @@ record! {
 choice! {
     /// A change of a job's row.
     pub enum JobChange {
-        /// It begins no more work, for this reason.
+        /// Stops the job from starting new work, and records the reason.
         1 => Pause(String),
-        /// It goes on.
+        /// Resumes the job.
         2 => Resume,
-        /// It does not wait for its next turn.
+        /// Runs the job without waiting for its schedule.
         3 => Run,
-        /// Its walk has moved on.
+        /// Advances the job's scan cursor.
         4 => MoveCursor(MoveCursor),
     }
 }
 
 record! {
-    /// A compare-and-set of a cursor, so that a deposed leader moves none back.
+    /// A compare-and-set of a cursor, so that a deposed leader cannot move it back.
     pub struct MoveCursor {
-        /// The cursor that the proposer has seen; refused if it is another.
+        /// The expected current cursor. Rejected on a mismatch.
         1 => from: Bytes,
-        /// The new one.
+        /// The new cursor.
         2 => to: Bytes,
     }
 }

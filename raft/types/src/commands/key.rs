@@ -7,7 +7,7 @@ use crate::ids::{BackendId, BlobId, BucketId, KeyVersion, PartNumber, SessionId,
 use crate::names::ObjectKey;
 
 record! {
-    /// Enters the next version of a bucket key, wrapped by the master key.
+    /// Registers the next version of a bucket key, wrapped by the master key.
     pub struct PutBucketKey {
         /// The bucket.
         1 => bucket: BucketId,
@@ -21,7 +21,7 @@ record! {
 }
 
 record! {
-    /// Proves that the node of the session that sends it has unwrapped a key version.
+    /// Confirms that the sending session's node has unwrapped a key version.
     pub struct ProveKey {
         /// The bucket.
         1 => bucket: BucketId,
@@ -31,21 +31,21 @@ record! {
 }
 
 record! {
-    /// Lets a key version wrap new blobs. Refused until the keyring holds it and every open session has
-    /// proved it, but for those that are silent.
+    /// Activates a key version for new blobs. Rejected until the keyring contains it and every open session, except
+    /// those in `silent`, has proved it.
     pub struct ActivateKey {
         /// The bucket.
         1 => bucket: BucketId,
         /// The version.
         2 => version: KeyVersion,
-        /// Sessions that the leader does not hear of. Their nodes are down or cut off; one that comes back
-        /// without the key is not ready.
+        /// Sessions from which the leader receives no reports, because their nodes are down or partitioned. A node
+        /// that returns without the key is not ready.
         3 => silent: Vec<SessionId>,
     }
 }
 
 record! {
-    /// Notes where the keyring was written and verified.
+    /// Records where the keyring was written and verified.
     pub struct RecordKeyring {
         /// The revision of `keys` that it holds.
         1 => revision: u64,

@@ -11,9 +11,9 @@ record! {
         /// The new incarnation. Must be later than `after` and than any other started since, because a cluster may be
         /// restored twice from one backup.
         2 => counter: IncarnationCounter,
-        /// Tells this incarnation from another of the same number.
+        /// Distinguishes incarnations with the same counter.
         3 => tag: u64,
-        /// The node that goes on. It gets a new id; all nodes of the earlier incarnation are gone.
+        /// The surviving node. It gets a new id, and all nodes of the previous incarnation are removed.
         4 => node: BoundNode,
     }
 }

@@ -9,12 +9,12 @@ use crate::records::VoteWish;
 use super::RemoveNode;
 
 record! {
-    /// Says whether a node is to have a vote.
+    /// Sets whether a node should be a voter.
     #[derive(Copy)]
     pub struct SetNodeVote {
         /// The node.
         1 => node: NodeId,
-        /// What is wished for.
+        /// The requested role.
         2 => vote: VoteWish,
     }
 }
@@ -30,10 +30,10 @@ record! {
 }
 
 record! {
-    /// Lets a node take the place of another, which leaves: their votes change in one step.
+    /// Replaces a node with another. Both votes change in one step, and the old node leaves.
     #[derive(Copy)]
     pub struct ReplaceNode {
-        /// The node that leaves, dead or alive.
+        /// The node to remove, whether or not it is running.
         1 => old: NodeId,
         /// A node that has joined.
         2 => new: NodeId,
@@ -41,23 +41,23 @@ record! {
 }
 
 record! {
-    /// Enters a token with which instances may join.
+    /// Registers a join token.
     pub struct IssueToken {
-        /// Drawn with the secret.
+        /// Generated with the secret.
         1 => id: TokenId,
         /// Digest of the secret.
         2 => secret: Digest,
-        /// The only name that may join with it; any where it is absent.
+        /// The only node name that may use it. `None` allows any name.
         3 => name: Option<NodeName>,
         /// How many instances may join with it, at least 1.
         4 => uses: u32,
-        /// How long it holds, in milliseconds of the replicated time, at least 1.
+        /// Its lifetime in milliseconds of cluster time, at least 1.
         5 => lifetime_millis: u64,
     }
 }
 
 record! {
-    /// Takes a token back.
+    /// Revokes a join token.
     #[derive(Copy)]
     pub struct RevokeToken {
         /// The token.
@@ -66,28 +66,28 @@ record! {
 }
 
 record! {
-    /// Lets an instance in that has an empty data directory and a token. Repeated by the same name and disk it
-    /// costs no further use and gives the same number.
+    /// Admits a node that has an empty data directory and a token. A retry with the same name and disk returns the
+    /// same id and does not consume another use.
     pub struct JoinCluster {
-        /// Its name, as its certificate proves it.
+        /// Its name, authenticated by its certificate.
         1 => name: NodeName,
         /// Its data directory.
         2 => disk: DiskId,
-        /// Where its peers reach it, `host:port`.
+        /// Its peer address, `host:port`.
         3 => address: String,
-        /// The token that it shows.
+        /// The presented token.
         4 => token: TokenId,
-        /// Digest of the secret that it shows.
+        /// Digest of the presented secret.
         5 => secret: Digest,
     }
 }
 
 choice! {
-    /// What happens to members without a session that could number it. A repetition is known by the node.
+    /// A membership change that has no session, and so no sequence number. Deduplicated by node.
     pub enum MemberChange {
         /// An instance joins.
         1 => Join(JoinCluster),
-        /// The leader has taken a node that leaves out of the membership. Its row goes, its session is sealed.
+        /// The leader has removed a leaving node from the Raft membership. Deletes its row and fences its session.
         2 => Remove(RemoveNode),
     }
 }

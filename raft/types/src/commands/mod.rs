@@ -74,45 +74,45 @@ use crate::codec::choice;
 choice! {
     /// A numbered command of a session.
     pub enum Command {
-        /// Enters a node, or notes where it is.
+        /// Registers a node or updates its address.
         1 => RegisterNode(RegisterNode),
-        /// Takes a node out and seals its session.
+        /// Removes a node and fences its session.
         2 => RemoveNode(RemoveNode),
         /// Offers or replaces the cluster-wide settings.
         3 => ProposeSettings(ProposeSettings),
         /// Removes an incident row that an operator has seen.
         4 => DismissIncident(DismissIncident),
-        /// Says whether a node is to have a vote.
+        /// Sets whether a node should be a voter.
         5 => SetNodeVote(SetNodeVote),
-        /// Lets a node leave.
+        /// Marks a node as leaving.
         6 => RetireNode(RetireNode),
-        /// Lets a node take the place of another.
+        /// Replaces a node with another.
         7 => ReplaceNode(ReplaceNode),
-        /// Enters a token with which instances may join.
+        /// Registers a join token.
         8 => IssueToken(IssueToken),
-        /// Takes a token back.
+        /// Revokes a join token.
         9 => RevokeToken(RevokeToken),
 
-        /// Ends the session that sends it, in order.
+        /// Closes the sending session cleanly.
         10 => CloseSession(CloseSession),
-        /// Seals another session that has been silent.
+        /// Fences another session that has stopped reporting.
         11 => SealSession(SealSession),
-        /// Asks for the outcome of a number, and cancels it if it has none.
+        /// Returns the outcome of a sequence number, or cancels the number if it has none.
         12 => Settle(Settle),
         /// Opens a key prefix for attempts.
         13 => OpenEpoch(OpenEpoch),
-        /// Ends the beginning of attempts under an epoch.
+        /// Stops new attempts in an epoch.
         14 => CloseEpoch(CloseEpoch),
-        /// Ends an epoch whose attempts are all settled.
+        /// Fences an epoch whose attempts are all settled.
         15 => SealEpoch(SealEpoch),
-        /// Records what was swept of a sealed epoch.
+        /// Records sweeps of a fenced epoch.
         16 => RecordSweep(RecordSweep),
 
         /// Creates a bucket.
         20 => CreateBucket(CreateBucket),
         /// Deletes an empty bucket.
         21 => DeleteBucket(DeleteBucket),
-        /// Switches versioning on or suspends it.
+        /// Enables or suspends versioning.
         22 => SetVersioning(SetVersioning),
 
         /// Makes written blobs the current version of a key.
@@ -128,76 +128,76 @@ choice! {
         41 => CommitPart(Box<CommitPart>),
         /// Makes listed parts the current version of the upload's key.
         42 => CompleteUpload(Box<CompleteUpload>),
-        /// Ends an upload without effect.
+        /// Aborts a multipart upload.
         43 => AbortUpload(AbortUpload),
-        /// Forgets results of completed uploads that are old enough.
+        /// Deletes expired results of completed uploads.
         44 => ExpireCompletions(ExpireCompletions),
 
-        /// Adds a verified copy to a live blob.
+        /// Adds a verified replica to a live blob.
         50 => AddReplica(AddReplica),
-        /// Hands attempts that no row refers to over for deletion.
+        /// Queues unreferenced attempts for deletion.
         51 => GiveUpAttempts(GiveUpAttempts),
-        /// Notes that something speaks against a copy.
+        /// Marks a replica as suspect.
         52 => MarkSuspect(MarkSuspect),
-        /// Notes that a suspect copy was verified.
+        /// Records that a suspect replica was verified.
         53 => ClearSuspect(ClearSuspect),
-        /// Removes a copy where enough good ones remain.
+        /// Removes a replica if enough healthy ones remain.
         54 => RemoveReplica(RemoveReplica),
-        /// Notes that attempts were deleted from a backend.
+        /// Records that attempts were deleted from a backend.
         55 => ConfirmDeleted(ConfirmDeleted),
-        /// Walks on over dead content.
+        /// Reclaims the next batch of rows of unreferenced content.
         56 => Release(Release),
-        /// Ends the work on missing copies that are no longer wanted.
+        /// Removes a blob from the repair queue if it needs no more replicas.
         120 => EndShortage(EndShortage),
 
-        /// Enters a backend.
+        /// Registers a backend.
         60 => AttachBackend(AttachBackend),
-        /// Lets an attached backend take replicas.
+        /// Allows new replicas on an attached backend.
         61 => ActivateBackend(ActivateBackend),
-        /// Drains a backend, takes that back, or removes it.
+        /// Drains a backend, cancels its drain, or removes it.
         62 => SetBackendState(SetBackendState),
-        /// Begins a drain, or lets it go further.
+        /// Starts a drain or raises its goal.
         110 => DrainBackend(DrainBackend),
-        /// Forgets copies on an abandoned backend.
+        /// Removes the records of replicas on an abandoned backend.
         111 => AbandonReplicas(AbandonReplicas),
 
         /// Pauses, resumes or wakes a job, or moves its cursor.
         112 => ControlJob(ControlJob),
 
-        /// Enters a version of a bucket key.
+        /// Registers a version of a bucket key.
         70 => PutBucketKey(PutBucketKey),
         /// Proves that the session's node can unwrap a key version.
         71 => ProveKey(ProveKey),
-        /// Lets a key version wrap new blobs.
+        /// Activates a key version for new blobs.
         72 => ActivateKey(ActivateKey),
-        /// Notes where the keyring was written.
+        /// Records where the keyring was written.
         73 => RecordKeyring(RecordKeyring),
 
         /// Lets the epochs of an earlier incarnation be swept.
         80 => EndQuarantine(EndQuarantine),
         /// Announces a backup.
         81 => BeginBackup(BeginBackup),
-        /// Notes that a backup was made.
+        /// Records that a backup was made.
         82 => CompleteBackup(CompleteBackup),
 
-        /// Switches on what all nodes know.
+        /// Enables a feature level that all nodes support.
         90 => RaiseFeatureLevel(RaiseFeatureLevel),
 
-        /// Asks for room under the quota of a backend.
+        /// Reserves capacity within a backend's quota.
         100 => Reserve(Reserve),
-        /// Gives back what is idle of a reservation.
+        /// Returns the unused part of a reservation.
         101 => TrimReservation(TrimReservation),
 
-        /// Lets a rebuilt cluster write and delete.
+        /// Enables writes and deletions in a rebuilt cluster.
         130 => AcceptRebuild(AcceptRebuild),
-        /// Forgets findings of an accepted rebuild.
+        /// Deletes report entries of an accepted rebuild.
         131 => ForgetRebuild(ForgetRebuild),
 
         /// Reports a session's use of a backend and renews its grant.
         140 => ReportUsage(Box<ReportUsage>),
         /// Adds to the usage of buckets and users.
         141 => AddUsage(AddUsage),
-        /// Cordons a backend, or ends that.
+        /// Cordons or uncordons a backend.
         142 => CordonBackend(CordonBackend),
 
         /// Records a master key version.
@@ -211,7 +211,7 @@ choice! {
         /// Lets a bucket store unencrypted blobs again.
         154 => ClearBucketKey(ClearBucketKey),
 
-        /// Starts, steers or advances an import, migration or export.
+        /// Starts, controls or advances an import, migration or export.
         160 => ChangeTransfer(Box<ChangeTransfer>),
 
         /// Creates, changes or deletes a user.
@@ -245,8 +245,8 @@ impl Command {
         self.variant_name()
     }
 
-    /// All attempts that the command names as its own. If it is rejected, these go into `garbage` in the
-    /// same apply. Those of a Settle belong to another number and are not among them.
+    /// The attempts that the command owns. If it is rejected, they go into `garbage` in the same apply. Excludes
+    /// those of a `Settle`, which belong to another sequence number.
     pub fn attempts(&self) -> Vec<BlobAttempt> {
         match self {
             Command::CommitObject(commit) => commit.written.attempts(),

@@ -18,7 +18,7 @@ record! {
         3 => written: Written,
         /// The version's fields.
         4 => object: NewObject,
-        /// What must hold of the current version.
+        /// Preconditions on the current version.
         5 => conditions: Option<Conditions>,
         /// When the request began, as in the blobs' footers.
         6 => order: OrderStamp,
@@ -26,7 +26,7 @@ record! {
 }
 
 record! {
-    /// What the writer says of a new version.
+    /// The fields of a new version that the writer supplies.
     pub struct NewObject {
         /// Logical length in bytes; the blobs add up to it.
         1 => size: u64,
@@ -38,9 +38,9 @@ record! {
         4 => metadata: Vec<MetadataPair>,
         /// Checksums to return, verified.
         5 => checksums: Vec<Checksum>,
-        /// Storage class where it is not `STANDARD`.
+        /// Storage class if it is not `STANDARD`.
         6 => storage_class: Option<String>,
-        /// Who writes, where that is not the bucket's owner.
+        /// The writing user, if not the bucket's owner.
         7 => owner: Option<PrincipalName>,
     }
 }
@@ -59,7 +59,7 @@ record! {
 }
 
 record! {
-    /// What must hold of a version, decided where the command is applied.
+    /// Preconditions on a version, evaluated in apply.
     #[derive(Default)]
     pub struct Conditions {
         /// `If-Match`: there is such a version and its ETag is one of these.
@@ -78,7 +78,7 @@ choice! {
     pub enum ETagCondition {
         /// `*`: every ETag.
         1 => Any,
-        /// A list. ETags that no version of ours can have are left out of it, so it may be empty.
+        /// A list. ETags that no stored version can have are omitted, so it may be empty.
         2 => OneOf(ETags),
     }
 }
@@ -92,14 +92,14 @@ record! {
 }
 
 record! {
-    /// Deletes keys or versions of one bucket, at most [`limits::DELETE_KEYS`](crate::limits::DELETE_KEYS).
-    /// Each has an outcome of its own, in the same order; those that fail do not hinder the others.
+    /// Deletes keys or versions of one bucket, at most [`limits::DELETE_KEYS`](crate::limits::DELETE_KEYS). Each
+    /// target succeeds or fails independently, and the outcomes are in the same order.
     pub struct DeleteObjects {
         /// The bucket.
         1 => bucket: BucketId,
         /// What to delete.
         2 => targets: Vec<DeleteTarget>,
-        /// Owner of delete markers, where that is not the bucket's owner.
+        /// Owner of delete markers, if not the bucket's owner.
         3 => owner: Option<PrincipalName>,
     }
 }
@@ -109,9 +109,10 @@ record! {
     pub struct DeleteTarget {
         /// The key.
         1 => key: ObjectKey,
-        /// The version to remove for good; without it the current version goes, as versioning demands.
+        /// The version to delete permanently. `None` deletes the current version according to the bucket's
+        /// versioning state.
         2 => version: Option<VersionName>,
-        /// What must hold of the version that goes.
+        /// Preconditions on the version to delete.
         3 => conditions: Option<Conditions>,
     }
 }
@@ -123,15 +124,15 @@ record! {
         1 => bucket: BucketId,
         /// Key of the source.
         2 => source: ObjectKey,
-        /// The version that the node has read and whose content is meant.
+        /// The version to copy, as the node read it.
         3 => source_version: VersionId,
-        /// What must hold of the source.
+        /// Preconditions on the source.
         4 => source_conditions: Option<Conditions>,
         /// Key of the target.
         5 => key: ObjectKey,
         /// The new version's fields; size and ETag equal the source's.
         6 => object: NewObject,
-        /// What must hold of the target's current version.
+        /// Preconditions on the target's current version.
         7 => conditions: Option<Conditions>,
     }
 }

@@ -6,98 +6,99 @@ use crate::names::{BucketName, PrincipalName};
 use crate::records::{FindingKind, FindingRecord, Versioning};
 
 choice! {
-    /// One step by which a rebuild enters what it has found on the backends. Applied offline, never from a log.
+    /// One step of a rebuild, which records something found on the backends. Applied offline, never from a log.
     ///
-    /// The only command that may name attempts of an earlier incarnation, and it names no others. A step that is
-    /// rejected hands nothing over for deletion.
+    /// This is the only command that may reference attempts of an earlier incarnation, and it references no others.
+    /// A rejected step queues nothing for deletion.
     pub enum Adopt {
-        /// Forgets some findings of an earlier rebuild that the backup holds, and that rebuild with the last.
+        /// Deletes a batch of report entries of an earlier rebuild in the backup. The last batch also deletes that
+        /// rebuild's record.
         1 => Forget,
         /// Begins a rebuild. The steps below need one that is not accepted yet.
         2 => Begin(BeginRebuild),
-        /// An earlier incarnation, by which replicas can be addressed from now on.
+        /// Registers an earlier incarnation, so that its replicas can be addressed.
         3 => Life(Incarnation),
         /// A backend, as its identity describes it.
         4 => Backend(AdoptBackend),
-        /// A bucket, in the place of what is known under its id.
+        /// A bucket. Replaces any record with the same id.
         5 => Bucket(AdoptBucket),
-        /// A key version. It is active at once: it wraps blobs already.
+        /// A key version. It is active immediately, because blobs already use it.
         6 => Key(PutBucketKey),
-        /// An object. It bears the time at which its request began.
+        /// An object, timestamped with the start of its request.
         7 => Object(Box<CommitObject>),
         /// An upload of which parts were found.
         8 => Upload(Box<CreateUpload>),
         /// A part.
         9 => Part(Box<CommitPart>),
-        /// A copy of a blob of the backup that was made after it.
+        /// A replica that was created after the backup, for a blob in the backup.
         10 => Replica(AddReplica),
-        /// A copy that the backup knows and its backend does not list.
+        /// A replica that is in the backup but missing from its backend's listing.
         11 => Suspect(MarkSuspect),
-        /// Something for the operator to look at.
+        /// A report entry for the operator.
         12 => Finding(NewFinding),
     }
 }
 
 record! {
-    /// Begins a rebuild, on the state of a backup or on none at all.
+    /// Starts a rebuild from a backup or from an empty state.
     pub struct BeginRebuild {
-        /// The cluster, as its backends name it.
+        /// The cluster id found on the backends.
         1 => cluster: ClusterId,
-        /// The newest incarnation that they mention. Used only if there is no state.
+        /// The newest incarnation found on the backends. Used only if there is no state.
         2 => incarnation: Incarnation,
-        /// Salt of the key derivation. Likewise.
+        /// Salt of the key derivation. Used only if there is no state.
         3 => domain: EncryptionDomain,
-        /// The level that the cluster has at least from now on; one that knows rebuilds.
+        /// The cluster's minimum feature level from now on. Must support rebuilds.
         4 => feature_level: FeatureLevel,
-        /// The last entry of the backup, where there is one.
+        /// The index of the backup's last entry, if there is a backup.
         5 => backup_index: Option<u64>,
     }
 }
 
 record! {
-    /// Enters a backend under the id that it had, as active. Where the state has never heard of it, the settings,
-    /// which cannot name it, are dropped: those of the next node that starts are taken.
+    /// Registers a backend as active under its original id. If it is new to the state, the stored settings cannot
+    /// include it, so they are dropped and those of the next node to start are adopted.
     pub struct AdoptBackend {
         /// The id in its identity.
         1 => backend: BackendId,
-        /// Everything else.
+        /// Its other fields.
         2 => attach: AttachBackend,
     }
 }
 
 record! {
-    /// Enters a bucket under the id that it had: its keys are bound to that.
+    /// Registers a bucket under its original id, to which its keys are bound.
     pub struct AdoptBucket {
         /// The id.
         1 => bucket: BucketId,
-        /// Its name, which no other bucket bears.
+        /// Its name, which must be unique.
         2 => name: BucketName,
         /// Its owner.
         3 => owner: PrincipalName,
-        /// Whether it keeps versions. A known bucket is not switched off.
+        /// Its versioning state. Versioning is never turned off for a known bucket.
         4 => versioning: Versioning,
     }
 }
 
 record! {
-    /// A finding, which gets the next number of its kind.
+    /// A report entry. Entries are numbered per kind.
     pub struct NewFinding {
-        /// What was made of it.
+        /// How the rebuild handled the item.
         1 => kind: FindingKind,
-        /// What it is.
+        /// The item.
         2 => record: FindingRecord,
     }
 }
 
 record! {
-    /// An operator's word that the rebuilt state is to be gone on with: writes and deletions begin.
+    /// The operator's acceptance of the rebuilt state. Enables writes and deletions.
     pub struct AcceptRebuild {
     }
 }
 
 record! {
-    /// Forgets at most [`limits::FINDINGS_FORGOTTEN`](crate::limits::FINDINGS_FORGOTTEN) findings of an accepted
-    /// rebuild, and the rebuild with the last of them.
+    /// Deletes at most [`limits::FINDINGS_FORGOTTEN`](crate::limits::FINDINGS_FORGOTTEN) report entries of an
+    /// accepted rebuild. The last batch also deletes the rebuild's record.
     pub struct ForgetRebuild {
     }
 }

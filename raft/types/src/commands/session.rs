@@ -4,62 +4,62 @@ use crate::ids::{BackendId, BootNonce, EpochId, NodeId, SessionId};
 use crate::records::SweepPass;
 
 record! {
-    /// Begins a session and seals the node's earlier one.
+    /// Opens a session and fences the node's previous one.
     pub struct OpenSession {
         /// The node.
         1 => node: NodeId,
-        /// Counted in the node's data directory, from 1.
+        /// The boot counter in the node's data directory. Starts at 1.
         2 => boot: u64,
-        /// Drawn at this boot.
+        /// Generated at this boot.
         3 => nonce: BootNonce,
     }
 }
 
 record! {
-    /// Ends the session that sends it: nothing of it is under way any more.
+    /// Closes the sending session, which has no work left in flight.
     pub struct CloseSession {
     }
 }
 
 record! {
-    /// Seals a session that has been silent. Sent by the leader, never forwarded.
+    /// Fences a session that has stopped reporting. Sent by the leader, never forwarded.
     pub struct SealSession {
         /// The session.
         1 => session: SessionId,
-        /// Refused in an entry of another term: a deposed leader's opinion does not count.
+        /// Rejected unless the log entry has this term, so that a deposed leader cannot fence a session.
         2 => term: u64,
     }
 }
 
 record! {
-    /// Asks for the outcome of a number of the same session. If it has none it is cancelled for ever and
-    /// the attempts go into `garbage`.
+    /// Returns the outcome of a sequence number of the same session. If there is none, the number is cancelled
+    /// permanently and the attempts go into `garbage`.
     pub struct Settle {
-        /// The number.
+        /// The sequence number.
         1 => seq: u64,
-        /// The attempts that the command of that number named.
+        /// The attempts of the command with that number.
         2 => attempts: Vec<BlobAttempt>,
     }
 }
 
 record! {
-    /// Opens a key prefix for attempts of the session that sends it.
+    /// Opens a key prefix for attempts of the sending session.
     pub struct OpenEpoch {
     }
 }
 
 record! {
-    /// Ends the beginning of attempts under an epoch of the session that sends it.
+    /// Stops new attempts in an epoch of the sending session.
     pub struct CloseEpoch {
         /// The epoch.
         1 => epoch: EpochId,
-        /// The backends on which it began attempts: those to be swept.
+        /// The backends on which it started attempts, which must be swept.
         2 => used: Vec<BackendId>,
     }
 }
 
 record! {
-    /// Ends a closed epoch of the session that sends it. Every attempt is settled, or is given up by this.
+    /// Fences a closed epoch of the sending session. Any attempt that is not settled is abandoned.
     pub struct SealEpoch {
         /// The epoch.
         1 => epoch: EpochId,
@@ -67,11 +67,11 @@ record! {
 }
 
 record! {
-    /// Records sweeps of a sealed epoch. With the last one the epoch is forgotten.
+    /// Records sweeps of a fenced epoch. The last sweep deletes the epoch's row.
     pub struct RecordSweep {
         /// The epoch.
         1 => epoch: EpochId,
-        /// What was swept; nothing where there was nothing to sweep.
+        /// The completed sweeps. Empty if there was nothing to sweep.
         2 => sweeps: Vec<SweepMark>,
     }
 }

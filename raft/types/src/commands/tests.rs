@@ -498,7 +498,7 @@ proptest! {
         let mut bytes = which.get(&envelopes).encode().to_vec();
         let place = place.index(bytes.len());
         bytes[place] = byte;
-        // No panic, and what is read is what its own encoding says.
+        // Decoding must not panic, and a decoded value must round-trip.
         if let Ok(read) = Envelope::decode(Bytes::from(bytes)) {
             prop_assert_eq!(Envelope::decode(read.encode()).unwrap(), read);
         }

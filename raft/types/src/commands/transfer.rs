@@ -17,7 +17,7 @@ record! {
         2 => transfer: TransferId,
         /// Rejected if the row has another revision; a new transfer has 0.
         3 => revision: Option<u64>,
-        /// What changes.
+        /// The change.
         4 => change: TransferChange,
     }
 }

@@ -3,14 +3,14 @@ use crate::ids::BackendId;
 use crate::records::{Counts, Limit, Subject};
 
 record! {
-    /// Reports what the session has used of a backend in a month, returns the rest of its grant, and asks for a new
+    /// Reports what the session has used of a backend in a month, returns the rest of its grant, and requests a new
     /// one. The totals are absolute, so a report whose outcome is unknown can simply be followed by the next.
     pub struct ReportUsage {
         /// The backend.
         1 => backend: BackendId,
         /// Its billing month, in months since January of year 0.
         2 => month: u32,
-        /// Increases with each report, so that an overtaken one is rejected.
+        /// Increases with each report, so that a stale one is rejected.
         3 => serial: u64,
         /// The session's client traffic in this month.
         4 => client: Counts,
@@ -40,7 +40,7 @@ record! {
 record! {
     /// The traffic of one bucket or user.
     pub struct UsageEntry {
-        /// Which of the two.
+        /// Whether it is a bucket or a user.
         1 => subject: Subject,
         /// The hash of its name.
         2 => id: u64,

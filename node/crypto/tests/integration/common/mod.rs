@@ -170,8 +170,7 @@ impl Stored {
         Verifier::new(opener, &self.layout, self.bytes.len() as u64)
     }
 
-    /// Reads `bytes` as this blob is read for a GET of everything: what was released, and how it
-    /// ended.
+    /// Reads `bytes` like a full GET of this blob. Returns the output and the result.
     pub(crate) fn read(
         &self,
         keyring: &Keyring,

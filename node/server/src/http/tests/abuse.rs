@@ -56,7 +56,7 @@ async fn a_head_that_drips_in_is_cut_off_however_steadily_it_drips() {
         ..PATIENT
     });
     let mut client = Raw::connect(running.address).await;
-    // The first head of a connection and a later one are bounded alike.
+    // The same timeout applies to the first head and to later ones.
     assert_eq!(client.get("/first").await.status(), 200);
     client.send("GET /second HTTP/1.1\r\n").await;
     let begun = Instant::now();
@@ -225,7 +225,7 @@ async fn a_request_whose_framing_is_ambiguous_ends_its_connection() {
     }
 }
 
-/// Clients that sign trailers send every upload so; a connection for each would cost them a handshake.
+/// Clients that sign trailers send every upload this way; closing would cost them a handshake per upload.
 #[tokio::test]
 async fn a_body_in_chunks_alone_keeps_its_connection() {
     let running = start(PATIENT);
@@ -251,7 +251,7 @@ async fn a_full_server_makes_room_by_closing_idle_connections() {
     let mut busy = Raw::connect(running.address).await;
     busy.send("GET /hold HTTP/1.1\r\nHost: a\r\n\r\n").await;
     running.surface.held.acquire().await.unwrap().forget();
-    // The third waits in the kernel until the idle one was asked to leave.
+    // The third stays in the accept queue until the idle one is evicted.
     let mut third = Raw::connect(running.address).await;
     assert_eq!(third.get("/third").await.body, b"GET localhost /third");
     assert!(idle.end().await.is_empty());
@@ -259,14 +259,13 @@ async fn a_full_server_makes_room_by_closing_idle_connections() {
     assert_eq!(busy.answer().await.body, b"released");
 }
 
-/// A server with so few places that a test can take all of them.
+/// A connection limit low enough for a test to reach.
 const CRAMPED: ServerOptions = ServerOptions {
     max_connections: 40,
     ..PATIENT
 };
 
-/// Takes every place and each that becomes free, with sockets that say nothing or not enough; until it is
-/// aborted.
+/// Keeps every slot occupied with sockets that send nothing or an incomplete request, until aborted.
 fn crowd(address: SocketAddr) -> tokio::task::JoinSet<()> {
     let mut crowd = tokio::task::JoinSet::new();
     for number in 0..2 * CRAMPED.max_connections {
@@ -278,7 +277,7 @@ fn crowd(address: SocketAddr) -> tokio::task::JoinSet<()> {
                 if number % 3 == 0 {
                     let _ = socket.write_all(b"GET / HTTP/1.1\r\nx-").await;
                 }
-                // Until it is thrown out.
+                // Wait for eviction.
                 let _ = socket.read_to_end(&mut Vec::new()).await;
             }
         });
@@ -299,7 +298,7 @@ async fn sec_42_sockets_that_say_nothing_keep_nobody_out_and_take_nothing_from_w
     assert_eq!(pooled.get("/before").await.status(), 200);
     let _crowd = crowd(running.address);
     until_crowded(&running).await;
-    // Whoever goes on asking goes on being answered, until it has had its place for long.
+    // An active client is served until its connection reaches the age limit.
     let pooled = tokio::spawn(async move {
         let mut answers = 0;
         loop {
@@ -314,7 +313,7 @@ async fn sec_42_sockets_that_say_nothing_keep_nobody_out_and_take_nothing_from_w
         }
     });
     for _ in 0..3 {
-        // Who comes now stands behind everybody who waits, and each of those is given about a second.
+        // A new client queues behind the waiting connections, each of which gets about a second.
         let begun = Instant::now();
         let mut newcomer = Raw::connect(running.address).await;
         assert_eq!(newcomer.get("/new").await.status(), 200);

@@ -9,7 +9,7 @@ use crate::http::linger::BOUNDS;
 /// More than all buffers between a client and a server hold.
 const BODY: usize = 4 << 20;
 
-/// Sends a head and all of a body before it looks at what was answered.
+/// Sends the head and the whole body before reading the response.
 async fn send_all_first(client: &mut Raw, head: &str) -> Answer {
     client.send(head).await;
     let body = vec![b'x'; BODY];
@@ -36,7 +36,7 @@ async fn a_client_that_sends_all_of_its_body_first_reads_the_whole_refusal() {
         assert!(answer.closes());
         assert!(client.end().await.is_empty());
     }
-    // What the listener answers itself is read as well, and so is what is said of a panic.
+    // The client also receives responses from the listener's own routes, and after a panic.
     for (path, status) in [("/health", 200), ("/panic", 500)] {
         let head = put(path).replace("PUT /health", "GET /health");
         let mut client = Raw::connect(running.address).await;
@@ -46,7 +46,7 @@ async fn a_client_that_sends_all_of_its_body_first_reads_the_whole_refusal() {
             "{path}"
         );
     }
-    // A head that is refused has a body behind it, too.
+    // A rejected head can be followed by a body too.
     let large = format!(
         "PUT / HTTP/1.1\r\nHost: a\r\nx-large: {}\r\n",
         "y".repeat(9 << 10)
@@ -88,7 +88,7 @@ async fn a_body_that_was_read_costs_no_lingering() {
     let answer = client.answer().await;
     assert!(answer.closes());
     assert_eq!(answer.body, b"hello");
-    // The client keeps its side open, and yet nothing of the connection is left.
+    // The server releases the connection although the client keeps its side open.
     assert!(client.end().await.is_empty());
     let drained = timeout(BOUNDS.silence, running.server.drain(Duration::from_secs(3600))).await;
     assert_eq!(drained.ok(), Some(crate::http::Drained::Whole));

@@ -14,7 +14,7 @@ async fn draining_finishes_running_requests_and_accepts_nothing_more() {
 
     let draining = tokio::spawn(running.server.drain(SOON));
     assert!(idle.end().await.is_empty(), "idle connections are closed at once");
-    // The idle one was told after the listener had stopped to accept.
+    // The listener stopped accepting before the idle connection was closed.
     assert!(TcpStream::connect(running.address).await.is_err());
     assert!(!draining.is_finished());
     running.surface.release.add_permits(1);
@@ -56,7 +56,7 @@ async fn whoever_was_connected_when_the_port_closes_is_answered_also_if_nobody_h
     for _ in 0..10 {
         let running = start(PATIENT);
         let address = running.address;
-        // On one thread nobody accepts between these and the end of the server.
+        // On a single thread, the accept loop cannot run between these connects and the shutdown.
         let late: Vec<_> = (0..5)
             .map(|_| {
                 let mut stream = std::net::TcpStream::connect(address).unwrap();

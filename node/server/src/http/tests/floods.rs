@@ -11,7 +11,7 @@ use super::surface::REFUSAL;
 use super::tls::{Certificate, handshake, start_tls};
 use super::*;
 
-/// Kinds of frames.
+/// Frame types.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
@@ -24,18 +24,18 @@ const NO_FLAGS: u8 = 0;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
-/// Codes of errors.
+/// Error codes.
 const PROTOCOL_ERROR: u32 = 1;
 const REFUSED_STREAM: u32 = 7;
 const ENHANCE_YOUR_CALM: u32 = 11;
 
-/// More bytes than any flood here may send before it is ended: what sockets and TLS hold, many times.
+/// A flood must be stopped before this many bytes, which is many times the socket and TLS buffers.
 const FLOOD_BYTES: usize = 64 << 20;
 
-/// A client that speaks in frames.
+/// A client that sends raw frames.
 struct Frames(TlsStream<TcpStream>);
 
-/// A frame as it came.
+/// A received frame.
 struct Frame {
     kind: u8,
     stream: u32,
@@ -43,7 +43,7 @@ struct Frame {
 }
 
 impl Frame {
-    /// The code at the end of a fixed payload: of a RST_STREAM, or of a GOAWAY behind its stream.
+    /// The error code at the end of a RST_STREAM or GOAWAY payload.
     fn code(&self) -> u32 {
         let at = if self.kind == GOAWAY { 4 } else { 0 };
         u32::from_be_bytes(self.payload[at..at + 4].try_into().unwrap())
@@ -59,7 +59,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Literal header fields, none of which enters a table.
+/// Encodes literal header fields without indexing.
 fn fields(fields: &[(&str, &str)]) -> Vec<u8> {
     let mut block = Vec::new();
     for (name, value) in fields {
@@ -112,8 +112,8 @@ impl Frames {
         })
     }
 
-    /// Sends `piece` again and again while everything that comes is read, until the connection ends.
-    /// Answers with the code of the GOAWAY, where one was seen, and how much was sent.
+    /// Sends `piece` repeatedly and reads all incoming frames until the connection closes. Returns the GOAWAY code,
+    /// if any, and the amount sent.
     async fn flood(self, mut piece: impl FnMut(u32) -> Vec<u8> + Send + 'static) -> (Option<u32>, usize) {
         let (reading, mut writing) = tokio::io::split(self.0);
         let sending = tokio::spawn(async move {
@@ -258,7 +258,7 @@ async fn sec_39_a_head_that_is_continued_for_ever_ends_its_connection() {
     still_serves(&running, &der).await;
 }
 
-/// RUSTSEC-2026-0258: frames that bring nothing, on a stream that somebody reads.
+/// RUSTSEC-2026-0258: empty DATA frames on a stream that a handler is reading.
 #[tokio::test(flavor = "multi_thread")]
 async fn sec_39_data_without_bytes_ends_its_connection() {
     let (running, der, _certificate) = serve(PATIENT);
@@ -266,7 +266,7 @@ async fn sec_39_data_without_bytes_ends_its_connection() {
     let (code, sent) = client
         .flood(|number| match number {
             0 => frame(HEADERS, END_HEADERS, 1, &request("PUT", "/echo")),
-            // Many at a time, or most of them is the framing of TLS.
+            // Batch the frames, or TLS framing would make up most of the bytes.
             _ => frame(DATA, NO_FLAGS, 1, &[]).repeat(100),
         })
         .await;
@@ -276,8 +276,8 @@ async fn sec_39_data_without_bytes_ends_its_connection() {
     still_serves(&running, &der).await;
 }
 
-/// Each of these is answered, so a client that reads nothing makes the answers wait: nothing more of it
-/// is read then, and after `server.write_timeout` the connection ends.
+/// Each of these frames needs an acknowledgement. If the client reads none, the server stops reading and closes the
+/// connection after `server.write_timeout`.
 #[tokio::test(flavor = "multi_thread")]
 async fn sec_39_what_must_be_answered_is_not_read_on_while_answers_wait() {
     let (running, der, _certificate) = serve(ServerOptions {
@@ -297,7 +297,7 @@ async fn sec_39_what_must_be_answered_is_not_read_on_while_answers_wait() {
     still_serves(&running, &der).await;
 }
 
-/// What would end a body elsewhere for whoever passes the request on over HTTP/1.1.
+/// Requests that would allow smuggling if they were forwarded over HTTP/1.1.
 #[tokio::test(flavor = "multi_thread")]
 async fn sec_38_what_http2_forbids_never_becomes_a_request() {
     let (running, der, _certificate) = serve(PATIENT);
@@ -365,7 +365,7 @@ async fn sec_41_headers_over_http2_are_bounded_too() {
     driver.abort();
 }
 
-/// A client may take nothing of one stream and be lively otherwise.
+/// A client can stall one stream while the connection stays active.
 #[tokio::test(flavor = "multi_thread")]
 async fn sec_42_a_stream_that_is_not_taken_is_given_up() {
     let (running, der, _certificate) = serve(ServerOptions {
@@ -384,7 +384,7 @@ async fn sec_42_a_stream_that_is_not_taken_is_given_up() {
             .body(http_body_util::Empty::<bytes::Bytes>::new())
             .unwrap()
     };
-    // Its body is never asked for, so its window is never opened again.
+    // Its body is never polled, so its flow-control window is never replenished.
     let untaken = soon(requests.send_request(get("/endless"))).await.unwrap();
     let lively = tokio::spawn(async move {
         while requests.send_request(get("/one")).await.is_ok() {

@@ -51,7 +51,7 @@ fn configuration(extra: &str) -> Config {
     Loader::new().text("test.yaml", &yaml).load().unwrap().config
 }
 
-/// A server with everything that can vary.
+/// Starts a server with custom options, configuration and TLS.
 fn start_with(options: ServerOptions, extra: &str, tls: Option<Arc<ReloadableTls>>) -> Running {
     let listener = bind(&(Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let address = listener.address();
@@ -72,10 +72,10 @@ fn start(options: ServerOptions) -> Running {
     start_with(options, "", None)
 }
 
-/// A client that speaks in bytes, so that it can misbehave.
+/// A client that sends raw bytes, so that it can violate the protocol.
 struct Raw(TcpStream);
 
-/// An answer as it came.
+/// A received response.
 struct Answer {
     head: String,
     body: Vec<u8>,
@@ -114,7 +114,7 @@ impl Raw {
         self.answer().await
     }
 
-    /// Reads one answer with a length.
+    /// Reads one response with a length.
     async fn answer(&mut self) -> Answer {
         self.answer_to("GET").await
     }
@@ -147,13 +147,13 @@ impl Raw {
     /// Waits for the end of the connection; returns what came before it.
     async fn end(&mut self) -> Vec<u8> {
         let mut rest = Vec::new();
-        // A reset is an end too.
+        // A reset also counts as closed.
         let _ = soon(self.0.read_to_end(&mut rest)).await;
         rest
     }
 }
 
-/// Asserts that an answer of the listener itself is an error as S3 writes it, with the id of its request.
+/// Asserts that a response from the listener is an S3 error document with the request id.
 fn assert_tells(answer: &Answer, code: &str) {
     let body = String::from_utf8(answer.body.clone()).unwrap();
     let id = answer.header("x-amz-request-id").unwrap();
@@ -166,7 +166,7 @@ fn assert_tells(answer: &Answer, code: &str) {
     }
 }
 
-/// A node of which a test says whether it is ready.
+/// A stub node whose readiness the test sets.
 struct Node(Readiness);
 
 impl Lifecycle for Node {

@@ -21,27 +21,27 @@ use tokio::sync::Semaphore;
 use crate::http::BoxError;
 use crate::telemetry::current_request;
 
-/// What is said to whoever is refused.
+/// The body of the 403 response.
 pub(super) const REFUSAL: &str = "<Error><Code>AccessDenied</Code><Message>Not for you.</Message></Error>";
 
 /// Serves by path:
-/// - `/echo` answers with the body;
+/// - `/echo` responds with the body;
 /// - `/hold` waits until it is released;
 /// - `/panic` panics;
 /// - `/broken` panics in its body;
 /// - `/endless` never stops sending;
 /// - `/refuse` answers 403 without reading, and ends the connection;
-/// - `/request` answers with the id that the request bears, that of its handler and that of its body;
-/// - everything else answers with its method, host and path.
+/// - `/request` returns the request id as seen by the request, the handler and the body;
+/// - everything else responds with its method, host and path.
 #[derive(Clone)]
 pub(super) struct TestSurface {
     /// One permit per request that is being held.
     pub(super) held: Arc<Semaphore>,
-    /// One permit per request that may go on.
+    /// One permit per request that may continue.
     pub(super) release: Arc<Semaphore>,
-    /// One permit per endless body that was given up.
+    /// One permit per endless body that was dropped.
     pub(super) given_up: Arc<Semaphore>,
-    /// How many requests are handled at this moment, and how many were at once.
+    /// The current and peak number of concurrent requests.
     pub(super) handled: Arc<Handled>,
 }
 
@@ -156,7 +156,7 @@ impl TestBody {
     }
 }
 
-/// Says when it is dropped.
+/// Adds a permit when dropped.
 pub(super) struct GivenUp(Arc<Semaphore>);
 
 impl Drop for GivenUp {
@@ -197,7 +197,7 @@ impl Body for TestBody {
         match self {
             Self::Whole(body) => body.size_hint(),
             Self::Request(ids) if ids.is_empty() => http_body::SizeHint::with_exact(0),
-            // Three ids and what stands between them.
+            // Three ids and two separators.
             Self::Request(_) => http_body::SizeHint::with_exact(3 * 16 + 2),
             Self::Broken | Self::Endless(_) => http_body::SizeHint::default(),
         }

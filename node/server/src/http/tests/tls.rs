@@ -145,7 +145,7 @@ async fn where_client_certificates_are_demanded_nobody_is_heard_without_one() {
         let mut roots = RootCertStore::empty();
         roots.add(der.clone()).unwrap();
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        // In this version the handshake ends with the verdict; in later ones the first read tells it.
+        // In this TLS version the handshake reports a rejection; in later ones the first read does.
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS12])
             .unwrap()
