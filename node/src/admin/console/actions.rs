@@ -14,8 +14,8 @@ use maud::{Markup, html};
 use raft_types::records::Action;
 use serde_json::json;
 
+use super::context::{ConsoleContext, Params, Problem};
 use super::html::{copyable, facts, url};
-use super::visit::{Params, Problem, Visit};
 use super::{Reply, objects, reply};
 use crate::config::{parse_duration, parse_size};
 use crate::human::{bytes, parse_expiry};
@@ -68,19 +68,19 @@ impl From<Done> for Reply {
     }
 }
 
-pub(super) async fn run(visit: &Visit<'_>, action: &str) -> Result<Done, Problem> {
-    let form = &visit.params;
+pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Done, Problem> {
+    let form = &context.params;
     let (name, is_on) = (form.text("name"), form.has("on"));
     let message = match action {
         "probe" => {
-            let (node, admin) = visit.authorize("ProbeBackend")?;
+            let (node, admin) = context.authorize("ProbeBackend")?;
             return Ok(Done::details(show_probe(
                 &name,
                 &node.probe_backend(admin, name.clone()).await?,
             )));
         }
         "cordon" => {
-            visit
+            context
                 .call(
                     "Cordon",
                     Placement::cordon,
@@ -97,7 +97,7 @@ pub(super) async fn run(visit: &Visit<'_>, action: &str) -> Result<Done, Problem
             }
         }
         "drain" => {
-            let (node, admin) = visit.authorize("ChangeBackend")?;
+            let (node, admin) = context.authorize("ChangeBackend")?;
             let action = if is_on {
                 BackendAction::Drain
             } else {
@@ -117,28 +117,28 @@ pub(super) async fn run(visit: &Visit<'_>, action: &str) -> Result<Done, Problem
                 "Drain cancelled."
             }
         }
-        "run-job" => control(visit, name, JobAction::Run)
+        "run-job" => control(context, name, JobAction::Run)
             .await
             .map(|()| "Job started.")?,
-        "pause-job" => control(visit, name, JobAction::Pause)
+        "pause-job" => control(context, name, JobAction::Pause)
             .await
             .map(|()| "Job paused.")?,
-        "resume-job" => control(visit, name, JobAction::Resume)
+        "resume-job" => control(context, name, JobAction::Resume)
             .await
             .map(|()| "Job resumed.")?,
         "rotate-bucket-key" => {
-            visit
+            context
                 .call(
                     "RotateBucketKey",
                     Keys::rotate_bucket_key,
                     RotateBucketKeyRequest { bucket: name },
                 )
                 .await?;
-            control(visit, JobId::Rewrap.name().to_owned(), JobAction::Run).await?;
+            control(context, JobId::Rewrap.name().to_owned(), JobAction::Run).await?;
             "The bucket has a new key. Its data keys are being rewrapped."
         }
         "log-level" => {
-            visit
+            context
                 .call(
                     "SetLogLevel",
                     Logging::set_log_level,
@@ -150,17 +150,17 @@ pub(super) async fn run(visit: &Visit<'_>, action: &str) -> Result<Done, Problem
             "Log level changed."
         }
         "create-user" => {
-            visit
+            context
                 .call("CreateUser", Users::create_user, user_change(form)?)
                 .await?;
             return Ok(Done::message("User created.").then(url("user", &[("name", &name)])));
         }
-        "edit-user" => visit
+        "edit-user" => context
             .call("UpdateUser", Users::update_user, user_change(form)?)
             .await
             .map(|_| "User saved.")?,
         "enable-user" => {
-            visit
+            context
                 .call(
                     "UpdateUser",
                     Users::update_user,
@@ -174,14 +174,14 @@ pub(super) async fn run(visit: &Visit<'_>, action: &str) -> Result<Done, Problem
             if is_on { "User enabled." } else { "User disabled." }
         }
         "delete-user" => {
-            visit
+            context
                 .call("DeleteUser", Users::delete_user, DeleteUserRequest { name })
                 .await?;
             return Ok(Done::message("User deleted.").then("users".to_owned()));
         }
         "create-key" => {
             return Ok(show_secret(
-                &visit
+                &context
                     .call("CreateAccessKey", Users::create_access_key, new_key(form)?)
                     .await?,
             ));
@@ -193,13 +193,13 @@ pub(super) async fn run(visit: &Visit<'_>, action: &str) -> Result<Done, Problem
                 .as_millis() as u64;
             let request = RotateAccessKeyRequest { id: name, grace_ms };
             return Ok(show_secret(
-                &visit
+                &context
                     .call("RotateAccessKey", Users::rotate_access_key, request)
                     .await?,
             ));
         }
         "enable-key" => {
-            visit
+            context
                 .call(
                     "UpdateAccessKey",
                     Users::update_access_key,
@@ -216,7 +216,7 @@ pub(super) async fn run(visit: &Visit<'_>, action: &str) -> Result<Done, Problem
             }
         }
         "delete-key" => {
-            visit
+            context
                 .call(
                     "DeleteAccessKey",
                     Users::delete_access_key,
@@ -225,13 +225,13 @@ pub(super) async fn run(visit: &Visit<'_>, action: &str) -> Result<Done, Problem
                 .await?;
             "Access key deleted."
         }
-        _ => return Box::pin(objects::run(visit, action)).await,
+        _ => return Box::pin(objects::run(context, action)).await,
     };
     Ok(Done::message(message))
 }
 
-async fn control(visit: &Visit<'_>, job: String, action: JobAction) -> Result<(), Problem> {
-    let (node, admin) = visit.authorize("ControlJob")?;
+async fn control(context: &ConsoleContext<'_>, job: String, action: JobAction) -> Result<(), Problem> {
+    let (node, admin) = context.authorize("ControlJob")?;
     Ok(node.control_job(admin, ControlJob { job, action }).await?)
 }
 

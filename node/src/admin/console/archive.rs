@@ -17,9 +17,9 @@ use tokio::sync::mpsc;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, DateTime, ZipWriter};
 
+use super::context::{ConsoleContext, Problem};
 use super::objects::{attachment, file_name, folder, folder_of};
 use super::store::{ObjectRef, Store};
-use super::visit::{Problem, Visit};
 use super::{Reply, reply};
 
 /// The entry that names the objects that could not be read.
@@ -27,12 +27,12 @@ const OMISSIONS: &str = "NOT-INCLUDED.txt";
 
 type Sender = mpsc::Sender<Result<Bytes, Error>>;
 
-pub(super) async fn download(visit: &Visit<'_>) -> Result<Reply, Problem> {
-    let (bucket, prefix) = (visit.params.bucket()?, visit.params.get("prefix"));
-    if !visit.can(Action::Read, &bucket, prefix) {
+pub(super) async fn download(context: &ConsoleContext<'_>) -> Result<Reply, Problem> {
+    let (bucket, prefix) = (context.params.bucket()?, context.params.get("prefix"));
+    if !context.can(Action::Read, &bucket, prefix) {
         return Err(Error::AccessDenied.into());
     }
-    visit.store.admit()?;
+    context.store.admit()?;
     let name = format!(
         "{}.zip",
         Some(file_name(prefix))
@@ -40,10 +40,10 @@ pub(super) async fn download(visit: &Visit<'_>) -> Result<Reply, Problem> {
             .unwrap_or(bucket.as_str())
     );
     let archive = Archive {
-        store: visit.store.clone(),
+        store: context.store.clone(),
         bucket,
         skipped: folder_of(prefix).len(),
-        entries: folder(visit).await?,
+        entries: folder(context).await?,
     };
     let (sender, mut receiver) = mpsc::channel(1);
     // Ends at its next send once the response is dropped. An error breaks the connection.

@@ -7,11 +7,11 @@ use http::StatusCode;
 use raft_types::records::{AclGrant, Action};
 
 use super::actions::Done;
+use super::context::{ConsoleContext, Problem};
 use super::deleting;
 use super::html::{count, url};
 use super::objects::{file_name, folder, folder_of};
 use super::store::ObjectRef;
-use super::visit::{Problem, Visit};
 
 /// Every mode keeps the storage class.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -23,26 +23,37 @@ pub(super) enum Mode {
     Restore,
 }
 
-pub(super) async fn restore(visit: &Visit<'_>) -> Result<(), Problem> {
-    let source = visit.params.object()?;
-    copy(visit, &source, &source.bucket, source.key.as_str(), Mode::Restore).await?;
+pub(super) async fn restore(context: &ConsoleContext<'_>) -> Result<(), Problem> {
+    let source = context.params.object()?;
+    copy(
+        context,
+        &source,
+        &source.bucket,
+        source.key.as_str(),
+        Mode::Restore,
+    )
+    .await?;
     Ok(())
 }
 
 /// Copies or moves an object or a folder in key order, up to the first failure.
-pub(super) async fn transfer(visit: &Visit<'_>, mode: Mode) -> Result<Done, Problem> {
-    let form = &visit.params;
+pub(super) async fn transfer(context: &ConsoleContext<'_>, mode: Mode) -> Result<Done, Problem> {
+    let form = &context.params;
     let bucket = form.bucket()?;
     let to_bucket = BucketName::new(form.get("to_bucket").trim()).map_err(Problem::invalid)?;
-    let to = destination(visit);
+    let to = destination(context);
     let from = form.get(if form.has("key") { "key" } else { "prefix" });
-    if mode == Mode::Move && !visit.can(Action::Delete, &bucket, from) {
+    if mode == Mode::Move && !context.can(Action::Delete, &bucket, from) {
         return Err(Error::AccessDenied.into());
     }
     let keys: Vec<ObjectKey> = if form.has("key") {
         vec![form.key()?]
     } else {
-        folder(visit).await?.into_iter().map(|entry| entry.key).collect()
+        folder(context)
+            .await?
+            .into_iter()
+            .map(|entry| entry.key)
+            .collect()
     };
     let verb = if mode == Mode::Move { "moved" } else { "copied" };
     let total = keys.len() as u64;
@@ -53,8 +64,8 @@ pub(super) async fn transfer(visit: &Visit<'_>, mode: Mode) -> Result<Done, Prob
             key,
             version: form.version(),
         };
-        let outcome = match copy(visit, &source, &to_bucket, &target, mode).await {
-            Ok(etag) if mode == Mode::Move => delete_source(visit, &source, etag).await,
+        let outcome = match copy(context, &source, &to_bucket, &target, mode).await {
+            Ok(etag) if mode == Mode::Move => delete_source(context, &source, etag).await,
             copied => copied.map(drop),
         };
         if let Err(mut problem) = outcome {
@@ -79,8 +90,8 @@ pub(super) async fn transfer(visit: &Visit<'_>, mode: Mode) -> Result<Done, Prob
 }
 
 /// The new key of an object, or the new prefix of a folder. An object keeps its name if only a folder is given.
-fn destination(visit: &Visit<'_>) -> String {
-    match (visit.params.optional("key"), visit.params.get("to")) {
+fn destination(context: &ConsoleContext<'_>) -> String {
+    match (context.params.optional("key"), context.params.get("to")) {
         (Some(key), to) if to.is_empty() || to.ends_with('/') => format!("{to}{}", file_name(&key)),
         (None, to) if !to.is_empty() && !to.ends_with('/') => format!("{to}/"),
         (_, to) => to.to_owned(),
@@ -89,16 +100,16 @@ fn destination(visit: &Visit<'_>) -> String {
 
 /// Returns the ETag of the source.
 async fn copy(
-    visit: &Visit<'_>,
+    context: &ConsoleContext<'_>,
     source: &ObjectRef,
     bucket: &BucketName,
     key: &str,
     mode: Mode,
 ) -> Result<ETag, Problem> {
     let target = ObjectKey::new(key).map_err(Problem::invalid)?;
-    let (info, details) = visit.store.head(source).await?;
+    let (info, details) = context.store.head(source).await?;
     let grants = if mode == Mode::Move && !details.attributes.grants.is_empty() {
-        effective_grants(visit, source).await?
+        effective_grants(context, source).await?
     } else {
         Vec::new()
     };
@@ -122,7 +133,7 @@ async fn copy(
             ..WriteConditions::default()
         },
     };
-    match visit.store.copy(request, details.storage_class, grants).await {
+    match context.store.copy(request, details.storage_class, grants).await {
         Ok(()) => Ok(info.etag),
         Err(Error::PreconditionFailed(_)) => Err(Problem::new(
             StatusCode::CONFLICT,
@@ -133,23 +144,23 @@ async fn copy(
 }
 
 /// Leaves out the grants that the object's bucket ignores, which would take effect in another bucket.
-async fn effective_grants(visit: &Visit<'_>, object: &ObjectRef) -> Result<Vec<AclGrant>, Error> {
-    let description = visit.store.acl(object).await?;
+async fn effective_grants(context: &ConsoleContext<'_>, object: &ObjectRef) -> Result<Vec<AclGrant>, Error> {
+    let description = context.store.acl(object).await?;
     let documents = description.bucket.documents;
-    let allows_public = !documents.block.ignore_public_acls && !visit.policy.blocks_public_access();
+    let allows_public = !documents.block.ignore_public_acls && !context.policy.blocks_public_access();
     let mut grants = description.details.attributes.grants;
     grants.retain(|grant| documents.uses_acls() && (allows_public || !grant.is_public()));
     Ok(grants)
 }
 
-async fn delete_source(visit: &Visit<'_>, source: &ObjectRef, etag: ETag) -> Result<(), Problem> {
+async fn delete_source(context: &ConsoleContext<'_>, source: &ObjectRef, etag: ETag) -> Result<(), Problem> {
     let mut current = source.clone();
     current.version = None;
     let is_unchanged = WriteConditions {
         if_match: Some(ETagMatch::OneOf(vec![etag])),
         ..WriteConditions::default()
     };
-    deleting::object(visit, current, is_unchanged)
+    deleting::object(context, current, is_unchanged)
         .await
         .map_err(|error| {
             let Problem { status, message } = Problem::from(error);

@@ -2,10 +2,10 @@
 
 use api::port::{DeleteObject, DeleteVersion, Error, WriteConditions};
 
+use super::context::{ConsoleContext, Problem};
 use super::html::count;
 use super::objects::{self, BATCH};
 use super::store::ObjectRef;
-use super::visit::{Problem, Visit};
 
 /// Failures that a message names. The access log has all.
 const NAMED_FAILURES: usize = 5;
@@ -22,12 +22,12 @@ fn target(ObjectRef { bucket, key, version }: ObjectRef, conditions: WriteCondit
 }
 
 pub(super) async fn object(
-    visit: &Visit<'_>,
+    context: &ConsoleContext<'_>,
     object: ObjectRef,
     conditions: WriteConditions,
 ) -> Result<(), Error> {
     let bucket = object.bucket.clone();
-    let results = visit
+    let results = context
         .store
         .delete(&bucket, vec![target(object, conditions)])
         .await;
@@ -35,9 +35,9 @@ pub(super) async fn object(
 }
 
 /// Deletes what it can under the parameter `prefix`. Returns the number of objects if that was all of them.
-pub(super) async fn folder(visit: &Visit<'_>) -> Result<u64, Problem> {
-    let bucket = visit.params.bucket()?;
-    let entries = objects::folder(visit).await?;
+pub(super) async fn folder(context: &ConsoleContext<'_>) -> Result<u64, Problem> {
+    let bucket = context.params.bucket()?;
+    let entries = objects::folder(context).await?;
     let mut deleted = 0;
     let mut failures = Vec::new();
     let mut is_interrupted = false;
@@ -51,7 +51,7 @@ pub(super) async fn folder(visit: &Visit<'_>) -> Result<u64, Problem> {
             };
             targets.push(target(object, WriteConditions::default()));
         }
-        let results = visit.store.delete(&bucket, targets).await;
+        let results = context.store.delete(&bucket, targets).await;
         for (entry, result) in batch.iter().zip(results) {
             match result.map_err(Problem::from) {
                 Ok(()) => deleted += 1,

@@ -3,8 +3,8 @@
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, Render, html};
 
+use super::context::{ConsoleContext, Problem};
 use super::pages::SECTIONS;
-use super::visit::{Problem, Visit};
 use super::{Reply, reply};
 use crate::human::printable;
 use crate::identity_access::CONSOLE_ADMIN;
@@ -67,14 +67,14 @@ fn brand() -> Markup {
 }
 
 /// A page with the navigation, in which `section` is highlighted.
-pub(super) fn frame(visit: &Visit<'_>, status: StatusCode, section: &str, page: &Page) -> Reply {
-    let is_admin_login = &**visit.caller.access_key() == CONSOLE_ADMIN;
+pub(super) fn frame(context: &ConsoleContext<'_>, status: StatusCode, section: &str, page: &Page) -> Reply {
+    let is_admin_login = &**context.caller.access_key() == CONSOLE_ADMIN;
     let body = html! {
         a.skip href="#main" { "Skip to content" }
         header.side {
             (brand())
             nav aria-label="Sections" {
-                @for item in SECTIONS.iter().filter(|item| item.call.is_none_or(|call| visit.may(call))) {
+                @for item in SECTIONS.iter().filter(|item| item.call.is_none_or(|call| context.may(call))) {
                     a href={ "./" (item.path) } aria-current=[(item.path == section).then_some("page")] {
                         svg viewBox="0 0 24 24" aria-hidden="true" { path d=(item.icon) {} }
                         (item.title)
@@ -83,8 +83,8 @@ pub(super) fn frame(visit: &Visit<'_>, status: StatusCode, section: &str, page: 
             }
             div.account {
                 span {
-                    strong { @if is_admin_login { "Administrator" } @else { (name(visit.caller.user())) } }
-                    small { (visit.admin.as_ref().and_then(|admin| admin.granted_role()).map_or("no admin", |role| role.name())) " role" }
+                    strong { @if is_admin_login { "Administrator" } @else { (name(context.caller.user())) } }
+                    small { (context.admin.as_ref().and_then(|admin| admin.granted_role()).map_or("no admin", |role| role.name())) " role" }
                 }
                 (action("Log out", "logout"))
             }
@@ -100,7 +100,7 @@ pub(super) fn frame(visit: &Visit<'_>, status: StatusCode, section: &str, page: 
         }
         dialog #result aria-label="Result" { div {} form method="dialog" { footer { button.primary { "Done" } } } }
     };
-    document(status, &page.title, &visit.csrf_token(), &body)
+    document(status, &page.title, &context.csrf_token(), &body)
 }
 
 pub(super) fn login(status: StatusCode, problem: Option<&str>) -> Reply {
@@ -119,7 +119,7 @@ pub(super) fn login(status: StatusCode, problem: Option<&str>) -> Reply {
     document(status, "Log in", "", &body)
 }
 
-pub(super) fn problem(visit: Option<(&Visit<'_>, &str)>, problem: &Problem) -> Reply {
+pub(super) fn problem(context: Option<(&ConsoleContext<'_>, &str)>, problem: &Problem) -> Reply {
     let title = problem.status.canonical_reason().unwrap_or("Error");
     let content = html! {
         section.card.empty {
@@ -128,8 +128,8 @@ pub(super) fn problem(visit: Option<(&Visit<'_>, &str)>, problem: &Problem) -> R
             a.button href="./" { "Go to the start page" }
         }
     };
-    match visit {
-        Some((visit, section)) => frame(visit, problem.status, section, &Page::new(title, content)),
+    match context {
+        Some((context, section)) => frame(context, problem.status, section, &Page::new(title, content)),
         None => document(problem.status, title, "", &html! { main.alone { (content) } }),
     }
 }

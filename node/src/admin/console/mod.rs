@@ -6,6 +6,7 @@
 mod actions;
 mod archive;
 mod charts;
+mod context;
 mod copying;
 mod deleting;
 mod html;
@@ -14,7 +15,6 @@ mod pages;
 mod session;
 mod share;
 mod store;
-mod visit;
 
 use std::sync::Arc;
 
@@ -31,8 +31,8 @@ use crate::config::ConsoleConfig;
 use crate::http::Throttle;
 use crate::lifecycle::{ConsoleBody, ConsoleClient};
 use crate::objects::Gateway;
+use context::{Params, Problem};
 use store::StoreFactory;
-use visit::{Params, Problem};
 
 type Reply = Response<ConsoleBody>;
 
@@ -136,8 +136,8 @@ impl Console {
         // These pages are needed most when there is no quorum.
         let allows_stale = is_read && matches!(page, "" | "logs");
         let sender = api::port::Client::of(request.headers(), request.extensions());
-        let Some(mut visit) = self
-            .visit(client, sender, request.headers(), params, allows_stale)
+        let Some(mut context) = self
+            .session_context(client, sender, request.headers(), params, allows_stale)
             .await?
         else {
             return if is_read {
@@ -149,20 +149,20 @@ impl Console {
                 ))
             };
         };
-        if !is_read && !visit.has_csrf_token(request.headers()) {
+        if !is_read && !context.has_csrf_token(request.headers()) {
             return Err(Problem::new(
                 StatusCode::FORBIDDEN,
                 "This page belongs to another session. Reload it and try again.",
             ));
         }
         match page {
-            "data" => objects::forward(&visit, request).await,
-            "zip" if is_read => archive::download(&visit).await,
-            _ if is_read => Ok(Box::pin(pages::render(&visit, page)).await),
-            "logout" if method == Method::POST => visit.log_out().await,
+            "data" => objects::forward(&context, request).await,
+            "zip" if is_read => archive::download(&context).await,
+            _ if is_read => Ok(Box::pin(pages::render(&context, page)).await),
+            "logout" if method == Method::POST => context.log_out().await,
             _ if method == Method::POST => {
-                visit.params.extend(Params::of_form(request).await?);
-                Ok(Box::pin(actions::run(&visit, page)).await?.into())
+                context.params.extend(Params::of_form(request).await?);
+                Ok(Box::pin(actions::run(&context, page)).await?.into())
             }
             _ => Err(Problem::new(
                 StatusCode::METHOD_NOT_ALLOWED,

@@ -10,9 +10,9 @@ use node_common::audit;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::actions::Done;
+use super::context::{ConsoleContext, Problem};
 use super::copying::{self, Mode};
 use super::html::{count, url};
-use super::visit::{Problem, Visit};
 use super::{Reply, deleting, share};
 
 /// Objects in a folder that is downloaded, copied, moved or deleted. Their keys are held in memory.
@@ -20,8 +20,11 @@ const MAX_FOLDER: usize = 50_000;
 pub(super) const BATCH: usize = 1_000;
 
 /// Passes an upload or download to the S3 service.
-pub(super) async fn forward(visit: &Visit<'_>, request: Request<Incoming>) -> Result<Reply, Problem> {
-    let (params, (head, body)) = (&visit.params, request.into_parts());
+pub(super) async fn forward(
+    context: &ConsoleContext<'_>,
+    request: Request<Incoming>,
+) -> Result<Reply, Problem> {
+    let (params, (head, body)) = (&context.params, request.into_parts());
     let (bucket, key, is_read) = (
         params.bucket()?,
         params.key()?,
@@ -48,15 +51,15 @@ pub(super) async fn forward(visit: &Visit<'_>, request: Request<Incoming>) -> Re
         .method(head.method)
         .uri(uri)
         .header(HOST, "console")
-        .extension(visit.client.address)
-        .extension(visit.caller.context().connection);
+        .extension(context.client.address)
+        .extension(context.caller.context().connection);
     for name in [CONTENT_LENGTH, CONTENT_TYPE, RANGE, IF_RANGE] {
         if let Some(value) = head.headers.get(&name) {
             request = request.header(name, value);
         }
     }
     let request = request.body(body).map_err(Problem::invalid)?;
-    let mut response = visit.store.send(request).await;
+    let mut response = context.store.send(request).await;
     match response.status() {
         _ if !is_read => return Ok(response),
         StatusCode::NOT_FOUND => return Err(Error::NoSuchKey { marker: None }.into()),
@@ -112,9 +115,9 @@ pub(super) fn folder_of(key: &str) -> &str {
 }
 
 /// Whether an upload would replace an object; `None` if the user may neither read nor list it.
-async fn exists(visit: &Visit<'_>) -> Result<Option<bool>, Problem> {
-    let object = visit.params.object()?;
-    match visit.store.head(&object).await {
+async fn exists(context: &ConsoleContext<'_>) -> Result<Option<bool>, Problem> {
+    let object = context.params.object()?;
+    match context.store.head(&object).await {
         Ok(_) => return Ok(Some(true)),
         Err(Error::NoSuchKey { .. }) => return Ok(Some(false)),
         // A listing also shows objects that are denied or encrypted with SSE-C.
@@ -127,7 +130,7 @@ async fn exists(visit: &Visit<'_>) -> Result<Option<bool>, Problem> {
         after: None,
         limit: 1,
     };
-    match visit.store.list(request).await {
+    match context.store.list(request).await {
         Ok(page) => Ok(Some(page.entries.iter().any(|entry| entry.key == object.key))),
         Err(Error::AccessDenied) => Ok(None),
         Err(error) => Err(error.into()),
@@ -135,8 +138,12 @@ async fn exists(visit: &Visit<'_>) -> Result<Option<bool>, Problem> {
 }
 
 /// Every object under the parameter `prefix`.
-pub(super) async fn folder(visit: &Visit<'_>) -> Result<Vec<ListEntry>, Problem> {
-    let (bucket, prefix, mut entries) = (visit.params.bucket()?, visit.params.text("prefix"), Vec::new());
+pub(super) async fn folder(context: &ConsoleContext<'_>) -> Result<Vec<ListEntry>, Problem> {
+    let (bucket, prefix, mut entries) = (
+        context.params.bucket()?,
+        context.params.text("prefix"),
+        Vec::new(),
+    );
     let mut request = ListObjects {
         bucket,
         prefix,
@@ -145,7 +152,7 @@ pub(super) async fn folder(visit: &Visit<'_>) -> Result<Vec<ListEntry>, Problem>
         limit: BATCH as u32,
     };
     while entries.len() < MAX_FOLDER {
-        let page = visit.store.list(request.clone()).await?;
+        let page = context.store.list(request.clone()).await?;
         entries.extend(page.entries);
         request.after = page.next;
         if request.after.is_none() {
@@ -158,48 +165,48 @@ pub(super) async fn folder(visit: &Visit<'_>) -> Result<Vec<ListEntry>, Problem>
     )))
 }
 
-pub(super) async fn run(visit: &Visit<'_>, action: &str) -> Result<Done, Problem> {
-    let bucket = visit.params.bucket()?;
+pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Done, Problem> {
+    let bucket = context.params.bucket()?;
     // Uploads ask this before each file, and are charged themselves.
     if action == "exists" {
-        return Ok(Done::message(match exists(visit).await? {
+        return Ok(Done::message(match exists(context).await? {
             Some(true) => "exists",
             Some(false) => "",
             None => "unknown",
         }));
     }
-    visit.store.admit()?;
-    let outcome = Box::pin(perform(visit, action, &bucket)).await;
+    context.store.admit()?;
+    let outcome = Box::pin(perform(context, action, &bucket)).await;
     // A failed action may have been done in part.
     let status = outcome
         .as_ref()
         .err()
         .map_or(200, |problem| problem.status.as_u16());
-    audit!(INFO, "console.object", action, status, user = %visit.caller.user(), client = %visit.client.address, %bucket, "console action");
+    audit!(INFO, "console.object", action, status, user = %context.caller.user(), client = %context.client.address, %bucket, "console action");
     outcome
 }
 
-async fn perform(visit: &Visit<'_>, action: &str, bucket: &BucketName) -> Result<Done, Problem> {
-    let form = &visit.params;
+async fn perform(context: &ConsoleContext<'_>, action: &str, bucket: &BucketName) -> Result<Done, Problem> {
+    let form = &context.params;
     let browse = |prefix: &str| url("browse", &[("bucket", bucket.as_str()), ("prefix", prefix)]);
     Ok(match action {
         "create-bucket" => {
             raft_types::BucketName::new(bucket.as_str()).map_err(Problem::invalid)?;
-            visit.store.create_bucket(bucket).await?;
+            context.store.create_bucket(bucket).await?;
             Done::message("Bucket created.").then(browse(""))
         }
-        "delete-bucket" => delete_bucket(visit, bucket).await?,
+        "delete-bucket" => delete_bucket(context, bucket).await?,
         "versioning" => {
             let (state, message) = if form.has("on") {
                 (Versioning::Enabled, "Versioning enabled.")
             } else {
                 (Versioning::Suspended, "Versioning suspended.")
             };
-            visit.store.set_versioning(bucket, state).await?;
+            context.store.set_versioning(bucket, state).await?;
             Done::message(message)
         }
         "delete" | "undelete" => {
-            deleting::object(visit, form.object()?, WriteConditions::default()).await?;
+            deleting::object(context, form.object()?, WriteConditions::default()).await?;
             let done = Done::message(if action == "delete" {
                 "Deleted."
             } else {
@@ -212,26 +219,26 @@ async fn perform(visit: &Visit<'_>, action: &str, bucket: &BucketName) -> Result
             }
         }
         "restore" => {
-            copying::restore(visit).await?;
+            copying::restore(context).await?;
             Done::message("This version is current again.").then(url(
                 "object",
                 &[("bucket", bucket.as_str()), ("key", form.get("key"))],
             ))
         }
         "delete-folder" => {
-            let deleted = deleting::folder(visit).await?;
+            let deleted = deleting::folder(context).await?;
             let parent = folder_of(form.get("prefix").strip_suffix('/').unwrap_or_default());
             Done::message(format!("Objects deleted: {}.", count(deleted))).then(browse(parent))
         }
-        "copy" => copying::transfer(visit, Mode::Copy).await?,
-        "move" => copying::transfer(visit, Mode::Move).await?,
-        "share-link" => share::create(visit).await?,
+        "copy" => copying::transfer(context, Mode::Copy).await?,
+        "move" => copying::transfer(context, Mode::Move).await?,
+        "share-link" => share::create(context).await?,
         _ => return Err(Problem::new(StatusCode::NOT_FOUND, "There is no such action.")),
     })
 }
 
-async fn delete_bucket(visit: &Visit<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    match visit.store.delete_bucket(bucket).await {
+async fn delete_bucket(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
+    match context.store.delete_bucket(bucket).await {
         Ok(()) => Ok(Done::message("Bucket deleted.").then("buckets".to_owned())),
         Err(Error::AccessDenied) => {
             let why = "Only its owner can delete a bucket, and not while the configuration file lists it.";

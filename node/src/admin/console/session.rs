@@ -23,8 +23,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::actions::Done;
+use super::context::{ConsoleContext, Params, Problem};
 use super::share::{self, BucketIdentity};
-use super::visit::{Params, Problem, Visit};
 use super::{Console, Reply, html, redirect};
 use crate::admin::service::{fault, no_leader, no_outcome, require};
 use crate::config::{OPERATOR, Secret};
@@ -140,14 +140,14 @@ impl Console {
         Ok(format!("{claims}.{}", BASE64.encode(mac)))
     }
 
-    /// The visit of a token that is authentic and has not expired.
+    /// The context of a token that is authentic and has not expired.
     fn verify(
         &self,
         token: &str,
         client: ConsoleClient,
         mut sender: Client,
         policy: &Arc<dyn AccessPolicy>,
-    ) -> Option<Visit<'_>> {
+    ) -> Option<ConsoleContext<'_>> {
         let (encoded, mac) = token.split_once('.')?;
         let claims: Claims = serde_json::from_slice(&BASE64.decode(encoded).ok()?).ok()?;
         let credential = self.credential(&**policy, &claims.login)?;
@@ -172,7 +172,7 @@ impl Console {
         });
         context.client = sender;
         let caller = Caller::verified(Arc::clone(&credential)).with_context(context);
-        (is_authentic && claims.expires_ms > SystemClock.now().0).then(|| Visit {
+        (is_authentic && claims.expires_ms > SystemClock.now().0).then(|| ConsoleContext {
             console: self,
             client,
             claims,
@@ -184,15 +184,15 @@ impl Console {
         })
     }
 
-    /// The visit of a request with a valid session.
-    pub(super) async fn visit(
+    /// The context of a request with a valid session.
+    pub(super) async fn session_context(
         &self,
         client: ConsoleClient,
         sender: Client,
         headers: &HeaderMap,
         params: Params,
         allows_stale: bool,
-    ) -> Result<Option<Visit<'_>>, Problem> {
+    ) -> Result<Option<ConsoleContext<'_>>, Problem> {
         let cookies = headers
             .get_all(COOKIE)
             .iter()
@@ -202,18 +202,18 @@ impl Console {
             return Ok(None);
         };
         let (tables, policy) = self.state(allows_stale).await?;
-        let Some(visit) = self
+        let Some(context) = self
             .verify(token, client, sender, &policy)
-            .filter(|visit| visit.claims.shared.is_none())
+            .filter(|context| context.claims.shared.is_none())
         else {
             return Ok(None);
         };
-        let (expires, id) = (MillisUtc(visit.claims.expires_ms), visit.claims.id);
+        let (expires, id) = (MillisUtc(context.claims.expires_ms), context.claims.id);
         let has_ended = tables
             .query(move |tables| queries::is_logged_out(tables, expires, id))
             .await
             .map_err(fault)?;
-        Ok((!has_ended).then_some(Visit { params, ..visit }))
+        Ok((!has_ended).then_some(ConsoleContext { params, ..context }))
     }
 
     /// See [`Lifecycle::admin_of`](crate::lifecycle::Lifecycle::admin_of). Without a quorum, a key that was revoked
@@ -340,7 +340,7 @@ impl Console {
         params: Params,
         request: Request<Incoming>,
     ) -> Result<Reply, Problem> {
-        let mut visit = self
+        let mut context = self
             .verify(
                 params.get("token"),
                 client,
@@ -348,19 +348,19 @@ impl Console {
                 &self.state(false).await?.1,
             )
             .ok_or_else(share::revoked)?;
-        visit.params = Params::parse(
-            visit
+        context.params = Params::parse(
+            context
                 .claims
                 .shared
                 .as_ref()
                 .ok_or_else(share::revoked)?
                 .as_bytes(),
         )?;
-        share::download(&visit, request).await
+        share::download(&context, request).await
     }
 }
 
-impl Visit<'_> {
+impl ConsoleContext<'_> {
     /// Only pages of this session contain it.
     pub(super) fn csrf_token(&self) -> String {
         let mac = |secret: &ClusterSecret| {

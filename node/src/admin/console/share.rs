@@ -12,8 +12,8 @@ use raft_types::{BucketId, BucketName};
 use serde::{Deserialize, Serialize};
 
 use super::actions::Done;
+use super::context::{ConsoleContext, Problem};
 use super::html::{copyable, url};
-use super::visit::{Problem, Visit};
 use super::{Reply, objects};
 use crate::admin::service::fault;
 use crate::config::parse_duration;
@@ -39,26 +39,26 @@ fn blocked() -> Problem {
     )
 }
 
-pub(super) async fn create(visit: &Visit<'_>) -> Result<Done, Problem> {
-    if visit.policy.blocks_public_access() {
+pub(super) async fn create(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
+    if context.policy.blocks_public_access() {
         return Err(blocked());
     }
-    let lifetime = visit
+    let lifetime = context
         .params
         .parsed("lifetime", parse_duration)?
         .filter(|lifetime| *lifetime <= MAX_LIFETIME);
     let lifetime = lifetime.ok_or_else(|| Problem::invalid("A link needs a lifetime of at most 7 days."))?;
-    let object = visit.params.object()?;
-    visit.store.head(&object).await?;
+    let object = context.params.object()?;
+    context.store.head(&object).await?;
     let name = BucketName::new(object.bucket.as_str()).map_err(Problem::invalid)?;
-    let (tables, _) = visit.console.state(false).await?;
+    let (tables, _) = context.console.state(false).await?;
     let bucket = tables.query(move |tables| identity(tables, &name)).await;
     let bucket = bucket.map_err(fault)?.ok_or(Error::NoSuchBucket)?;
     let query = url(
         "",
-        &["bucket", "key", "version"].map(|name| (name, visit.params.get(name))),
+        &["bucket", "key", "version"].map(|name| (name, context.params.get(name))),
     );
-    let token = visit.share_token(query[1..].to_owned(), bucket, lifetime)?;
+    let token = context.share_token(query[1..].to_owned(), bucket, lifetime)?;
     let link = url("share", &[("token", token.as_str())]);
     Ok(Done::details(html! {
         h2 { "Share link" }
@@ -68,20 +68,23 @@ pub(super) async fn create(visit: &Visit<'_>) -> Result<Done, Problem> {
 }
 
 /// Serves a link whose token was verified.
-pub(super) async fn download(visit: &Visit<'_>, request: Request<Incoming>) -> Result<Reply, Problem> {
-    check(visit).await?;
-    let response = objects::forward(visit, request).await?;
+pub(super) async fn download(
+    context: &ConsoleContext<'_>,
+    request: Request<Incoming>,
+) -> Result<Reply, Problem> {
+    check(context).await?;
+    let response = objects::forward(context, request).await?;
     // The S3 service finds the bucket by name, and another bucket may have taken the name since the first check.
-    check(visit).await?;
+    check(context).await?;
     Ok(response)
 }
 
-async fn check(visit: &Visit<'_>) -> Result<(), Problem> {
-    let object = visit.params.object()?;
+async fn check(context: &ConsoleContext<'_>) -> Result<(), Problem> {
+    let object = context.params.object()?;
     let name = BucketName::new(object.bucket.as_str()).map_err(Problem::invalid)?;
-    let claimed = visit.claims.bucket;
-    let expires_ms = visit.claims.expires_ms;
-    let (tables, policy) = visit.console.state(false).await?;
+    let claimed = context.claims.bucket;
+    let expires_ms = context.claims.expires_ms;
+    let (tables, policy) = context.console.state(false).await?;
     let is_same_bucket = tables.query(move |tables| match (identity(tables, &name)?, claimed) {
         (None, _) => Ok(false),
         (Some(current), Some(claimed)) => Ok(current == claimed),
@@ -94,7 +97,7 @@ async fn check(visit: &Visit<'_>) -> Result<(), Problem> {
         true if policy.blocks_public_access() => blocked(),
         true => return Ok(()),
     };
-    visit.store.log_denied_download(&object);
+    context.store.log_denied_download(&object);
     Err(refusal)
 }
 

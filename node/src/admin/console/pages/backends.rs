@@ -8,16 +8,16 @@ use maud::{Markup, html};
 use raft::{Clock, SystemClock};
 
 use crate::admin::console::charts::Chart;
+use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     Page, action, badge, bar, card, count, destructive, empty, heading, prose, table, url,
 };
-use crate::admin::console::visit::{Problem, Visit};
 use crate::human::{bytes, moment, span};
 
-pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let backends = visit.authorize("ListBackends")?.0.backends().await?;
-    let drains = visit.authorize("ListDrains")?.0.drains().await?;
-    let usage = visit
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let backends = context.authorize("ListBackends")?.0.backends().await?;
+    let drains = context.authorize("ListDrains")?.0.drains().await?;
+    let usage = context
         .call(
             "GetBackendUsage",
             Usage::get_backend_usage,
@@ -25,7 +25,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
         )
         .await?
         .backends;
-    let plan = visit
+    let plan = context
         .call("GetRebalance", Placement::get_rebalance, GetRebalanceRequest {})
         .await?;
     let stored = backends.iter().map(|backend| backend.stored_bytes).sum();
@@ -33,17 +33,17 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
         (heading("Backends", html! { (bytes(stored)) " stored, replicas included" }, html! {}))
         @for backend in backends.iter().filter(|backend| backend.state != BackendState::Removed) {
             section.card aria-label=(backend.name) {
-                (summary(visit, backend, plan.cordoned.contains(&backend.name)))
+                (summary(context, backend, plan.cordoned.contains(&backend.name)))
                 @for drain in drains.iter().filter(|drain| drain.backend == backend.name) { (progress(drain)) }
                 @for usage in usage.iter().filter(|usage| usage.name == backend.name) { (month(usage)) }
             }
         }
-        (card("Rebalance", rebalance(visit, &plan)))
+        (card("Rebalance", rebalance(context, &plan)))
     };
     Ok(Page::new("Backends", content).live())
 }
 
-fn summary(visit: &Visit<'_>, backend: &Backend, is_cordoned: bool) -> Markup {
+fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -> Markup {
     let link = |action, is_on: bool| {
         url(
             action,
@@ -75,7 +75,7 @@ fn summary(visit: &Visit<'_>, backend: &Backend, is_cordoned: bool) -> Markup {
                     @else { "breaker open or no access on " (backend.unusable_from.join(", ")) }
                 }
             }
-            @if visit.may("ChangeBackend") {
+            @if context.may("ChangeBackend") {
                 div.controls {
                     (action("Probe", &link("probe", false)))
                     (action(if is_cordoned { "Uncordon" } else { "Cordon" }, &link("cordon", !is_cordoned)))
@@ -163,7 +163,7 @@ fn curve(usage: &BackendUsage, budget: &BudgetUsage) -> Markup {
     }
 }
 
-fn rebalance(visit: &Visit<'_>, plan: &Rebalance) -> Markup {
+fn rebalance(context: &ConsoleContext<'_>, plan: &Rebalance) -> Markup {
     let left: u64 = plan.flows.iter().map(|flow| flow.bytes).sum();
     html! {
         p { (format!("Strategy {}; imbalance {:.0} %, threshold {:.0} %.", plan.strategy, plan.imbalance * 100.0, plan.threshold * 100.0)) }
@@ -183,7 +183,7 @@ fn rebalance(visit: &Visit<'_>, plan: &Rebalance) -> Markup {
                     }
                 }
             }))
-            @if visit.may("ControlJob") && !plan.running { footer { (action("Start rebalance", &url("run-job", &[("name", "rebalance")]))) } }
+            @if context.may("ControlJob") && !plan.running { footer { (action("Start rebalance", &url("run-job", &[("name", "rebalance")]))) } }
         }
     }
 }

@@ -8,24 +8,24 @@ use api::port::{
 use maud::{Markup, html};
 use raft_types::records::Action;
 
+use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     Page, action, badge, checkbox, destructive, dialog, empty, input, name, next_page, table, url,
 };
 use crate::admin::console::objects::folder_of;
-use crate::admin::console::visit::{Problem, Visit};
 use crate::human::{bytes, moment};
 
 const PAGE: u32 = 100;
 
 /// A bucket as one user sees it.
 pub(super) struct Browser<'a> {
-    visit: &'a Visit<'a>,
+    context: &'a ConsoleContext<'a>,
     pub(super) bucket: BucketName,
     pub(super) versioning: Option<Versioning>,
 }
 
-pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let (browser, params) = (Browser::open(visit).await?, &visit.params);
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let (browser, params) = (Browser::open(context).await?, &context.params);
     let (bucket, prefix) = (browser.bucket.as_str(), params.get("prefix"));
     let (rows, next) = if browser.can(Action::List, prefix) {
         browser.list(prefix).await?
@@ -58,13 +58,13 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
 }
 
 impl<'a> Browser<'a> {
-    pub(super) async fn open(visit: &'a Visit<'a>) -> Result<Self, Problem> {
-        visit.store.admit()?;
-        let bucket = visit.params.bucket()?;
-        let is_in_scope = visit
+    pub(super) async fn open(context: &'a ConsoleContext<'a>) -> Result<Self, Problem> {
+        context.store.admit()?;
+        let bucket = context.params.bucket()?;
+        let is_in_scope = context
             .policy
-            .is_in_scope(visit.caller.access_key(), bucket.as_str(), None);
-        let versioning = match visit
+            .is_in_scope(context.caller.access_key(), bucket.as_str(), None);
+        let versioning = match context
             .store
             .settings(&bucket, Permission::GetBucketVersioning)
             .await
@@ -75,14 +75,14 @@ impl<'a> Browser<'a> {
             Err(error) => return Err(error.into()),
         };
         Ok(Self {
-            visit,
+            context,
             bucket,
             versioning,
         })
     }
 
     pub(super) fn can(&self, action: Action, prefix: &str) -> bool {
-        self.visit.can(action, &self.bucket, prefix)
+        self.context.can(action, &self.bucket, prefix)
     }
 
     /// A link with this bucket.
@@ -109,7 +109,7 @@ impl<'a> Browser<'a> {
 
     /// The rows of the requested page, and the link to the next.
     async fn list(&self, prefix: &str) -> Result<(Markup, Option<String>), Problem> {
-        let Visit { params, store, .. } = self.visit;
+        let ConsoleContext { params, store, .. } = self.context;
         let keys = ListObjects {
             bucket: self.bucket.clone(),
             prefix: prefix.to_owned(),
@@ -166,9 +166,9 @@ impl<'a> Browser<'a> {
     /// The prefixes that a confined key may list.
     fn scopes(&self, within: &str) -> Markup {
         let prefixes = self
-            .visit
+            .context
             .policy
-            .prefixes(self.visit.caller.access_key(), self.bucket.as_str());
+            .prefixes(self.context.caller.access_key(), self.bucket.as_str());
         html! { @for prefix in prefixes.iter().filter(|prefix| prefix.starts_with(within) && self.can(Action::List, prefix)) { (self.folder_row(prefix, name(prefix))) } }
     }
 
@@ -177,10 +177,10 @@ impl<'a> Browser<'a> {
             "browse",
             &[
                 ("prefix", prefix),
-                ("versions", self.visit.params.get("versions")),
+                ("versions", self.context.params.get("versions")),
             ],
         );
-        html! { tr { th.folder scope="row" colspan=(if self.visit.params.has("versions") { 5 } else { 4 }) { a href=(link) { (label) } } } }
+        html! { tr { th.folder scope="row" colspan=(if self.context.params.has("versions") { 5 } else { 4 }) { a href=(link) { (label) } } } }
     }
 
     fn row(&self, entry: &ListEntry, shown: &dyn Fn(&str) -> Markup) -> Markup {

@@ -6,19 +6,19 @@ use api::port::ListBuckets;
 use maud::html;
 
 use crate::admin::buckets::by_names;
+use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     Page, badge, count, dialog, empty, heading, input, name, next_page, table, url,
 };
-use crate::admin::console::visit::{Problem, Visit};
 use crate::human::{bytes, moment};
 use crate::objects::{CreateBuckets, may_use};
 
 const PAGE: u32 = 200;
 
-pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let (after, key) = (visit.params.optional("after"), visit.caller.access_key());
-    let (buckets, next) = if visit.may("ListBuckets") {
-        let page = visit
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let (after, key) = (context.params.optional("after"), context.caller.access_key());
+    let (buckets, next) = if context.may("ListBuckets") {
+        let page = context
             .call(
                 "ListBuckets",
                 Buckets::list_buckets,
@@ -32,11 +32,11 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
             after,
             limit: PAGE,
         };
-        let own = visit.store.list_buckets(request).await?;
+        let own = context.store.list_buckets(request).await?;
         let names: Vec<_> = own.buckets.iter().map(|bucket| bucket.name.to_string()).collect();
         let next = names.last().cloned().filter(|_| own.truncated);
         (
-            visit
+            context
                 .console
                 .administrator
                 .service()?
@@ -46,7 +46,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
         )
     };
     let create = html! {
-        @if visit.policy.create_buckets(key) == CreateBuckets::Allowed {
+        @if context.policy.create_buckets(key) == CreateBuckets::Allowed {
             (dialog("Create bucket", "create-bucket", input("Name", "bucket", "", "3 to 63 lower-case letters, digits, dots and hyphens.")))
         }
     };
@@ -54,11 +54,11 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
         @for bucket in &buckets {
             tr {
                 th scope="row" {
-                    @if may_use(&*visit.policy, &visit.caller, &bucket.name, Some(&bucket.owner)) {
+                    @if may_use(&*context.policy, &context.caller, &bucket.name, Some(&bucket.owner)) {
                         a href=(url("browse", &[("bucket", &bucket.name)])) { (bucket.name) }
                     } @else { (bucket.name) }
                 }
-                @if visit.may("ListBuckets") || visit.policy.prefixes(key, &bucket.name).is_empty() {
+                @if context.may("ListBuckets") || context.policy.prefixes(key, &bucket.name).is_empty() {
                     td.number { (count(bucket.objects)) } td.number { (count(bucket.versions)) } td.number { (bytes(bucket.bytes)) }
                 } @else {
                     td.number colspan="3" { small { "Your key reaches a part of it" } }

@@ -4,19 +4,19 @@ use api::admin::proto::ListKeysRequest;
 use api::admin::proto::keys_server::Keys;
 use maud::html;
 
+use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     Page, action, badge, card, count, empty, heading, next_page, prose, table, url,
 };
-use crate::admin::console::visit::{Problem, Visit};
 use crate::human::{list_or, moment};
 
-pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let keys = visit
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let keys = context
         .call(
             "ListKeys",
             Keys::list_keys,
             ListKeysRequest {
-                after: visit.params.optional("after"),
+                after: context.params.optional("after"),
             },
         )
         .await?;
@@ -41,7 +41,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
                 td { (moment(key.created_ms)) }
                 td.number { (count(key.data_keys + key.stale_data_keys)) }
                 td { @if key.stale_data_keys == 0 { (badge("good", "Up to date")) } @else { (badge("info", format!("{} to rewrap", count(key.stale_data_keys)))) } }
-                td { @if visit.may("RotateBucketKey") { div.controls { (action("Rotate", &url("rotate-bucket-key", &[("name", &key.bucket)]))) } } }
+                td { @if context.may("RotateBucketKey") { div.controls { (action("Rotate", &url("rotate-bucket-key", &[("name", &key.bucket)]))) } } }
             }
         }
     };

@@ -3,16 +3,16 @@
 use api::port::admin::{AdminGateway, Job};
 use maud::{Markup, html};
 
+use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{Page, action, badge, count, destructive, heading, prose, table, url};
-use crate::admin::console::visit::{Problem, Visit};
 use crate::human::{bytes, moment};
 
-pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let jobs = visit.authorize("ListJobs")?.0.jobs().await?;
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let jobs = context.authorize("ListJobs")?.0.jobs().await?;
     let titles = ["Job", "State", ">Items", ">Size", ">Left", "Last pass", ""];
     let content = html! {
         (heading("Jobs", "The leader runs them. Counts start again at each election.", html! {}))
-        section.card { (table("Jobs", &titles, html! { @for job in &jobs { (row(job, visit.may("ControlJob"))) } })) }
+        section.card { (table("Jobs", &titles, html! { @for job in &jobs { (row(job, context.may("ControlJob"))) } })) }
     };
     Ok(Page::new("Jobs", content).live())
 }

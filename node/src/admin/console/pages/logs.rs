@@ -5,8 +5,8 @@ use api::admin::proto::{GetLogLevelRequest, ListLogLinesRequest, LogLine};
 use maud::{Markup, html};
 use serde_json::{Map, Value};
 
+use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{Page, badge, dialog, empty, heading, name, select, table};
-use crate::admin::console::visit::{Problem, Visit};
 use crate::human::moment;
 
 const KINDS: [(&str, &str); 3] = [
@@ -22,23 +22,23 @@ const LEVELS: [(&str, &str); 5] = [
     ("error", "Error"),
 ];
 
-pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let params = &visit.params;
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let params = &context.params;
     let kind = params.optional("kind").unwrap_or_else(|| "events".to_owned());
     let filter = ListLogLinesRequest {
         kind: kind.clone(),
         level: params.optional("level"),
         contains: params.text("text"),
     };
-    let lines = visit
+    let lines = context
         .call("ListLogLines", Logging::list_log_lines, filter)
         .await?
         .lines;
-    let level = visit
+    let level = context
         .call("GetLogLevel", Logging::get_log_level, GetLogLevelRequest {})
         .await?
         .level;
-    let node = &visit.console.stores.parts().metadata.handle().identity().name;
+    let node = &context.console.stores.parts().metadata.handle().identity().name;
     let change = dialog(
         "Change log level",
         "log-level",

@@ -15,8 +15,8 @@ mod users;
 use http::StatusCode;
 
 use super::Reply;
+use super::context::{ConsoleContext, Problem};
 use super::html::{frame, problem};
-use super::visit::{Problem, Visit};
 
 /// An entry of the navigation.
 pub(super) struct Section {
@@ -54,27 +54,27 @@ pub(super) const SECTIONS: [Section; 8] = [
     section("logs", "Logs", Some("ListLogLines"), "M5 6h14M5 10h10M5 14h14M5 18h7"),
 ];
 
-pub(super) async fn render(visit: &Visit<'_>, path: &str) -> Reply {
+pub(super) async fn render(context: &ConsoleContext<'_>, path: &str) -> Reply {
     let (section, page) = match path {
-        "" if visit.may("GetStatus") => (path, overview::page(visit).await),
-        "" | "buckets" => ("buckets", buckets::page(visit).await),
-        "browse" => ("buckets", browse::page(visit).await),
-        "object" => ("buckets", object::page(visit).await),
-        "properties" => ("buckets", properties::page(visit).await),
-        "backends" => (path, backends::page(visit).await),
-        "users" => (path, users::list(visit).await),
-        "user" => ("users", users::one(visit).await),
-        "encryption" => (path, encryption::page(visit).await),
-        "jobs" => (path, jobs::page(visit).await),
-        "settings" => (path, settings::page(visit).await),
-        "logs" => (path, logs::page(visit).await),
+        "" if context.may("GetStatus") => (path, overview::page(context).await),
+        "" | "buckets" => ("buckets", buckets::page(context).await),
+        "browse" => ("buckets", browse::page(context).await),
+        "object" => ("buckets", object::page(context).await),
+        "properties" => ("buckets", properties::page(context).await),
+        "backends" => (path, backends::page(context).await),
+        "users" => (path, users::list(context).await),
+        "user" => ("users", users::one(context).await),
+        "encryption" => (path, encryption::page(context).await),
+        "jobs" => (path, jobs::page(context).await),
+        "settings" => (path, settings::page(context).await),
+        "logs" => (path, logs::page(context).await),
         _ => (
             path,
             Err(Problem::new(StatusCode::NOT_FOUND, "There is no such page.")),
         ),
     };
     match page {
-        Ok(page) => frame(visit, StatusCode::OK, section, &page),
-        Err(failure) => problem(Some((visit, section)), &failure),
+        Ok(page) => frame(context, StatusCode::OK, section, &page),
+        Err(failure) => problem(Some((context, section)), &failure),
     }
 }

@@ -7,21 +7,21 @@ use maud::{Markup, html};
 use raft_types::records::Action;
 
 use super::browse::Browser;
+use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{Page, badge, card, count, dialog, empty, facts, name, select, table};
 use crate::admin::console::objects::{file_name, media_kind};
 use crate::admin::console::store::ObjectRef;
-use crate::admin::console::visit::{Problem, Visit};
 use crate::human::{bytes, moment, printable};
 
 const PREVIEW_BYTES: u64 = 64 << 10;
 const VERSIONS: u32 = 100;
 const BLOBS: usize = 20;
 
-pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let browser = Browser::open(visit).await?;
-    let object = visit.params.object()?;
-    let (info, details) = visit.store.head(&object).await?;
-    let (key, version) = (visit.params.get("key"), visit.params.get("version"));
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let browser = Browser::open(context).await?;
+    let object = context.params.object()?;
+    let (info, details) = context.store.head(&object).await?;
+    let (key, version) = (context.params.get("key"), context.params.get("version"));
     let (here, kind) = (
         [("key", key), ("version", version)],
         info.metadata.content_type.as_deref().unwrap_or_default(),
@@ -37,7 +37,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
         Some("image") => html! { img.preview src=(source) alt="The object's content"; },
         Some("audio") => html! { audio src=(source) controls preload="none" {} },
         Some(_) => html! { video.preview src=(source) controls preload="metadata" {} },
-        None => text_preview(read_start(visit, &object).await, info.size > PREVIEW_BYTES),
+        None => text_preview(read_start(context, &object).await, info.size > PREVIEW_BYTES),
     };
     let lifetimes = [
         ("15m", "15 minutes"),
@@ -50,7 +50,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
             (browser.breadcrumbs(key))
             div.controls {
                 (browser.download(key, version))
-                @if !visit.policy.blocks_public_access() { (dialog("Share", &browser.url("share-link", &here), select("The link expires after", "lifetime", "1d", &lifetimes))) }
+                @if !context.policy.blocks_public_access() { (dialog("Share", &browser.url("share-link", &here), select("The link expires after", "lifetime", "1d", &lifetimes))) }
                 (browser.copy_and_move("object", key, &here))
                 (browser.delete(key, version, "1"))
             }
@@ -81,18 +81,18 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
                 }
             }))
         }
-        @if browser.versioning.is_some() && browser.can(Action::List, key) { (card("Versions", versions(visit, &browser, key).await?)) }
-        @if visit.may("StatObject") {
-            @let request = StatObject { bucket: browser.bucket.to_string(), key: key.to_owned(), version: visit.params.optional("version"), from: 0 };
-            @let (node, admin) = visit.authorize("StatObject")?;
+        @if browser.versioning.is_some() && browser.can(Action::List, key) { (card("Versions", versions(context, &browser, key).await?)) }
+        @if context.may("StatObject") {
+            @let request = StatObject { bucket: browser.bucket.to_string(), key: key.to_owned(), version: context.params.optional("version"), from: 0 };
+            @let (node, admin) = context.authorize("StatObject")?;
             (card("Replicas", replicas(&node.stat_object_as(admin, request).await?)))
         }
     };
     Ok(Page::new(file_name(key), content))
 }
 
-async fn read_start(visit: &Visit<'_>, object: &ObjectRef) -> Result<Vec<u8>, Error> {
-    let mut download = visit.store.get(object, PREVIEW_BYTES).await?;
+async fn read_start(context: &ConsoleContext<'_>, object: &ObjectRef) -> Result<Vec<u8>, Error> {
+    let mut download = context.store.get(object, PREVIEW_BYTES).await?;
     let mut start = Vec::new();
     while let Some(piece) = download.piece().await? {
         start.extend_from_slice(&piece);
@@ -119,7 +119,7 @@ fn text_preview(start: Result<Vec<u8>, Error>, is_cut: bool) -> Markup {
     }
 }
 
-async fn versions(visit: &Visit<'_>, browser: &Browser<'_>, key: &str) -> Result<Markup, Problem> {
+async fn versions(context: &ConsoleContext<'_>, browser: &Browser<'_>, key: &str) -> Result<Markup, Problem> {
     let keys = ListObjects {
         bucket: browser.bucket.clone(),
         prefix: key.to_owned(),
@@ -131,7 +131,7 @@ async fn versions(visit: &Visit<'_>, browser: &Browser<'_>, key: &str) -> Result
         keys,
         after_version: None,
     };
-    let mut page = match visit.store.list_versions(request).await {
+    let mut page = match context.store.list_versions(request).await {
         Err(Error::AccessDenied) => return Ok(empty("No listing", "Your access key may not list versions.")),
         page => page?,
     };

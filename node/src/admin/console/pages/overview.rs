@@ -6,15 +6,15 @@ use api::port::admin::{ClusterStatus, NodeStatus, Role};
 use maud::{Markup, html};
 
 use crate::admin::console::charts::Chart;
+use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{Page, badge, card, count, heading, prose, table, tile};
-use crate::admin::console::visit::{Problem, Visit};
 use crate::human::{bytes, span};
 
-pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let (node, _) = visit.authorize("GetStatus")?;
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let (node, _) = context.authorize("GetStatus")?;
     let (status, activity) = tokio::join!(
         node.service()?.assess(),
-        visit.call("GetActivity", Usage::get_activity, GetActivityRequest {})
+        context.call("GetActivity", Usage::get_activity, GetActivityRequest {})
     );
     let (status, redundancy) = status?;
     let voters = || {

@@ -6,8 +6,8 @@ use maud::html;
 use raft_types::records::DocumentKind;
 
 use super::browse::Browser;
+use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{Page, badge, card, name};
-use crate::admin::console::visit::{Problem, Visit};
 use crate::human::printable;
 
 /// Object Lock is not one of the documents.
@@ -34,11 +34,11 @@ const SECTIONS: [(&str, Permission, Option<DocumentKind>); 8] = [
     ("CORS", Permission::GetBucketCORS, Some(DocumentKind::Cors)),
 ];
 
-pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let browser = Browser::open(visit).await?;
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let browser = Browser::open(context).await?;
     let mut cards = Vec::new();
     for (title, permission, kind) in SECTIONS {
-        let bucket = match visit.store.settings(&browser.bucket, permission).await {
+        let bucket = match context.store.settings(&browser.bucket, permission).await {
             Err(Error::AccessDenied) => continue,
             settings => settings?,
         };

@@ -3,13 +3,13 @@
 use api::port::admin::AdminGateway;
 use maud::html;
 
+use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{Page, card, empty, heading, name, prose, table};
-use crate::admin::console::visit::{Problem, Visit};
 use crate::human::{moment, printable};
 
-pub(super) async fn page(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let settings = visit.authorize("GetSettings")?.0.settings().await?;
-    let status = Box::pin(visit.authorize("GetStatus")?.0.status()).await?;
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let settings = context.authorize("GetSettings")?.0.settings().await?;
+    let status = Box::pin(context.authorize("GetStatus")?.0.status()).await?;
     let value = |value: &Option<String>| name(value.as_deref().unwrap_or("not set"));
     let rows = html! {
         @for node in &status.nodes { @if let Some(report) = &node.report {

@@ -6,31 +6,31 @@ use http::StatusCode;
 use maud::{Markup, html};
 use raft_types::records::Action;
 
+use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     Page, action, badge, bar, card, checkbox, destructive, dialog, empty, heading, input, name, next_page,
     select, table, tile, url,
 };
-use crate::admin::console::visit::{Problem, Visit};
 use crate::config::format_size;
 use crate::human::{bytes, list_or, moment};
 
-pub(super) async fn list(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let page = visit
+pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let page = context
         .call(
             "ListUsers",
             Users::list_users,
             ListUsersRequest {
-                after: visit.params.optional("after"),
+                after: context.params.optional("after"),
             },
         )
         .await?;
     let fields =
         html! { (input("Name", "name", "", "Letters, digits and +.@_-")) (settings(&User::default())) };
-    let create = html! { @if visit.may("CreateUser") { (dialog("Create user", "create-user", fields)) } };
+    let create = html! { @if context.may("CreateUser") { (dialog("Create user", "create-user", fields)) } };
     let rows = html! {
         @for user in &page.users {
             tr {
-                th scope="row" { a href=(url("user", &[("name", &user.name), ("after", visit.params.get("after"))])) { (name(&user.name)) } }
+                th scope="row" { a href=(url("user", &[("name", &user.name), ("after", context.params.get("after"))])) { (name(&user.name)) } }
                 td { (status(user)) }
                 td { (user.role) }
                 td.wrap { (list_or(&user.buckets, "own only")) }
@@ -51,11 +51,11 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page, Problem> {
     Ok(Page::new("Users", content))
 }
 
-pub(super) async fn one(visit: &Visit<'_>) -> Result<Page, Problem> {
-    let user = find(visit).await?;
+pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let user = find(context).await?;
     let (link, may_edit) = (
         |action, on| url(action, &[("name", &user.name), ("on", on)]),
-        visit.may("UpdateUser") && !user.file_managed,
+        context.may("UpdateUser") && !user.file_managed,
     );
     let controls = html! {
         @if may_edit {
@@ -81,16 +81,16 @@ pub(super) async fn one(visit: &Visit<'_>) -> Result<Page, Problem> {
     Ok(Page::new(&user.name, content))
 }
 
-async fn find(visit: &Visit<'_>) -> Result<User, Problem> {
-    let mut after = visit.params.optional("after");
+async fn find(context: &ConsoleContext<'_>) -> Result<User, Problem> {
+    let mut after = context.params.optional("after");
     loop {
-        let page = visit
+        let page = context
             .call("ListUsers", Users::list_users, ListUsersRequest { after })
             .await?;
         if let Some(user) = page
             .users
             .into_iter()
-            .find(|user| user.name == visit.params.get("name"))
+            .find(|user| user.name == context.params.get("name"))
         {
             return Ok(user);
         }

@@ -1,4 +1,4 @@
-//! What a page or action knows of its request: the user, the parameters, and how to fail.
+//! The context of a console request: its user, its parameters and its error type.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,8 +24,8 @@ use crate::objects::AccessPolicy;
 const MAX_FORM: usize = 64 << 10;
 const FORM_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// An authenticated request.
-pub(super) struct Visit<'a> {
+/// The context of an authenticated request.
+pub(super) struct ConsoleContext<'a> {
     pub(super) console: &'a Console,
     pub(super) client: ConsoleClient,
     pub(super) claims: Claims,
@@ -37,7 +37,7 @@ pub(super) struct Visit<'a> {
     pub(super) params: Params,
 }
 
-impl Visit<'_> {
+impl ConsoleContext<'_> {
     /// Whether the user's role includes an admin call.
     pub(super) fn may(&self, call: &str) -> bool {
         self.admin
