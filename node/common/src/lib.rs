@@ -17,8 +17,10 @@ pub use automation::{AutomationSettings, Webhook, event_type, selects_event};
 pub use budget::{Billing, Budget, BudgetSettings, Price, UsageFlush};
 pub use cipher_time::CipherTime;
 pub use failure::{Failure, chain};
+/// The former name of [`BucketOverrides`].
+pub use maintenance::BucketOverrides as BucketPolicy;
 pub use maintenance::{
-    BackgroundSettings, BucketPolicy, MaintenanceSettings, RebalanceSettings, ScrubMode, ScrubSettings,
+    BackgroundSettings, BucketOverrides, MaintenanceSettings, RebalanceSettings, ScrubMode, ScrubSettings,
 };
 #[doc(hidden)]
 pub use node_backend::https;

@@ -58,9 +58,9 @@ pub enum ScrubMode {
     Sample,
 }
 
-/// Where a bucket differs from the cluster's defaults.
+/// A bucket's overrides of the cluster's placement settings and limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct BucketPolicy {
+pub struct BucketOverrides {
     /// Its replication factor.
     pub factor: Option<u32>,
     /// The only backends that may hold its data.
@@ -71,7 +71,7 @@ pub struct BucketPolicy {
     pub max_uploads: Option<u64>,
 }
 
-impl BucketPolicy {
+impl BucketOverrides {
     /// Whether a backend may hold the bucket's data.
     pub fn allows(&self, backend: &BackendName) -> bool {
         self.backends

@@ -10,7 +10,7 @@ use node_backend::KeyPrefix;
 use node_backend::breaker::BreakerSettings;
 use node_backend::s3::S3Options;
 use node_common::{
-    AutomationSettings, BackgroundSettings, BucketPolicy, BudgetSettings, MaintenanceSettings,
+    AutomationSettings, BackgroundSettings, BucketOverrides, BudgetSettings, MaintenanceSettings,
     ReplicationSettings, Shortage,
 };
 use node_planner::RoutingStrategy;
@@ -65,7 +65,7 @@ pub struct ClusterSettings {
     /// Budgets, billing months and prices of every backend.
     pub budgets: BTreeMap<BackendName, BudgetSettings>,
     /// The buckets that differ from the defaults.
-    pub bucket_policies: BTreeMap<BucketName, BucketPolicy>,
+    pub bucket_policies: BTreeMap<BucketName, BucketOverrides>,
     /// Rebalancing, scrubbing and expiry of uploads.
     pub maintenance: MaintenanceSettings,
     /// Lifecycle rules and notifications.

@@ -72,8 +72,8 @@ pub use node::{
 };
 pub use node_backend::breaker::BreakerSettings;
 pub use node_common::{
-    Billing, BucketPolicy, Budget, BudgetSettings, MaintenanceSettings, ReplicationSettings, Shortage,
-    UsageFlush,
+    Billing, BucketOverrides, BucketPolicy, Budget, BudgetSettings, MaintenanceSettings, ReplicationSettings,
+    Shortage, UsageFlush,
 };
 pub use node_planner::RoutingStrategy;
 pub use peers::{DiscoveryConfig, JoinConfig, PeerConfig, TokenSource};

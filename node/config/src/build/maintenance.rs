@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use node_common::{BackgroundSettings, BucketPolicy, MaintenanceSettings, RebalanceSettings, ScrubSettings};
+use node_common::{
+    BackgroundSettings, BucketOverrides, MaintenanceSettings, RebalanceSettings, ScrubSettings,
+};
 use raft_types::BucketName;
 
 use super::Diagnostics;
@@ -75,7 +77,7 @@ pub(super) fn bucket_policies(
     root: &RootKeys,
     backends: &[BackendSettings],
     findings: &mut Diagnostics,
-) -> BTreeMap<BucketName, BucketPolicy> {
+) -> BTreeMap<BucketName, BucketOverrides> {
     let mut policies = BTreeMap::new();
     for bucket in root.buckets.iter() {
         let allowed = bucket.backends.as_ref().map(|names| {
@@ -101,14 +103,14 @@ pub(super) fn bucket_policies(
             let message = "has fewer backends than replicas: its objects stay under-replicated";
             findings.warning(bucket.path(), message);
         }
-        let policy = BucketPolicy {
+        let policy = BucketOverrides {
             factor: *bucket.replication_factor,
             backends: allowed,
             quota: bucket.quota_bytes.filter(|quota| *quota > 0),
             max_uploads: bucket.max_multipart_uploads.filter(|max| *max > 0),
         };
         let name = bucket.name.as_deref().and_then(|name| BucketName::new(name).ok());
-        policies.extend(name.zip(Some(policy).filter(|policy| *policy != BucketPolicy::default())));
+        policies.extend(name.zip(Some(policy).filter(|policy| *policy != BucketOverrides::default())));
     }
     policies
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use node_backend::breaker::BreakerSettings;
 use node_common::{
-    AutomationSettings, BucketPolicy, BudgetSettings, MaintenanceSettings, ReplicationSettings,
+    AutomationSettings, BucketOverrides, BudgetSettings, MaintenanceSettings, ReplicationSettings,
 };
 use node_planner::{Domain, RoutingStrategy};
 use raft_types::{BackendName, BucketName};
@@ -19,7 +19,7 @@ pub struct StoragePolicy {
     pub automation: AutomationSettings,
     pub budgets: BTreeMap<BackendName, BudgetSettings>,
     /// Only the buckets that differ from the defaults.
-    pub buckets: BTreeMap<BucketName, BucketPolicy>,
+    pub buckets: BTreeMap<BucketName, BucketOverrides>,
     /// The backends in configured order. Unlisted backends receive no writes.
     pub backends: Vec<ListedBackend>,
 }

@@ -1,6 +1,6 @@
 //! Tests of rebalancing, scrubbing, cordons and per-bucket policies.
 
-use node_common::{BucketPolicy, RebalanceSettings, ScrubMode, ScrubSettings};
+use node_common::{BucketOverrides, RebalanceSettings, ScrubMode, ScrubSettings};
 use node_planner::RoutingStrategy;
 use raft_types::commands::CordonBackend;
 use raft_types::{BackendName, BucketName};
@@ -9,7 +9,7 @@ use super::*;
 use crate::jobs::Progress;
 use crate::testing::hit_limit;
 
-fn set_bucket(world: &World, own: BucketPolicy) {
+fn set_bucket(world: &World, own: BucketOverrides) {
     world.change_policy(|policy| policy.buckets = [(BucketName::new("bucket").unwrap(), own)].into());
 }
 
@@ -118,10 +118,10 @@ async fn a_bucket_policy_applies_to_new_and_existing_objects() {
     );
     set_bucket(
         &world,
-        BucketPolicy {
+        BucketOverrides {
             factor: Some(2),
             backends,
-            ..BucketPolicy::default()
+            ..BucketOverrides::default()
         },
     );
     let new = put(&world, "new", 100).await;
@@ -137,9 +137,9 @@ async fn a_full_bucket_takes_only_writes_that_do_not_grow_it() {
     let world = world(1, 1).await;
     set_bucket(
         &world,
-        BucketPolicy {
+        BucketOverrides {
             quota: Some(150),
-            ..BucketPolicy::default()
+            ..BucketOverrides::default()
         },
     );
     for length in [100, 150] {
