@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_no_random_source_yields_are_refused_from_an_operator() {
+    fn weak_operator_keys_are_rejected() {
         let counting: [u8; 32] = std::array::from_fn(|i| 200 + i as u8 % 56);
         let counting_down: [u8; 32] = std::array::from_fn(|i| 250 - 3 * i as u8);
         let few: [u8; 32] = std::array::from_fn(|i| (i as u8 % 15).wrapping_mul(91));

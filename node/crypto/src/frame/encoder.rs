@@ -153,8 +153,8 @@ impl Encoder {
             return Err(EncodeError::AfterFailure { blob: self.blob() });
         }
         while self.missing > 0 {
-            let room = self.missing.min(ZEROS.len() as u64) as usize;
-            if let Some(batch) = self.push(&mut &ZEROS[..room])? {
+            let capacity = self.missing.min(ZEROS.len() as u64) as usize;
+            if let Some(batch) = self.push(&mut &ZEROS[..capacity])? {
                 return Ok(Some(batch));
             }
         }
@@ -222,13 +222,13 @@ impl Encoder {
             }
             let filled = self.buf.len() - self.chunk_start;
             let piece = input.chunk();
-            let room = self.layout.plaintext_in_chunk(self.index) - filled;
-            let taken = room.min(piece.len());
+            let capacity = self.layout.plaintext_in_chunk(self.index) - filled;
+            let taken = capacity.min(piece.len());
             self.buf.put_slice(&piece[..taken]);
             input.advance(taken);
             self.missing -= taken as u64;
             // The last chunk is sealed only after the body is verified.
-            if taken < room || self.missing == 0 {
+            if taken < capacity || self.missing == 0 {
                 continue;
             }
             self.seal_chunk(Position::Inner)?;

@@ -127,7 +127,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_parses_encodes_to_the_same_bytes(mut bytes: [u8; 32], suite in 0..3_u8, log2 in 10..22_u8) {
+        fn header_encoding_is_canonical(mut bytes: [u8; 32], suite in 0..3_u8, log2 in 10..22_u8) {
             bytes[..8].copy_from_slice(&MAGIC);
             bytes[8] = VERSION;
             bytes[9] = suite;

@@ -15,7 +15,7 @@ use crate::secret::{KEY_LEN, NoEntropy, SecretKey, WeakKey};
 const MAX_FILE_LEN: usize = 256;
 /// The permission bits for other users, none of which may be set. Owner and group permissions are unrestricted,
 /// because a service reads its key through its group (`root:holdfast 0640`).
-const OTHERS: u32 = 0o007;
+const WORLD_PERMISSIONS: u32 = 0o007;
 const REGULAR_FILE: u32 = 0o100_000;
 const FILE_TYPE: u32 = 0o170_000;
 
@@ -72,7 +72,7 @@ pub fn read_key_file(path: &Path) -> Result<SecretKey, KeyFileError> {
     if mode & FILE_TYPE != REGULAR_FILE {
         return Err(KeyFileError::NotAFile(path.to_owned()));
     }
-    if mode & OTHERS != 0 {
+    if mode & WORLD_PERMISSIONS != 0 {
         return Err(KeyFileError::Mode {
             path: path.to_owned(),
             mode: mode & 0o7777,

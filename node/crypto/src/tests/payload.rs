@@ -110,7 +110,7 @@ fn layout() -> Layout {
 
 proptest! {
     #[test]
-    fn what_was_planned_is_exactly_as_long_and_reads_back(facts in any_facts(), results in any_results()) {
+    fn footer_round_trips_at_planned_length(facts in any_facts(), results in any_results()) {
         let plan = FooterPlan::new(facts.clone(), Expected::Last(&ChecksumAlgorithm::ALL)).unwrap();
         let planned = plan.footer_len();
         let sealer = Sealer::clear(BLOB, ChunkSize::MIN, EncryptionDisabled::by_settings());
@@ -309,7 +309,7 @@ fn a_footer_longer_than_one_ranged_read_is_refused_before_anything_is_sent() {
 }
 
 #[test]
-fn damage_anywhere_in_a_trailer_is_seen_without_a_key() {
+fn damage_anywhere_in_a_trailer_is_detected_without_a_key() {
     let footer = forge(&[0; 64], layout());
     for at in footer.len() - 184..footer.len() {
         for bit in 0..8 {
@@ -360,7 +360,7 @@ fn a_trailer_of_impossible_fields_is_refused_although_its_checksum_holds() {
 
 /// The checksum does not detect tampering, but in suite 1 the whole trailer is associated data.
 #[test]
-fn a_trailer_that_was_altered_and_checksummed_anew_does_not_open_in_suite_1() {
+fn suite_1_detects_trailer_tampering() {
     let header = Header {
         suite: Suite::Aes256Gcm,
         chunk: ChunkSize::MIN,

@@ -60,7 +60,7 @@ proptest! {
 }
 
 #[test]
-fn codes_differ_by_purpose_message_and_secret() {
+fn macs_depend_on_purpose_message_and_secret() {
     let (ours, theirs) = (secret(), secret());
     let mac = ours.mac(Purpose::ListTokens, b"token");
     assert!(ours.verify_mac(Purpose::ListTokens, b"token", &mac));

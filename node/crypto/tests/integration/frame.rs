@@ -25,7 +25,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn what_was_written_is_read_whatever_the_pieces(
+    fn round_trips_with_any_piece_size(
         chunk in any_chunk(),
         len in 0..200_000_usize,
         write_piece in 1..70_000_usize,
@@ -119,7 +119,7 @@ proptest! {
 }
 
 #[test]
-fn bytes_of_one_piece_are_decrypted_where_they_lie_or_in_a_copy() {
+fn decrypts_in_place_unless_shared() {
     let plaintext = plaintext(ChunkSize::DEFAULT.bytes());
     for (encryption, keyring) in both_suites() {
         let stored = store(&encryption, ChunkSize::DEFAULT, &plaintext);
@@ -145,7 +145,7 @@ fn bytes_of_one_piece_are_decrypted_where_they_lie_or_in_a_copy() {
 }
 
 #[test]
-fn a_small_blob_leaves_in_one_piece_and_only_at_its_end() {
+fn small_blob_is_emitted_whole_at_finish() {
     for (encryption, keyring) in both_suites() {
         let blob = BlobId::generate().unwrap();
         let sealer = encryption.sealer(BUCKET, blob, ChunkSize::MIN).unwrap();
@@ -165,7 +165,7 @@ fn a_small_blob_leaves_in_one_piece_and_only_at_its_end() {
 }
 
 #[test]
-fn the_last_chunk_does_not_leave_before_the_body_was_verified() {
+fn last_chunk_waits_for_finish() {
     for (encryption, _) in both_suites() {
         let blob = BlobId::generate().unwrap();
         let len = 4 * ChunkSize::DEFAULT.bytes();
@@ -431,7 +431,7 @@ fn a_blob_of_the_wrong_length_is_reported_as_such() {
 }
 
 #[test]
-fn memory_of_what_was_sent_and_received_is_used_again() {
+fn buffers_are_reused() {
     for (encryption, keyring) in both_suites() {
         let blob = BlobId::generate().unwrap();
         let len = 40 * ChunkSize::DEFAULT.bytes();

@@ -72,7 +72,7 @@ fn a_key_file_holds_32_bytes_raw_or_in_base64_or_hex() {
 }
 
 #[test]
-fn a_key_file_that_others_may_touch_is_refused() {
+fn world_accessible_key_file_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     for mode in [0o604, 0o644, 0o602, 0o601, 0o666, 0o777, 0o444] {
         let path = key_file(dir.path(), &random_bytes(), mode);
@@ -121,7 +121,7 @@ fn a_key_file_of_another_length_or_form_is_refused() {
 }
 
 #[test]
-fn a_key_that_nobody_drew_is_refused_from_every_source() {
+fn every_source_rejects_weak_keys() {
     let dir = tempfile::tempdir().unwrap();
     let counting: [u8; 32] = std::array::from_fn(|i| i as u8);
     for (weak, why) in [
@@ -178,7 +178,7 @@ fn a_created_key_file_is_private_readable_and_never_overwritten() {
 }
 
 #[test]
-fn what_a_crash_left_of_a_key_file_stops_no_later_try_and_is_never_a_key() {
+fn leftover_temporary_key_file_is_ignored() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("secret");
     fs::write(dir.path().join("secret.tmp"), "c29tZQ").unwrap();

@@ -26,7 +26,7 @@ fn a_bucket_without_a_key_gets_no_sealer_when_encryption_is_enabled() {
 }
 
 #[test]
-fn a_node_without_the_master_key_neither_writes_nor_reads_and_says_which_it_lacks() {
+fn missing_master_key_is_named_in_errors() {
     let [master, stranger] = masters();
     let contents = contents(&master);
     let key = contents.keys[0].key;
@@ -84,7 +84,7 @@ fn unknown_keys_versions_and_domains_are_errors_of_their_own() {
 }
 
 #[test]
-fn a_damaged_wrapped_key_is_told_from_a_missing_master_key() {
+fn damaged_and_locked_keys_are_distinct() {
     let [master] = masters();
     let good = contents(&master);
     let masters = [master];

@@ -23,7 +23,7 @@ fn without_keys() -> KeyringContents {
 }
 
 #[test]
-fn a_keyring_object_reads_back_for_who_has_the_master_key() {
+fn keyring_object_round_trips() {
     let [master, stranger] = masters();
     let contents = contents(&master);
     let object = contents.encode(Authority::Master(&master)).unwrap();
@@ -45,7 +45,7 @@ fn a_keyring_object_reads_back_for_who_has_the_master_key() {
 }
 
 #[test]
-fn a_keyring_without_keys_needs_the_operators_word() {
+fn keyless_keyring_needs_encryption_disabled() {
     let contents = without_keys();
     let object = contents.encode(Authority::None(disabled())).unwrap();
     let stored = StoredKeyring::parse(&object).unwrap();
@@ -62,7 +62,7 @@ fn a_keyring_without_keys_needs_the_operators_word() {
 }
 
 #[test]
-fn a_keyring_that_a_master_key_vouches_for_is_not_taken_without_it_even_when_it_holds_no_keys() {
+fn empty_keyring_with_mac_needs_master_key() {
     let [master] = masters();
     let mut contents = contents(&master);
     contents.keys.clear();
@@ -100,7 +100,7 @@ fn a_keyring_with_keys_is_never_written_unauthenticated() {
 }
 
 #[test]
-fn flipping_any_byte_of_a_keyring_object_is_seen() {
+fn flipping_any_byte_of_a_keyring_object_is_detected() {
     let [master] = masters();
     let object = contents(&master).encode(Authority::Master(&master)).unwrap();
     for at in 0..object.len() {
@@ -116,7 +116,7 @@ fn flipping_any_byte_of_a_keyring_object_is_seen() {
 
 /// The MAC detects tampering; the checksum does not.
 #[test]
-fn a_keyring_that_was_altered_and_checksummed_anew_is_refused() {
+fn mac_detects_keyring_tampering() {
     let [master] = masters();
     let object = contents(&master).encode(Authority::Master(&master)).unwrap();
     let rehash = |mut bytes: Vec<u8>| {

@@ -75,7 +75,7 @@ fn the_unaltered_blob_passes() {
 }
 
 #[test]
-fn flipping_any_byte_is_seen() {
+fn flipping_any_byte_is_detected() {
     for (encryption, keyring) in both_suites() {
         let stored = store(&encryption, CHUNK, &plaintext(LEN));
         let mut bytes = stored.bytes.clone();
@@ -89,7 +89,7 @@ fn flipping_any_byte_is_seen() {
 }
 
 #[test]
-fn dropping_a_chunk_is_seen() {
+fn dropping_a_chunk_is_detected() {
     for (encryption, keyring) in both_suites() {
         let stored = store(&encryption, CHUNK, &plaintext(LEN));
         for index in 0..3 {
@@ -106,7 +106,7 @@ fn dropping_a_chunk_is_seen() {
 }
 
 #[test]
-fn doubling_a_chunk_is_seen() {
+fn doubling_a_chunk_is_detected() {
     for (encryption, keyring) in both_suites() {
         // Four full chunks, so that a doubled one can also push out another without changing lengths.
         let stored = store(&encryption, CHUNK, &plaintext(4 * 4096));
@@ -134,7 +134,7 @@ fn doubling_a_chunk_is_seen() {
 }
 
 #[test]
-fn swapping_chunks_is_seen() {
+fn swapping_chunks_is_detected() {
     for (encryption, keyring) in both_suites() {
         let stored = store(&encryption, CHUNK, &plaintext(4 * 4096));
         for (a, b) in [(0, 1), (0, 2), (0, 3), (1, 2), (1, 3), (2, 3)] {
@@ -151,7 +151,7 @@ fn swapping_chunks_is_seen() {
 }
 
 #[test]
-fn cutting_anywhere_around_a_boundary_is_seen() {
+fn cutting_anywhere_around_a_boundary_is_detected() {
     for (encryption, keyring) in both_suites() {
         let stored = store(&encryption, CHUNK, &plaintext(LEN));
         let body = stored.layout.body_len() as usize;
@@ -198,7 +198,7 @@ fn a_blob_cut_at_a_chunk_boundary_is_no_shorter_blob() {
 }
 
 #[test]
-fn appending_is_seen() {
+fn appending_is_detected() {
     for (encryption, keyring) in both_suites() {
         for len in [0, 1, 4096, LEN] {
             let stored = store(&encryption, CHUNK, &plaintext(len));
@@ -218,7 +218,7 @@ fn appending_is_seen() {
 }
 
 #[test]
-fn swapping_two_blobs_of_equal_length_is_seen() {
+fn swapping_two_blobs_of_equal_length_is_detected() {
     for (encryption, keyring) in both_suites() {
         let one = store(&encryption, CHUNK, &plaintext(LEN));
         let other = store(&encryption, CHUNK, &plaintext(LEN));
@@ -265,7 +265,7 @@ fn swapping_two_blobs_of_equal_length_is_seen() {
 
 /// The same object written before: another blob, even where key, place and bytes are equal.
 #[test]
-fn replaying_an_older_blob_is_seen() {
+fn replaying_an_older_blob_is_detected() {
     for (encryption, keyring) in both_suites() {
         let older = store(&encryption, CHUNK, &plaintext(LEN));
         let newer = store(&encryption, CHUNK, &plaintext(LEN));
@@ -275,7 +275,7 @@ fn replaying_an_older_blob_is_seen() {
 
 /// Even if a blob id is wrongly reused, suite 1 distinguishes the blobs by their keys.
 #[test]
-fn replaying_a_blob_of_the_same_id_is_seen_in_suite_1() {
+fn replaying_a_blob_of_the_same_id_is_detected_in_suite_1() {
     let keyring = keyring();
     let encryption = Encryption::Enabled(Arc::clone(&keyring));
     let blob = BlobId::generate().unwrap();
@@ -286,7 +286,7 @@ fn replaying_a_blob_of_the_same_id_is_seen_in_suite_1() {
 }
 
 #[test]
-fn every_change_of_the_header_is_seen() {
+fn every_change_of_the_header_is_detected() {
     for (encryption, keyring) in both_suites() {
         let stored = store(&encryption, CHUNK, &plaintext(LEN));
         let header = Header::decode(stored.bytes[..HEADER].try_into().unwrap()).unwrap();

@@ -48,7 +48,7 @@ fn chunks_do_not_open_under_another_header() {
 
 /// A wrong length in the metadata: the last flag catches what the length does not.
 #[test]
-fn a_wrong_length_in_the_metadata_is_seen() {
+fn a_wrong_length_in_the_metadata_is_detected() {
     for (encryption, keyring) in both_suites() {
         let stored = store(&encryption, CHUNK, &plaintext(LEN));
         for len in [0, 1, 4096, 8192, LEN - 1, LEN + 1, 12_288, 20_000] {
@@ -90,7 +90,7 @@ fn rotated() -> Rotated {
 }
 
 #[test]
-fn a_wrong_key_version_is_seen() {
+fn a_wrong_key_version_is_detected() {
     let Rotated {
         contents, keyring, ..
     } = rotated();
@@ -116,7 +116,7 @@ fn a_wrong_key_version_is_seen() {
 }
 
 #[test]
-fn a_wrong_commitment_is_seen_before_anything_is_decrypted() {
+fn a_wrong_commitment_is_detected_before_anything_is_decrypted() {
     let keyring = keyring();
     let stored = store(&Encryption::Enabled(Arc::clone(&keyring)), CHUNK, &plaintext(LEN));
     let Protection::Encrypted(descriptor) = stored.protection else {

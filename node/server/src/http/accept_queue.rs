@@ -13,11 +13,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
 /// Grace period for TCP handshakes in progress: a few round trips to a load balancer.
-const HANDSHAKES: Duration = Duration::from_millis(10);
+const HANDSHAKE_GRACE: Duration = Duration::from_millis(10);
 
 /// A BPF filter that drops connection requests (SYN without ACK) and accepts everything else. Its input starts at
 /// the TCP header, whose flags are at offset 13.
-const NO_BEGINNINGS: [SockFilter; 5] = [
+const DROP_SYN_FILTER: [SockFilter; 5] = [
     // Load the flags and mask SYN and ACK. Drop the segment if only SYN is set.
     SockFilter::new(0x30, 0, 0, 13),
     SockFilter::new(0x54, 0, 0, 0x12),
@@ -28,11 +28,11 @@ const NO_BEGINNINGS: [SockFilter; 5] = [
 
 /// Closes the listener and returns up to `most` queued connections.
 pub(super) async fn drain_and_close(listener: TcpListener, most: usize) -> Vec<TcpStream> {
-    if let Err(error) = SockRef::from(&listener).attach_filter(&NO_BEGINNINGS) {
+    if let Err(error) = SockRef::from(&listener).attach_filter(&DROP_SYN_FILTER) {
         // Without the filter, a connection can arrive in the microseconds between the last accept and the close.
         tracing::debug!(%error, "cannot block new connections before closing the listener");
     }
-    sleep(HANDSHAKES).await;
+    sleep(HANDSHAKE_GRACE).await;
     waiting(listener, most).unwrap_or_else(|error| {
         tracing::debug!(%error, "cannot drain the accept queue");
         Vec::new()

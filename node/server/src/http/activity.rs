@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::offers::{Offer, Offers};
 use super::phase::after;
+use super::stream_stalls::{StreamGuard, StreamStalls};
 
 /// Timeouts that apply while no request is in flight.
 #[derive(Clone, Copy, Debug)]
@@ -44,26 +44,26 @@ enum ConnectionState {
 #[derive(Debug)]
 pub(super) struct Activity {
     opened: Instant,
-    doing: Mutex<ConnectionState>,
-    patience: IdleTimeouts,
+    state: Mutex<ConnectionState>,
+    timeouts: IdleTimeouts,
     multiplexing: Multiplexing,
     /// The last request was answered without being read to its end.
     unread: AtomicBool,
     /// Stall tracking for HTTP/2 streams. `None` for HTTP/1.1, where the socket detects stalls.
-    offers: Option<Arc<Offers>>,
+    stream_stalls: Option<Arc<StreamStalls>>,
 }
 
 /// A connection with no request in flight.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Quiet {
+pub(super) struct ClientWait {
     pub(super) since: Instant,
     pub(super) until: Instant,
-    pub(super) overdue: Overdue,
+    pub(super) timeout_kind: TimeoutKind,
 }
 
 /// The timeout that closes a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Overdue {
+pub(super) enum TimeoutKind {
     /// No request arrived.
     Idle,
     /// A request head was not completed.
@@ -72,15 +72,15 @@ pub(super) enum Overdue {
 
 impl Activity {
     /// A new connection is expected to send a request, so it starts with the head timeout.
-    pub(super) fn new(patience: IdleTimeouts, multiplexing: Multiplexing) -> Arc<Self> {
+    pub(super) fn new(timeouts: IdleTimeouts, multiplexing: Multiplexing) -> Arc<Self> {
         let opened = Instant::now();
         Arc::new(Self {
             opened,
-            doing: Mutex::new(ConnectionState::New(opened)),
-            patience,
+            state: Mutex::new(ConnectionState::New(opened)),
+            timeouts,
             multiplexing,
             unread: AtomicBool::new(false),
-            offers: match multiplexing {
+            stream_stalls: match multiplexing {
                 Multiplexing::None => None,
                 Multiplexing::Streams => Some(Arc::default()),
             },
@@ -92,10 +92,10 @@ impl Activity {
         if self.multiplexing == Multiplexing::Streams {
             return;
         }
-        let mut doing = self.doing.lock();
-        match *doing {
-            ConnectionState::New(since) => *doing = ConnectionState::Head(since),
-            ConnectionState::Idle(_) => *doing = ConnectionState::Head(Instant::now()),
+        let mut state = self.state.lock();
+        match *state {
+            ConnectionState::New(since) => *state = ConnectionState::Head(since),
+            ConnectionState::Idle(_) => *state = ConnectionState::Head(Instant::now()),
             ConnectionState::Head(_) | ConnectionState::Busy(_) => {}
         }
     }
@@ -103,8 +103,8 @@ impl Activity {
     /// A request begins; it ends when the returned value is dropped.
     pub(super) fn begin(self: &Arc<Self>) -> InFlight {
         self.unread.store(false, Ordering::Relaxed);
-        let mut doing = self.doing.lock();
-        *doing = match *doing {
+        let mut state = self.state.lock();
+        *state = match *state {
             ConnectionState::Busy(requests) => ConnectionState::Busy(requests + 1),
             ConnectionState::New(_) | ConnectionState::Idle(_) | ConnectionState::Head(_) => {
                 ConnectionState::Busy(1)
@@ -112,13 +112,13 @@ impl Activity {
         };
         InFlight {
             activity: Arc::clone(self),
-            offer: self.offers.as_ref().map(Offers::begin),
+            stream_guard: self.stream_stalls.as_ref().map(StreamStalls::begin),
         }
     }
 
     /// When the oldest response chunk started waiting for the client to read it.
-    pub(super) fn untaken_since(&self) -> Option<Instant> {
-        self.offers.as_ref()?.oldest()
+    pub(super) fn stalled_since(&self) -> Option<Instant> {
+        self.stream_stalls.as_ref()?.oldest()
     }
 
     /// The request is answered, and its client may still be sending its body.
@@ -128,38 +128,38 @@ impl Activity {
 
     /// Whether the client may still be sending data that will be ignored: an unread body, or the rest of a rejected
     /// head.
-    pub(super) fn owes_reading(&self) -> bool {
-        let refused_head = || matches!(*self.doing.lock(), ConnectionState::Head(_));
+    pub(super) fn has_unread_input(&self) -> bool {
+        let refused_head = || matches!(*self.state.lock(), ConnectionState::Head(_));
         self.multiplexing == Multiplexing::None && (self.unread.load(Ordering::Relaxed) || refused_head())
     }
 
     /// The start, deadline and timeout kind of the current wait for the client. `None` while a request is in
     /// flight.
-    pub(super) fn quiet(&self) -> Option<Quiet> {
-        match *self.doing.lock() {
-            ConnectionState::Idle(since) => Some(Quiet {
+    pub(super) fn client_wait(&self) -> Option<ClientWait> {
+        match *self.state.lock() {
+            ConnectionState::Idle(since) => Some(ClientWait {
                 since,
-                until: after(since, self.patience.idle),
-                overdue: Overdue::Idle,
+                until: after(since, self.timeouts.idle),
+                timeout_kind: TimeoutKind::Idle,
             }),
-            ConnectionState::New(since) | ConnectionState::Head(since) => Some(Quiet {
+            ConnectionState::New(since) | ConnectionState::Head(since) => Some(ClientWait {
                 since,
-                until: after(since, self.patience.head),
-                overdue: Overdue::Head,
+                until: after(since, self.timeouts.head),
+                timeout_kind: TimeoutKind::Head,
             }),
             ConnectionState::Busy(_) => None,
         }
     }
 
     /// The timeout that has expired if waits for the client are limited to `limit`.
-    pub(super) fn overdue_after(&self, limit: Duration) -> Option<Overdue> {
-        let quiet = self.quiet()?;
-        (quiet.since.elapsed() >= limit).then_some(quiet.overdue)
+    pub(super) fn expired_after(&self, limit: Duration) -> Option<TimeoutKind> {
+        let client_wait = self.client_wait()?;
+        (client_wait.since.elapsed() >= limit).then_some(client_wait.timeout_kind)
     }
 
     /// Whether the connection has received no bytes yet.
     pub(super) fn is_new(&self) -> bool {
-        matches!(*self.doing.lock(), ConnectionState::New(_))
+        matches!(*self.state.lock(), ConnectionState::New(_))
     }
 
     /// The time since the connection was opened.
@@ -172,29 +172,29 @@ impl Activity {
 #[derive(Debug)]
 pub(super) struct InFlight {
     activity: Arc<Activity>,
-    offer: Option<Offer>,
+    stream_guard: Option<StreamGuard>,
 }
 
 impl InFlight {
     /// Records that a response chunk was passed to the connection.
-    pub(super) fn offered(&self) {
-        if let Some(offer) = &self.offer {
-            offer.made();
+    pub(super) fn chunk_sent(&self) {
+        if let Some(stream_guard) = &self.stream_guard {
+            stream_guard.chunk_sent();
         }
     }
 
     /// Records that the connection polled for the next response chunk.
-    pub(super) fn asked(&self) {
-        if let Some(offer) = &self.offer {
-            offer.taken();
+    pub(super) fn chunk_polled(&self) {
+        if let Some(stream_guard) = &self.stream_guard {
+            stream_guard.chunk_polled();
         }
     }
 }
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        let mut doing = self.activity.doing.lock();
-        *doing = match *doing {
+        let mut state = self.activity.state.lock();
+        *state = match *state {
             ConnectionState::Busy(requests) if requests > 1 => ConnectionState::Busy(requests - 1),
             _ => ConnectionState::Idle(Instant::now()),
         };
@@ -205,80 +205,80 @@ impl Drop for InFlight {
 mod tests {
     use super::*;
 
-    const PATIENCE: IdleTimeouts = IdleTimeouts {
+    const TIMEOUTS: IdleTimeouts = IdleTimeouts {
         head: Duration::from_secs(10),
         idle: Duration::from_secs(120),
     };
 
-    fn overdue(activity: &Activity) -> Option<Overdue> {
-        activity.quiet().map(|quiet| quiet.overdue)
+    fn timeout_kind(activity: &Activity) -> Option<TimeoutKind> {
+        activity.client_wait().map(|client_wait| client_wait.timeout_kind)
     }
 
     #[test]
     fn a_connection_waits_for_a_head_then_answers_then_is_idle() {
-        let activity = Activity::new(PATIENCE, Multiplexing::None);
-        assert_eq!(overdue(&activity), Some(Overdue::Head));
+        let activity = Activity::new(TIMEOUTS, Multiplexing::None);
+        assert_eq!(timeout_kind(&activity), Some(TimeoutKind::Head));
         let request = activity.begin();
-        assert_eq!(overdue(&activity), None);
+        assert_eq!(timeout_kind(&activity), None);
         activity.received();
-        assert_eq!(overdue(&activity), None, "bytes of a body are no head");
+        assert_eq!(timeout_kind(&activity), None, "bytes of a body are no head");
         drop(request);
-        assert_eq!(overdue(&activity), Some(Overdue::Idle));
+        assert_eq!(timeout_kind(&activity), Some(TimeoutKind::Idle));
         activity.received();
-        assert_eq!(overdue(&activity), Some(Overdue::Head));
+        assert_eq!(timeout_kind(&activity), Some(TimeoutKind::Head));
     }
 
     #[test]
-    fn what_was_not_read_is_owed_until_the_next_request() {
-        let activity = Activity::new(PATIENCE, Multiplexing::None);
-        assert!(!activity.owes_reading(), "nothing came");
+    fn unread_input_resets_on_next_request() {
+        let activity = Activity::new(TIMEOUTS, Multiplexing::None);
+        assert!(!activity.has_unread_input(), "nothing came");
         activity.received();
-        assert!(activity.owes_reading(), "a head that never became a request");
+        assert!(activity.has_unread_input(), "a head that never became a request");
         let request = activity.begin();
-        assert!(!activity.owes_reading());
+        assert!(!activity.has_unread_input());
         activity.leave_unread();
         drop(request);
-        assert!(activity.owes_reading());
+        assert!(activity.has_unread_input());
         drop(activity.begin());
-        assert!(!activity.owes_reading());
-        let streams = Activity::new(PATIENCE, Multiplexing::Streams);
+        assert!(!activity.has_unread_input());
+        let streams = Activity::new(TIMEOUTS, Multiplexing::Streams);
         streams.leave_unread();
-        assert!(!streams.owes_reading(), "streams are ended one by one");
+        assert!(!streams.has_unread_input(), "streams are ended one by one");
     }
 
     #[test]
     fn further_bytes_of_a_head_do_not_prolong_it() {
-        let activity = Activity::new(PATIENCE, Multiplexing::None);
+        let activity = Activity::new(TIMEOUTS, Multiplexing::None);
         drop(activity.begin());
         activity.received();
-        let first = activity.quiet().unwrap().until;
+        let first = activity.client_wait().unwrap().until;
         activity.received();
-        assert_eq!(activity.quiet().unwrap().until, first);
+        assert_eq!(activity.client_wait().unwrap().until, first);
     }
 
     #[test]
-    fn streams_are_counted_and_their_bytes_are_no_heads() {
-        let activity = Activity::new(PATIENCE, Multiplexing::Streams);
+    fn http2_bytes_do_not_start_head_timeout() {
+        let activity = Activity::new(TIMEOUTS, Multiplexing::Streams);
         let (one, two) = (activity.begin(), activity.begin());
         drop(one);
-        assert_eq!(overdue(&activity), None);
+        assert_eq!(timeout_kind(&activity), None);
         drop(two);
         activity.received();
-        assert_eq!(overdue(&activity), Some(Overdue::Idle));
-        assert_eq!(activity.overdue_after(Duration::from_secs(60)), None);
-        assert_eq!(activity.overdue_after(Duration::ZERO), Some(Overdue::Idle));
+        assert_eq!(timeout_kind(&activity), Some(TimeoutKind::Idle));
+        assert_eq!(activity.expired_after(Duration::from_secs(60)), None);
+        assert_eq!(activity.expired_after(Duration::ZERO), Some(TimeoutKind::Idle));
     }
 
     #[test]
-    fn who_answers_is_overdue_for_nothing_and_who_waits_for_its_client_is() {
-        let activity = Activity::new(PATIENCE, Multiplexing::None);
-        assert_eq!(activity.overdue_after(Duration::ZERO), Some(Overdue::Head));
+    fn only_waits_for_the_client_time_out() {
+        let activity = Activity::new(TIMEOUTS, Multiplexing::None);
+        assert_eq!(activity.expired_after(Duration::ZERO), Some(TimeoutKind::Head));
         activity.received();
-        assert_eq!(activity.overdue_after(Duration::ZERO), Some(Overdue::Head));
+        assert_eq!(activity.expired_after(Duration::ZERO), Some(TimeoutKind::Head));
         let request = activity.begin();
-        assert_eq!(activity.overdue_after(Duration::ZERO), None);
+        assert_eq!(activity.expired_after(Duration::ZERO), None);
         drop(request);
-        assert_eq!(activity.overdue_after(Duration::ZERO), Some(Overdue::Idle));
-        assert_eq!(activity.overdue_after(PATIENCE.head), None);
+        assert_eq!(activity.expired_after(Duration::ZERO), Some(TimeoutKind::Idle));
+        assert_eq!(activity.expired_after(TIMEOUTS.head), None);
     }
 }

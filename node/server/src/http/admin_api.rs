@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_that_keeps_failing_is_turned_away_even_with_the_token() {
+    fn repeated_failures_block_a_valid_token() {
         let api = AdminApi::default();
         *api.token.write() = Some(Secret::new("right".to_owned()));
         let status = |client: u8, header| {

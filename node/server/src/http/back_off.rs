@@ -27,7 +27,7 @@ impl BackOff {
 }
 
 /// Whether the failure concerns a connection that was gone before it was accepted.
-pub(crate) fn is_of_one_connection(error: &io::Error) -> bool {
+pub(crate) fn is_connection_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ConnectionAborted

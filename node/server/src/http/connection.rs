@@ -18,12 +18,12 @@ use tokio::time::{Instant, Sleep, sleep_until, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ProtocolVersion;
 
-use super::activity::{Activity, Multiplexing, Overdue};
+use super::activity::{Activity, Multiplexing, TimeoutKind};
 use super::client_address::read_proxy_header;
-use super::phase::{CROWDED_WAIT, NEWCOMER_WAIT, Phase, after};
+use super::phase::{EVICTION_WAIT, FIRST_REQUEST_GRACE, Phase, after};
 use super::request::{Peer, Shared, answer};
 use super::server::ServerOptions;
-use super::stalls::Watched;
+use super::stalls::MonitoredSocket;
 use super::tls::ReloadableTls;
 use super::{BoxError, S3Surface};
 
@@ -41,7 +41,7 @@ const HTTP2_WINDOW: u32 = 1 << 20;
 const HTTP2_PING: Duration = Duration::from_secs(30);
 
 /// Timeout for the graceful shutdown of a connection.
-const GOODBYE: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves one connection until it closes, times out, or is closed by the server.
 pub(super) async fn serve<S: S3Surface>(
@@ -61,8 +61,8 @@ pub(super) async fn serve<S: S3Surface>(
     };
     if shared.routes.limits().expects_proxy_header(peer) {
         let header = tokio::select! {
-            header = timeout(options.patience.head, read_proxy_header(&mut stream)) => header,
-            () = in_the_way(&mut phases, Instant::now()) => return,
+            header = timeout(options.timeouts.head, read_proxy_header(&mut stream)) => header,
+            () = handshake_cancelled(&mut phases, Instant::now()) => return,
         };
         match header {
             Ok(Ok(client)) => peer = client.unwrap_or(peer),
@@ -82,9 +82,9 @@ pub(super) async fn serve<S: S3Surface>(
     let begun = Instant::now();
     let accepted = TlsAcceptor::from(tls.current()).accept(stream);
     let handshake = tokio::select! {
-        handshake = timeout(options.patience.head, accepted) => handshake,
+        handshake = timeout(options.timeouts.head, accepted) => handshake,
         // No request has been sent yet, so none is lost.
-        () = in_the_way(&mut phases, begun) => return,
+        () = handshake_cancelled(&mut phases, begun) => return,
     };
     match handshake {
         Ok(Ok(stream)) => {
@@ -110,17 +110,17 @@ pub(super) async fn serve<S: S3Surface>(
 }
 
 /// Resolves when a handshake that started at `begun` must be dropped, to free its slot or for shutdown.
-async fn in_the_way(phases: &mut watch::Receiver<Phase>, begun: Instant) {
-    let is_in_the_way = |phase: &Phase| match phase {
-        Phase::Serving | Phase::Leaving => false,
-        Phase::Crowded => begun.elapsed() >= CROWDED_WAIT,
-        Phase::Draining | Phase::Over => true,
+async fn handshake_cancelled(phases: &mut watch::Receiver<Phase>, begun: Instant) {
+    let must_cancel = |phase: &Phase| match phase {
+        Phase::Serving | Phase::Stopping => false,
+        Phase::AtCapacity => begun.elapsed() >= EVICTION_WAIT,
+        Phase::Draining | Phase::Closed => true,
     };
-    let phase = phases.wait_for(is_in_the_way).await.map(|phase| *phase);
+    let phase = phases.wait_for(must_cancel).await.map(|phase| *phase);
     if matches!(phase, Ok(Phase::Draining)) {
-        let over = phases.wait_for(|phase| *phase == Phase::Over);
+        let over = phases.wait_for(|phase| *phase == Phase::Closed);
         // Drop the handshake on either shutdown or timeout.
-        let _ = timeout_at(begun + NEWCOMER_WAIT, over).await;
+        let _ = timeout_at(begun + FIRST_REQUEST_GRACE, over).await;
     }
 }
 
@@ -134,8 +134,8 @@ async fn http1<S, IO>(
     S: S3Surface,
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let activity = Activity::new(options.patience, Multiplexing::None);
-    let socket = Watched::new(socket, Arc::clone(&activity), options.write_timeout);
+    let activity = Activity::new(options.timeouts, Multiplexing::None);
+    let socket = MonitoredSocket::new(socket, Arc::clone(&activity), options.write_timeout);
     let service = {
         let activity = Arc::clone(&activity);
         service_fn(move |request| answer(Arc::clone(&shared), Arc::clone(&activity), peer, request))
@@ -147,7 +147,7 @@ async fn http1<S, IO>(
         .max_header_size(options.max_header_bytes)
         .max_buf_size(READ_BUFFER_BYTES.max(options.max_header_bytes))
         .serve_connection(TokioIo::new(socket), service);
-    attend(
+    drive(
         connection,
         &activity,
         phases,
@@ -169,8 +169,8 @@ async fn http2<S, IO>(
     S: S3Surface,
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let activity = Activity::new(options.patience, Multiplexing::Streams);
-    let socket = Watched::new(socket, Arc::clone(&activity), options.write_timeout);
+    let activity = Activity::new(options.timeouts, Multiplexing::Streams);
+    let socket = MonitoredSocket::new(socket, Arc::clone(&activity), options.write_timeout);
     let service = {
         let activity = Arc::clone(&activity);
         service_fn(move |request| answer(Arc::clone(&shared), Arc::clone(&activity), peer, request))
@@ -184,7 +184,7 @@ async fn http2<S, IO>(
         .keep_alive_timeout(HTTP2_PING)
         .max_header_list_size(headers)
         .serve_connection(TokioIo::new(socket), service);
-    attend(
+    drive(
         connection,
         &activity,
         phases,
@@ -200,10 +200,10 @@ async fn http2<S, IO>(
 enum Event<E> {
     Ended(Result<(), E>),
     Phase,
-    Overdue(Overdue),
-    GoodbyeTooLong,
+    TimedOut(TimeoutKind),
+    ShutdownTimeout,
     /// The client has stopped reading a response.
-    Untaken,
+    Stalled,
 }
 
 /// Waits until `due`. The timer is reset only if it would fire too late. If it fires early, the deadline is checked
@@ -222,19 +222,19 @@ fn poll_until(mut timer: Pin<&mut Sleep>, due: Instant, context: &mut Context<'_
 }
 
 /// Drives a connection and watches its deadlines and the server's phase.
-async fn attend<C, E>(
+async fn drive<C, E>(
     connection: C,
     activity: &Activity,
     mut phases: watch::Receiver<Phase>,
     write_timeout: Duration,
-    goodbye: impl Fn(Pin<&mut C>),
+    shut_down: impl Fn(Pin<&mut C>),
 ) where
     C: Future<Output = Result<(), E>>,
     E: Into<BoxError>,
 {
     let mut connection = pin!(connection);
     let mut timer = pin!(sleep_until(Instant::now()));
-    let mut leave_by: Option<std::time::Instant> = None;
+    let mut close_by: Option<std::time::Instant> = None;
     // The phase may have changed before this receiver subscribed.
     phases.mark_changed();
     loop {
@@ -249,13 +249,16 @@ async fn attend<C, E>(
                     return Poll::Ready(Event::Phase);
                 }
                 // A request that arrived during graceful shutdown is served first.
-                let (due, event) = match (activity.quiet(), leave_by, activity.untaken_since()) {
-                    (Some(_), Some(leave_by), _) if activity.is_new() => (leave_by, Event::GoodbyeTooLong),
-                    (Some(quiet), Some(leave_by), _) => {
-                        (leave_by.max(after(quiet.since, GOODBYE)), Event::GoodbyeTooLong)
+                let (due, event) = match (activity.client_wait(), close_by, activity.stalled_since()) {
+                    (Some(_), Some(close_by), _) if activity.is_new() => (close_by, Event::ShutdownTimeout),
+                    (Some(client_wait), Some(close_by), _) => (
+                        close_by.max(after(client_wait.since, SHUTDOWN_TIMEOUT)),
+                        Event::ShutdownTimeout,
+                    ),
+                    (Some(client_wait), None, _) => {
+                        (client_wait.until, Event::TimedOut(client_wait.timeout_kind))
                     }
-                    (Some(quiet), None, _) => (quiet.until, Event::Overdue(quiet.overdue)),
-                    (None, _, Some(since)) => (after(since, write_timeout), Event::Untaken),
+                    (None, _, Some(since)) => (after(since, write_timeout), Event::Stalled),
                     (None, _, None) => return Poll::Pending,
                 };
                 ready!(poll_until(timer.as_mut(), Instant::from_std(due), context));
@@ -263,40 +266,40 @@ async fn attend<C, E>(
             })
             .await
         };
-        let overdue = match event {
+        let timeout_kind = match event {
             Event::Ended(Ok(())) => return,
             Event::Ended(Err(error)) => {
                 let error: BoxError = error.into();
                 tracing::debug!(error = %error, "connection ended");
                 return;
             }
-            Event::GoodbyeTooLong => return,
-            Event::Untaken => {
+            Event::ShutdownTimeout => return,
+            Event::Stalled => {
                 tracing::debug!("client read none of a response within server.write_timeout");
                 return;
             }
-            Event::Overdue(overdue) => Some(overdue),
+            Event::TimedOut(timeout_kind) => Some(timeout_kind),
             Event::Phase => match *phases.borrow_and_update() {
-                Phase::Over => return,
+                Phase::Closed => return,
                 // The connection closes after its first response.
                 Phase::Draining if activity.is_new() => {
-                    leave_by = Some(after(std::time::Instant::now(), NEWCOMER_WAIT));
+                    close_by = Some(after(std::time::Instant::now(), FIRST_REQUEST_GRACE));
                     None
                 }
                 Phase::Draining => {
-                    goodbye(connection.as_mut());
+                    shut_down(connection.as_mut());
                     None
                 }
-                Phase::Crowded => activity.overdue_after(CROWDED_WAIT),
-                Phase::Serving | Phase::Leaving => None,
+                Phase::AtCapacity => activity.expired_after(EVICTION_WAIT),
+                Phase::Serving | Phase::Stopping => None,
             },
         };
-        match overdue {
+        match timeout_kind {
             // A request with an incomplete head is lost either way.
-            Some(Overdue::Head) => return,
-            Some(Overdue::Idle) => {
-                goodbye(connection.as_mut());
-                leave_by.get_or_insert_with(|| after(std::time::Instant::now(), GOODBYE));
+            Some(TimeoutKind::Head) => return,
+            Some(TimeoutKind::Idle) => {
+                shut_down(connection.as_mut());
+                close_by.get_or_insert_with(|| after(std::time::Instant::now(), SHUTDOWN_TIMEOUT));
             }
             None => {}
         }

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_silent_client_is_waited_for_until_it_was_silent_for_long() {
+    async fn linger_ends_at_idle_timeout() {
         let (mut near, mut far) = duplex(64);
         far.write_all(b"the rest").await.unwrap();
         let bounds = Bounds {
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_drips_is_listened_to_so_long_and_no_longer() {
+    async fn linger_ends_at_total_timeout() {
         let (mut near, mut far) = duplex(64);
         let dripping = tokio::spawn(async move {
             while far.write_all(b"x").await.is_ok() {
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn so_many_bytes_are_thrown_away_and_no_more() {
+    async fn linger_ends_at_byte_limit() {
         let (mut near, mut far) = duplex(1 << 20);
         far.write_all(&[7; 100_000]).await.unwrap();
         let bounds = Bounds {

@@ -18,7 +18,6 @@
 mod accept_queue;
 mod activity;
 mod admin_api;
-mod answer;
 mod back_off;
 mod bind;
 mod client_address;
@@ -26,23 +25,24 @@ mod connection;
 mod health;
 mod limits;
 mod linger;
-mod offers;
 mod phase;
 mod request;
+mod response_body;
 mod routes;
 mod server;
 mod stalls;
+mod stream_stalls;
 #[cfg(test)]
 mod tests;
 mod throttle;
 
 pub(crate) use crate::surface::BoxError;
 pub use crate::surface::S3Surface;
-pub use answer::AnswerBody;
-pub(crate) use back_off::{BackOff, is_of_one_connection};
+pub(crate) use back_off::{BackOff, is_connection_error};
 pub use bind::{BindError, Listener, bind, try_bind};
 pub use health::{Health, HealthState};
 pub use node_config::tls::listener as tls;
+pub use response_body::AnswerBody;
 pub use routes::{NoSurface, Routes};
 pub use server::{Drained, Server, ServerOptions};
 pub use throttle::Throttle;

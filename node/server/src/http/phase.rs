@@ -11,32 +11,32 @@ pub(super) enum Phase {
     Serving,
     /// The server is, or just was, at its connection limit. Connections that are only waiting for their client are
     /// evicted, and old ones close after their next response.
-    Crowded,
+    AtCapacity,
     /// Shutdown is imminent. Requests are served, but every response closes its connection, so that closing idle
     /// connections later does not race with a request.
-    Leaving,
+    Stopping,
     /// Running requests finish; idle connections are closed, and those that were just opened after their
     /// first request.
     Draining,
     /// All connections close immediately.
-    Over,
+    Closed,
 }
 
 /// How long a connection must wait for its client before it can be evicted. Applies to the first byte of a
 /// handshake or request, the end of a head, and the next request. A shorter time would disconnect sequential
 /// clients between requests, and distant ones during the handshake.
-pub(super) const CROWDED_WAIT: Duration = Duration::from_secs(1);
+pub(super) const EVICTION_WAIT: Duration = Duration::from_secs(1);
 
 /// The maximum age of a busy connection at the connection limit: long enough to amortize reconnecting, and short
 /// enough that continuously active clients cannot starve others.
-pub(super) const CROWDED_AGE: Duration = Duration::from_secs(10);
+pub(super) const EVICTION_AGE: Duration = Duration::from_secs(10);
 
 /// How long a draining server waits for the first byte on a new connection. Its request is probably in transit and
 /// would be lost by closing.
-pub(super) const NEWCOMER_WAIT: Duration = Duration::from_secs(1);
+pub(super) const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(1);
 
 /// The interval between eviction rounds.
-pub(super) const CROWDED_EVERY: Duration = Duration::from_millis(500);
+pub(super) const EVICTION_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Sets the phase of a server.
 #[derive(Debug)]
@@ -71,45 +71,45 @@ impl Phases {
     }
 
     /// Starts an eviction round on every call. Has no effect during shutdown.
-    pub(super) fn crowd(&self) {
+    pub(super) fn evict(&self) {
         self.current.send_if_modified(|current| {
             let serving = rank(*current) == 0;
             if serving {
-                *current = Phase::Crowded;
+                *current = Phase::AtCapacity;
             }
             serving
         });
     }
 
     /// Ends eviction, because connection slots are free again.
-    pub(super) fn relax(&self) {
+    pub(super) fn stop_evicting(&self) {
         self.current.send_if_modified(|current| {
-            let crowded = *current == Phase::Crowded;
-            if crowded {
+            let at_capacity = *current == Phase::AtCapacity;
+            if at_capacity {
                 *current = Phase::Serving;
             }
-            crowded
+            at_capacity
         });
     }
 }
 
 impl Phase {
     /// Whether a connection of this age closes after its next response.
-    pub(super) fn ends_after_answer(self, age: impl FnOnce() -> Duration) -> bool {
+    pub(super) fn closes_after_response(self, age: impl FnOnce() -> Duration) -> bool {
         match self {
             Self::Serving => false,
-            Self::Crowded => age() >= CROWDED_AGE,
-            Self::Leaving | Self::Draining | Self::Over => true,
+            Self::AtCapacity => age() >= EVICTION_AGE,
+            Self::Stopping | Self::Draining | Self::Closed => true,
         }
     }
 }
 
 fn rank(phase: Phase) -> u8 {
     match phase {
-        Phase::Serving | Phase::Crowded => 0,
-        Phase::Leaving => 1,
+        Phase::Serving | Phase::AtCapacity => 0,
+        Phase::Stopping => 1,
         Phase::Draining => 2,
-        Phase::Over => 3,
+        Phase::Closed => 3,
     }
 }
 
@@ -126,35 +126,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_end_old_connections_in_a_crowd_and_all_once_the_server_leaves() {
-        let (young, old) = (CROWDED_AGE / 2, CROWDED_AGE);
+    fn phase_decides_keep_alive() {
+        let (young, old) = (EVICTION_AGE / 2, EVICTION_AGE);
         for (phase, ends) in [
             (Phase::Serving, [false, false]),
-            (Phase::Crowded, [false, true]),
-            (Phase::Leaving, [true, true]),
+            (Phase::AtCapacity, [false, true]),
+            (Phase::Stopping, [true, true]),
             (Phase::Draining, [true, true]),
         ] {
-            let found = [young, old].map(|age| phase.ends_after_answer(|| age));
+            let found = [young, old].map(|age| phase.closes_after_response(|| age));
             assert_eq!(found, ends, "{phase:?}");
         }
     }
 
     #[test]
-    fn phases_only_go_forward_and_crowding_means_nothing_once_the_server_ends() {
+    fn shutdown_phases_never_go_back() {
         let phases = Phases::new();
-        phases.crowd();
-        assert_eq!(phases.current(), Phase::Crowded);
-        phases.relax();
+        phases.evict();
+        assert_eq!(phases.current(), Phase::AtCapacity);
+        phases.stop_evicting();
         assert_eq!(phases.current(), Phase::Serving);
         phases.advance(Phase::Draining);
-        for earlier in [Phase::Leaving, Phase::Serving] {
+        for earlier in [Phase::Stopping, Phase::Serving] {
             phases.advance(earlier);
             assert_eq!(phases.current(), Phase::Draining);
         }
-        phases.crowd();
-        phases.relax();
+        phases.evict();
+        phases.stop_evicting();
         assert_eq!(phases.current(), Phase::Draining);
-        phases.advance(Phase::Over);
-        assert_eq!(phases.current(), Phase::Over);
+        phases.advance(Phase::Closed);
+        assert_eq!(phases.current(), Phase::Closed);
     }
 }

@@ -18,8 +18,8 @@ use tokio::sync::{OwnedSemaphorePermit, SetOnce};
 use tokio::time::timeout;
 
 use super::activity::Activity;
-use super::answer::AnswerBody;
 use super::phase::Phases;
+use super::response_body::AnswerBody;
 use super::routes::Routes;
 use super::{S3Surface, server::Counters};
 use crate::telemetry::{answered_for_the_surface, for_request, request_span};
@@ -45,12 +45,12 @@ pub(super) struct Peer {
 }
 
 /// Counts a request as running until it is dropped.
-pub(super) struct Counted {
+pub(super) struct RequestGuard {
     gauge: metrics::Gauge,
     _slot: Option<OwnedSemaphorePermit>,
 }
 
-impl Counted {
+impl RequestGuard {
     pub(super) fn new(gauge: &metrics::Gauge, slot: Option<OwnedSemaphorePermit>) -> Self {
         gauge.increment(1.0);
         Self {
@@ -60,7 +60,7 @@ impl Counted {
     }
 }
 
-impl Drop for Counted {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
         self.gauge.decrement(1.0);
     }
@@ -68,11 +68,11 @@ impl Drop for Counted {
 
 /// The source of a response.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Answered {
+enum Responder {
     /// The listener, which reads no body.
-    ByListener,
+    Listener,
     /// The S3 service, which closes the connection if it leaves a body unread.
-    BySurface,
+    Surface,
     /// The listener, after the handler panicked.
     AfterPanic,
 }
@@ -103,7 +103,7 @@ pub(super) async fn answer<S: S3Surface>(
     {
         request.extensions_mut().insert(tls_version);
     }
-    let mut answered = Answered::ByListener;
+    let mut answered = Responder::Listener;
     let client = shared.routes.limits().client(peer, request.headers());
     let (mut own, mut slot) = (shared.routes.answer(&request), None);
     // Health checks and metrics are never limited.
@@ -130,10 +130,10 @@ pub(super) async fn answer<S: S3Surface>(
     let mut response = match (own, surface) {
         (Some(own), _) => own.map(|body| AnswerBody::own(body, in_flight)),
         (None, _) if let Some(client) = shared.routes.console_client(peer, &request) => {
-            let counted = Counted::new(shared.counters.in_flight(request.method()), slot);
+            let counted = RequestGuard::new(shared.counters.in_flight(request.method()), slot);
             let response = Box::pin(shared.routes.answer_console(client, request)).await;
             if response.status().is_success() {
-                answered = Answered::BySurface;
+                answered = Responder::Surface;
             }
             response.map(|body| AnswerBody::console(body, in_flight, counted))
         }
@@ -144,7 +144,7 @@ pub(super) async fn answer<S: S3Surface>(
             answer.map(|body| AnswerBody::own(body, in_flight))
         }
         (None, Some(surface)) => {
-            let counted = Counted::new(shared.counters.in_flight(request.method()), slot);
+            let counted = RequestGuard::new(shared.counters.in_flight(request.method()), slot);
             let id = shared.ids.next();
             let path = request.uri().clone();
             request.extensions_mut().insert(id);
@@ -169,12 +169,12 @@ pub(super) async fn answer<S: S3Surface>(
                         headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
                         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
                     }
-                    answered = Answered::BySurface;
+                    answered = Responder::Surface;
                     response.map(|body| AnswerBody::surface(body, in_flight, counted, id, span))
                 }
                 Ok(Err(never)) => match never {},
                 Err(_) => {
-                    answered = Answered::AfterPanic;
+                    answered = Responder::AfterPanic;
                     let answer = shared
                         .routes
                         .s3_error(StatusCode::INTERNAL_SERVER_ERROR, id, path.path());
@@ -183,12 +183,12 @@ pub(super) async fn answer<S: S3Surface>(
             }
         }
     };
-    if has_body && (answered != Answered::BySurface || response.headers().get(CONNECTION) == Some(&CLOSE)) {
+    if has_body && (answered != Responder::Surface || response.headers().get(CONNECTION) == Some(&CLOSE)) {
         activity.leave_unread();
     }
-    let leaving = shared.phases.current().ends_after_answer(|| activity.age());
+    let leaving = shared.phases.current().closes_after_response(|| activity.age());
     // HTTP/2 has no such header; there a connection ends by GOAWAY.
-    if (answered == Answered::AfterPanic || leaving) && version <= Version::HTTP_11 {
+    if (answered == Responder::AfterPanic || leaving) && version <= Version::HTTP_11 {
         response.headers_mut().insert(CONNECTION, CLOSE);
     }
     Ok(response)

@@ -29,7 +29,7 @@ const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 pub struct Routes(Arc<Inner>);
 
 struct Inner {
-    place: Place,
+    place: ListenerKind,
     /// `None` if another listener serves it.
     admin_api: Option<AdminApi>,
     /// `None` if another listener serves it.
@@ -52,7 +52,7 @@ struct ConsoleRoute {
 
 /// Which listener the routes belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum ListenerKind {
     Shared,
     Own,
     Admin,
@@ -68,7 +68,7 @@ impl Routes {
             config,
             health,
             metrics,
-            Place::Shared,
+            ListenerKind::Shared,
             config.node.server.root,
             domain,
         )
@@ -77,24 +77,31 @@ impl Routes {
     /// The routes of the metrics listener.
     #[must_use]
     pub fn of_metrics_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
-        Self::new(config, health, metrics, Place::Own, RootAnswer::S3, None)
+        Self::new(config, health, metrics, ListenerKind::Own, RootAnswer::S3, None)
     }
 
     /// The routes of the admin API listener.
     pub(crate) fn of_admin_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
-        Self::new(config, health, metrics, Place::Admin, RootAnswer::S3, None)
+        Self::new(config, health, metrics, ListenerKind::Admin, RootAnswer::S3, None)
     }
 
     /// The routes of the console listener.
     pub(crate) fn of_console_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
-        Self::new(config, health, metrics, Place::Console, RootAnswer::S3, None)
+        Self::new(
+            config,
+            health,
+            metrics,
+            ListenerKind::Console,
+            RootAnswer::S3,
+            None,
+        )
     }
 
     fn new(
         config: &Config,
         health: Health,
         metrics: &Metrics,
-        place: Place,
+        place: ListenerKind,
         root: RootAnswer,
         domain: Option<String>,
     ) -> Self {
@@ -105,9 +112,9 @@ impl Routes {
             .filter(|settings| {
                 place
                     == if settings.address.is_none() {
-                        Place::Shared
+                        ListenerKind::Shared
                     } else {
-                        Place::Own
+                        ListenerKind::Own
                     }
             })
             .map(|settings| (settings.path.clone(), metrics.clone()));
@@ -116,7 +123,7 @@ impl Routes {
             .node
             .admin_api_addr
             .as_ref()
-            .map_or(Place::Shared, |_| Place::Admin);
+            .map_or(ListenerKind::Shared, |_| ListenerKind::Admin);
         let admin_api = (place == admin_place).then(AdminApi::default);
         admin_api
             .iter()
@@ -125,7 +132,7 @@ impl Routes {
         let console_place = console
             .listen_addr
             .as_ref()
-            .map_or(Place::Shared, |_| Place::Console);
+            .map_or(ListenerKind::Shared, |_| ListenerKind::Console);
         Self(Arc::new(Inner {
             console: (place == console_place).then(|| ConsoleRoute {
                 path: console.path.clone(),
@@ -134,7 +141,7 @@ impl Routes {
             }),
             place,
             admin_api,
-            limits: Limits::new(if matches!(place, Place::Shared | Place::Console) {
+            limits: Limits::new(if matches!(place, ListenerKind::Shared | ListenerKind::Console) {
                 &config.node.limits
             } else {
                 &unlimited
@@ -168,7 +175,7 @@ impl Routes {
 
     /// Applies a reloaded rate limit, list of trusted proxies, admin token and `ui.enabled`.
     pub(crate) fn reload(&self, config: &NodeConfig) {
-        if matches!(self.0.place, Place::Shared | Place::Console) {
+        if matches!(self.0.place, ListenerKind::Shared | ListenerKind::Console) {
             self.0.limits.reload(&config.limits);
         }
         if let Some(console) = &self.0.console {

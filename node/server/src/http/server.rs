@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::accept_queue::drain_and_close;
 use super::activity::IdleTimeouts;
-use super::back_off::{BackOff, is_of_one_connection};
+use super::back_off::{BackOff, is_connection_error};
 use super::bind::Listener;
-use super::phase::{CROWDED_EVERY, Phase, Phases};
+use super::phase::{EVICTION_INTERVAL, Phase, Phases};
 use super::request::Shared;
 use super::routes::Routes;
 use super::tls::ReloadableTls;
@@ -34,7 +34,7 @@ const START_WAIT: Duration = Duration::from_secs(10);
 /// Limits and timeouts of one server.
 #[derive(Clone, Copy, Debug)]
 pub struct ServerOptions {
-    pub(super) patience: IdleTimeouts,
+    pub(super) timeouts: IdleTimeouts,
     pub(super) write_timeout: Duration,
     pub(super) max_header_bytes: usize,
     pub(super) max_connections: usize,
@@ -45,7 +45,7 @@ pub struct ServerOptions {
 impl From<&ServerConfig> for ServerOptions {
     fn from(config: &ServerConfig) -> Self {
         Self {
-            patience: IdleTimeouts {
+            timeouts: IdleTimeouts {
                 head: config.read_header_timeout,
                 idle: config.idle_timeout,
             },
@@ -117,7 +117,7 @@ impl<S: S3Surface> Server<S> {
         });
         let (count, remaining) = watch::channel(0);
         let accepting = tokio::spawn(
-            Accepting {
+            AcceptLoop {
                 shared: Arc::clone(&shared),
                 tls,
                 options,
@@ -134,7 +134,7 @@ impl<S: S3Surface> Server<S> {
 
     /// Prepares for shutdown: keeps serving, but closes each connection after its next response.
     pub fn leave(&self) {
-        self.shared.phases.advance(Phase::Leaving);
+        self.shared.phases.advance(Phase::Stopping);
     }
 
     /// Stops accepting, waits up to `limit` for running requests, then closes the remaining connections.
@@ -144,7 +144,7 @@ impl<S: S3Surface> Server<S> {
             return Drained::Whole;
         }
         let cut = *self.remaining.borrow();
-        self.shared.phases.advance(Phase::Over);
+        self.shared.phases.advance(Phase::Closed);
         // The phase change wakes every connection, which then closes.
         let _ = (&mut self.accepting).await;
         Drained::Cut(cut)
@@ -158,7 +158,7 @@ impl<S> Drop for Server<S> {
 }
 
 /// Owns the connections of a server.
-struct Accepting<S> {
+struct AcceptLoop<S> {
     shared: Arc<Shared<S>>,
     tls: Option<Arc<ReloadableTls>>,
     options: ServerOptions,
@@ -173,26 +173,26 @@ enum Event {
     Time,
 }
 
-impl<S: S3Surface> Accepting<S> {
+impl<S: S3Surface> AcceptLoop<S> {
     async fn run(self, listener: Listener) {
         let mut connections = JoinSet::new();
         let mut phases = self.shared.phases.subscribe();
         let mut back_off = BackOff::default();
         let most = self.options.max_connections;
-        let mut crowd_at = Instant::now();
+        let mut evict_at = Instant::now();
         while is_open(*phases.borrow_and_update()) {
             let full = connections.len() >= most;
             if full || back_off.until.is_some() {
                 // Eviction repeats, because connections can become idle at any time. Each round wakes every
                 // connection, so it runs at an interval instead of whenever a slot is reused.
-                if crowd_at <= Instant::now() {
-                    self.shared.phases.crowd();
-                    crowd_at = Instant::now() + CROWDED_EVERY;
+                if evict_at <= Instant::now() {
+                    self.shared.phases.evict();
+                    evict_at = Instant::now() + EVICTION_INTERVAL;
                 }
             } else if connections.len() < most - most / 8 {
-                self.shared.phases.relax();
+                self.shared.phases.stop_evicting();
             }
-            let wake = back_off.until.or(full.then_some(crowd_at));
+            let wake = back_off.until.or(full.then_some(evict_at));
             let event = tokio::select! {
                 biased;
                 _ = ends(&mut phases) => Event::Phase,
@@ -210,7 +210,7 @@ impl<S: S3Surface> Accepting<S> {
                     back_off = BackOff::default();
                     self.begin(stream, &mut connections);
                 }
-                Event::Accepted(Err(error)) if is_of_one_connection(&error) => {}
+                Event::Accepted(Err(error)) if is_connection_error(&error) => {}
                 Event::Accepted(Err(error)) => {
                     self.shared.counters.accept_failures.increment(1);
                     tracing::warn!(%error, connections = connections.len(), "cannot accept connections");
@@ -261,5 +261,5 @@ async fn ends(phases: &mut watch::Receiver<Phase>) {
 }
 
 fn is_open(phase: Phase) -> bool {
-    matches!(phase, Phase::Serving | Phase::Crowded | Phase::Leaving)
+    matches!(phase, Phase::Serving | Phase::AtCapacity | Phase::Stopping)
 }

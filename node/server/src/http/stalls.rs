@@ -16,7 +16,7 @@ use super::linger::{BOUNDS, Linger};
 
 /// Wraps the socket of one connection.
 #[derive(Debug)]
-pub(super) struct Watched<S> {
+pub(super) struct MonitoredSocket<S> {
     socket: S,
     activity: Arc<Activity>,
     limit: Duration,
@@ -30,7 +30,7 @@ pub(super) struct Watched<S> {
     linger: Option<Linger>,
 }
 
-impl<S> Watched<S> {
+impl<S> MonitoredSocket<S> {
     pub(super) fn new(socket: S, activity: Arc<Activity>, limit: Duration) -> Self {
         Self {
             socket,
@@ -80,7 +80,7 @@ fn too_slow(what: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, what)
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for MonitoredSocket<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -95,7 +95,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Watched<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for MonitoredSocket<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -114,7 +114,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Watched<S> {
         if self.linger.is_none() {
             let result = Pin::new(&mut self.socket).poll_shutdown(context);
             ready!(self.bounded(context, result, |()| 0))?;
-            if !self.activity.owes_reading() {
+            if !self.activity.has_unread_input() {
                 return Poll::Ready(Ok(()));
             }
         }
@@ -147,13 +147,13 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(1);
 
     /// Writes endlessly to a client that reads `bytes` every `pause`, and returns the time until the write failed.
-    async fn put_up_with(bytes: usize, pause: Duration, longest: Duration) -> Option<Duration> {
+    async fn time_until_disconnect(bytes: usize, pause: Duration, longest: Duration) -> Option<Duration> {
         let (near, mut far): (DuplexStream, DuplexStream) = duplex(64);
-        let patience = IdleTimeouts {
+        let timeouts = IdleTimeouts {
             head: LIMIT,
             idle: LIMIT,
         };
-        let mut near = Watched::new(near, Activity::new(patience, Multiplexing::None), LIMIT);
+        let mut near = MonitoredSocket::new(near, Activity::new(timeouts, Multiplexing::None), LIMIT);
         let begun = Instant::now();
         let taking = tokio::spawn(async move {
             let mut buffer = vec![0; bytes];
@@ -171,23 +171,23 @@ mod tests {
                 }
             }
         };
-        let given_up = tokio::time::timeout(longest, writing).await.ok()?;
-        assert_eq!(given_up.kind(), io::ErrorKind::TimedOut);
+        let dropped_bodies = tokio::time::timeout(longest, writing).await.ok()?;
+        assert_eq!(dropped_bodies.kind(), io::ErrorKind::TimedOut);
         drop(near);
         taking.await.unwrap();
         Some(begun.elapsed())
     }
 
     #[tokio::test]
-    async fn sec_42_a_client_that_takes_a_byte_now_and_then_is_given_up() {
+    async fn trickling_reader_times_out() {
         let pause = Duration::from_millis(50);
-        let after = put_up_with(1, pause, 20 * LIMIT).await.expect("an end");
+        let after = time_until_disconnect(1, pause, 20 * LIMIT).await.expect("an end");
         assert!(after >= LIMIT, "{after:?}");
     }
 
     #[tokio::test]
-    async fn a_client_that_takes_its_answer_slowly_and_steadily_is_served() {
-        let after = put_up_with(200, Duration::from_millis(50), 3 * LIMIT).await;
+    async fn steady_reader_is_served() {
+        let after = time_until_disconnect(200, Duration::from_millis(50), 3 * LIMIT).await;
         assert_eq!(after, None);
     }
 }

@@ -17,7 +17,7 @@ use tokio_rustls::TlsAcceptor;
 use super::accepted::Accepted;
 use super::cert_policy::{CertPolicy, PeerCertPolicy};
 use super::socket;
-use crate::http::{BackOff, Listener, is_of_one_connection};
+use crate::http::{BackOff, Listener, is_connection_error};
 use crate::telemetry::names;
 
 /// Handshakes at a time. Nodes and admins of a cluster are few; the rest is room for those who mean no good.
@@ -187,7 +187,7 @@ impl<D: CertPolicy> Accepting<D> {
                         back_off = BackOff::default();
                         self.begin(stream, from);
                     }
-                    Err(error) if is_of_one_connection(&error) => {}
+                    Err(error) if is_connection_error(&error) => {}
                     Err(error) => {
                         metrics::counter!(names::ACCEPT_FAILURES).increment(1);
                         tracing::warn!(%error, port = D::PORT, "cannot accept connections");

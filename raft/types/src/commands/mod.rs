@@ -11,9 +11,9 @@ mod bucket;
 mod cluster;
 mod configuration;
 mod envelope;
+mod incarnation;
 mod job;
 mod key;
-mod life;
 mod member;
 mod object;
 mod rebuild;
@@ -42,12 +42,12 @@ pub use configuration::{
     ExpireTarget, ObjectChange, TagSet,
 };
 pub use envelope::{Envelope, Numbered, Proposal};
+pub use incarnation::{BeginLife, EndQuarantine};
 pub use job::{ControlJob, JobChange, MoveCursor};
 pub use key::{
     ActivateKey, ClearBucketKey, DataKey, ProveKey, PutBucketKey, PutMasterKey, RecordKeyring, ReplaceBlobs,
     RewrapBucketKeys, RewrapDataKeys,
 };
-pub use life::{BeginLife, EndQuarantine};
 pub use member::{IssueToken, JoinCluster, MemberChange, ReplaceNode, RetireNode, RevokeToken, SetNodeVote};
 pub use object::{
     CommitObject, Conditions, CopyReference, DeleteObjects, DeleteTarget, ETagCondition, ETags, NewObject,

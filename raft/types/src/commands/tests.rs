@@ -422,7 +422,7 @@ fn the_encoding_of_usage_and_cordons_is_stable() {
 }
 
 #[test]
-fn the_encoding_of_drains_and_job_controls_is_the_one_that_was_released() {
+fn drain_and_job_encoding_is_stable() {
     let backend = BackendId(1);
     let drain = DrainBackend {
         backend,
@@ -517,7 +517,7 @@ proptest! {
 }
 
 #[test]
-fn the_encoding_of_the_end_of_a_shortage_is_the_one_that_was_released() {
+fn end_shortage_encoding_is_stable() {
     let command = Command::EndShortage(EndShortage {
         blob: BlobId([7; 16]),
         wanted: 2,
@@ -530,7 +530,7 @@ fn the_encoding_of_the_end_of_a_shortage_is_the_one_that_was_released() {
 }
 
 #[test]
-fn the_encoding_of_the_ends_of_a_rebuild_is_the_one_that_was_released() {
+fn rebuild_command_encoding_is_stable() {
     for (command, encoded) in [
         (Command::AcceptRebuild(AcceptRebuild {}), "920800"),
         (Command::ForgetRebuild(ForgetRebuild {}), "9a0800"),
@@ -541,7 +541,7 @@ fn the_encoding_of_the_ends_of_a_rebuild_is_the_one_that_was_released() {
 }
 
 #[test]
-fn the_attempts_of_a_command_are_all_that_it_names_as_its_own() {
+fn attempts_lists_all_owned_attempts() {
     let named: Vec<_> = commands()
         .iter()
         .map(|command| (command.name(), command.attempts().len()))

@@ -2,25 +2,25 @@
 
 use std::time::Instant;
 
-use super::super::phase::CROWDED_AGE;
+use super::super::phase::EVICTION_AGE;
 use super::*;
 
 const SHORT: Duration = Duration::from_millis(500);
 
 fn impatient() -> ServerOptions {
     ServerOptions {
-        patience: IdleTimeouts {
+        timeouts: IdleTimeouts {
             head: SHORT,
             idle: SHORT,
         },
         write_timeout: SHORT,
-        ..PATIENT
+        ..LONG_TIMEOUTS
     }
 }
 
 #[tokio::test]
 async fn a_connection_carries_one_request_after_the_other() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;
     for number in 0..50 {
         let path = format!("/object-{number}");
@@ -37,7 +37,7 @@ async fn a_connection_carries_one_request_after_the_other() {
 
 #[tokio::test]
 async fn two_requests_in_one_packet_are_answered_in_order() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;
     client
         .send("GET /one HTTP/1.1\r\nHost: a\r\n\r\nGET /two HTTP/1.1\r\nHost: a\r\n\r\n")
@@ -47,13 +47,13 @@ async fn two_requests_in_one_packet_are_answered_in_order() {
 }
 
 #[tokio::test]
-async fn a_head_that_drips_in_is_cut_off_however_steadily_it_drips() {
+async fn trickling_head_times_out() {
     let running = start(ServerOptions {
-        patience: IdleTimeouts {
+        timeouts: IdleTimeouts {
             head: SHORT,
             idle: Duration::from_secs(60),
         },
-        ..PATIENT
+        ..LONG_TIMEOUTS
     });
     let mut client = Raw::connect(running.address).await;
     // The same timeout applies to the first head and to later ones.
@@ -78,13 +78,13 @@ async fn a_head_that_drips_in_is_cut_off_however_steadily_it_drips() {
 }
 
 #[tokio::test]
-async fn a_connection_that_says_nothing_is_closed() {
+async fn silent_connection_is_closed() {
     let running = start(ServerOptions {
-        patience: IdleTimeouts {
+        timeouts: IdleTimeouts {
             head: SHORT,
             idle: Duration::from_secs(60),
         },
-        ..PATIENT
+        ..LONG_TIMEOUTS
     });
     assert!(Raw::connect(running.address).await.end().await.is_empty());
 }
@@ -118,15 +118,18 @@ async fn a_body_may_take_longer_than_a_head() {
 }
 
 #[tokio::test]
-async fn a_client_that_takes_nothing_is_given_up() {
+async fn stalled_reader_times_out() {
     let running = start(impatient());
     let mut client = Raw::connect(running.address).await;
     client.send("GET /endless HTTP/1.1\r\nHost: a\r\n\r\n").await;
-    soon(running.surface.given_up.acquire()).await.unwrap().forget();
+    soon(running.surface.dropped_bodies.acquire())
+        .await
+        .unwrap()
+        .forget();
 }
 
 #[tokio::test]
-async fn a_client_that_takes_its_answer_slowly_is_served() {
+async fn slow_reader_is_served() {
     let running = start(ServerOptions {
         write_timeout: Duration::from_secs(2),
         ..impatient()
@@ -142,7 +145,7 @@ async fn a_client_that_takes_its_answer_slowly_is_served() {
     }
     assert!(taken > 0);
     assert_eq!(
-        running.surface.given_up.available_permits(),
+        running.surface.dropped_bodies.available_permits(),
         0,
         "gave up a client that makes progress"
     );
@@ -150,7 +153,7 @@ async fn a_client_that_takes_its_answer_slowly_is_served() {
 
 #[tokio::test]
 async fn a_head_that_is_too_large_is_answered_431() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;
     let fits = format!(
         "GET / HTTP/1.1\r\nHost: a\r\nx-large: {}\r\n\r\n",
@@ -184,7 +187,7 @@ async fn a_head_that_is_too_large_is_answered_431() {
 
 #[tokio::test]
 async fn malformed_heads_are_answered_400_and_end_the_connection() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     for head in [
         "GET / HTTP/1.1\r\nHost: a\r\nContent-Length: +5\r\n\r\n",
         "GET / HTTP/1.1\r\nHost: a\r\nContent-Length: 5, 5\r\n\r\n",
@@ -207,7 +210,7 @@ async fn malformed_heads_are_answered_400_and_end_the_connection() {
 
 #[tokio::test]
 async fn a_request_whose_framing_is_ambiguous_ends_its_connection() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     for head in [
         "PUT /echo HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n",
         "PUT /echo HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\nContent-Length: 3\r\n\r\n",
@@ -228,7 +231,7 @@ async fn a_request_whose_framing_is_ambiguous_ends_its_connection() {
 /// Clients that sign trailers send every upload this way; closing would cost them a handshake per upload.
 #[tokio::test]
 async fn a_body_in_chunks_alone_keeps_its_connection() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;
     for _ in 0..2 {
         client
@@ -241,10 +244,10 @@ async fn a_body_in_chunks_alone_keeps_its_connection() {
 }
 
 #[tokio::test]
-async fn a_full_server_makes_room_by_closing_idle_connections() {
+async fn full_server_evicts_idle_connections() {
     let running = start(ServerOptions {
         max_connections: 2,
-        ..PATIENT
+        ..LONG_TIMEOUTS
     });
     let mut idle = Raw::connect(running.address).await;
     assert_eq!(idle.get("/").await.status(), 200);
@@ -260,15 +263,15 @@ async fn a_full_server_makes_room_by_closing_idle_connections() {
 }
 
 /// A connection limit low enough for a test to reach.
-const CRAMPED: ServerOptions = ServerOptions {
+const FEW_SLOTS: ServerOptions = ServerOptions {
     max_connections: 40,
-    ..PATIENT
+    ..LONG_TIMEOUTS
 };
 
 /// Keeps every slot occupied with sockets that send nothing or an incomplete request, until aborted.
 fn crowd(address: SocketAddr) -> tokio::task::JoinSet<()> {
     let mut crowd = tokio::task::JoinSet::new();
-    for number in 0..2 * CRAMPED.max_connections {
+    for number in 0..2 * FEW_SLOTS.max_connections {
         crowd.spawn(async move {
             loop {
                 let Ok(mut socket) = TcpStream::connect(address).await else {
@@ -286,13 +289,13 @@ fn crowd(address: SocketAddr) -> tokio::task::JoinSet<()> {
 }
 
 async fn until_crowded(running: &Running) {
-    let full = || *running.server.remaining.borrow() >= CRAMPED.max_connections;
+    let full = || *running.server.remaining.borrow() >= FEW_SLOTS.max_connections;
     until_true("the use of all connection slots", SOON, full).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sec_42_sockets_that_say_nothing_keep_nobody_out_and_take_nothing_from_who_is_in() {
-    let running = start(CRAMPED);
+async fn silent_sockets_do_not_starve_clients() {
+    let running = start(FEW_SLOTS);
     let opened = Instant::now();
     let mut pooled = Raw::connect(running.address).await;
     assert_eq!(pooled.get("/before").await.status(), 200);
@@ -305,7 +308,7 @@ async fn sec_42_sockets_that_say_nothing_keep_nobody_out_and_take_nothing_from_w
             let answer = pooled.get("/pooled").await;
             assert_eq!(answer.status(), 200);
             if answer.closes() {
-                assert!(opened.elapsed() >= CROWDED_AGE, "after {:?}", opened.elapsed());
+                assert!(opened.elapsed() >= EVICTION_AGE, "after {:?}", opened.elapsed());
                 return answers;
             }
             answers += 1;
@@ -324,11 +327,11 @@ async fn sec_42_sockets_that_say_nothing_keep_nobody_out_and_take_nothing_from_w
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sec_42_handshakes_that_do_not_go_on_keep_nobody_out() {
+async fn stalled_handshakes_do_not_starve_clients() {
     use super::tls::{Certificate, handshake, start_tls};
     use node_config::{HttpProtocols, TlsVersion};
     let (certificate, der) = Certificate::new(HttpProtocols::Http1, TlsVersion::V1_2);
-    let (running, _tls) = start_tls(&certificate, CRAMPED);
+    let (running, _tls) = start_tls(&certificate, FEW_SLOTS);
     let _crowd = crowd(running.address);
     until_crowded(&running).await;
     let mut stream = handshake(running.address, &der, &[], rustls::ALL_VERSIONS)
@@ -343,8 +346,8 @@ async fn sec_42_handshakes_that_do_not_go_on_keep_nobody_out() {
 }
 
 #[tokio::test]
-async fn a_panic_ends_one_request_with_500_and_nobody_elses() {
-    let running = start(PATIENT);
+async fn panic_fails_only_its_request() {
+    let running = start(LONG_TIMEOUTS);
     let mut other = Raw::connect(running.address).await;
     other.send("GET /hold HTTP/1.1\r\nHost: a\r\n\r\n").await;
     running.surface.held.acquire().await.unwrap().forget();
@@ -353,7 +356,7 @@ async fn a_panic_ends_one_request_with_500_and_nobody_elses() {
     let answer = client.get("/panic").await;
     assert_eq!(answer.status(), 500);
     assert!(answer.closes());
-    assert_tells(&answer, "InternalError");
+    assert_s3_error(&answer, "InternalError");
     assert!(client.end().await.is_empty());
 
     let mut client = Raw::connect(running.address).await;

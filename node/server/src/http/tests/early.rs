@@ -25,7 +25,7 @@ fn put(path: &str) -> String {
 
 #[tokio::test]
 async fn a_client_that_sends_all_of_its_body_first_reads_the_whole_refusal() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     for _ in 0..20 {
         let mut client = Raw::connect(running.address).await;
         let answer = send_all_first(&mut client, &put("/refuse")).await;
@@ -63,7 +63,7 @@ async fn a_client_that_sends_all_of_its_body_first_reads_the_whole_refusal() {
 
 #[tokio::test]
 async fn a_refused_client_that_sends_for_ever_is_cut_off() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;
     client
         .send("PUT /refuse HTTP/1.1\r\nHost: a\r\nContent-Length: 1000000000000\r\n\r\n")
@@ -79,7 +79,7 @@ async fn a_refused_client_that_sends_for_ever_is_cut_off() {
 
 #[tokio::test]
 async fn a_body_that_was_read_costs_no_lingering() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     running.server.leave();
     let mut client = Raw::connect(running.address).await;
     client

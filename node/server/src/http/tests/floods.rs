@@ -175,8 +175,8 @@ async fn still_serves(running: &Running, certificate: &rustls::pki_types::Certif
 /// CVE-2023-44487: streams that are opened and reset at once cost a handler each, and none of them
 /// counts against the number of streams.
 #[tokio::test(flavor = "multi_thread")]
-async fn sec_39_streams_reset_as_soon_as_they_are_opened_pile_up_nothing() {
-    let (running, der, _certificate) = serve(PATIENT);
+async fn rapid_reset_is_bounded() {
+    let (running, der, _certificate) = serve(LONG_TIMEOUTS);
     let client = Frames::open(&running, &der).await;
     let (code, sent) = client
         .flood(|number| {
@@ -207,8 +207,8 @@ async fn gone(running: &Running) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sec_39_more_streams_than_allowed_are_refused_one_by_one() {
-    let (running, der, _certificate) = serve(PATIENT);
+async fn excess_streams_are_refused() {
+    let (running, der, _certificate) = serve(LONG_TIMEOUTS);
     let mut client = Frames::open(&running, &der).await;
     for number in 0..200 {
         let head = frame(
@@ -243,8 +243,8 @@ async fn sec_39_more_streams_than_allowed_are_refused_one_by_one() {
 
 /// RUSTSEC-2024-0332: a header that never ends.
 #[tokio::test(flavor = "multi_thread")]
-async fn sec_39_a_head_that_is_continued_for_ever_ends_its_connection() {
-    let (running, der, _certificate) = serve(PATIENT);
+async fn continuation_flood_closes_connection() {
+    let (running, der, _certificate) = serve(LONG_TIMEOUTS);
     let client = Frames::open(&running, &der).await;
     let (code, sent) = client
         .flood(|number| match number {
@@ -260,8 +260,8 @@ async fn sec_39_a_head_that_is_continued_for_ever_ends_its_connection() {
 
 /// RUSTSEC-2026-0258: empty DATA frames on a stream that a handler is reading.
 #[tokio::test(flavor = "multi_thread")]
-async fn sec_39_data_without_bytes_ends_its_connection() {
-    let (running, der, _certificate) = serve(PATIENT);
+async fn empty_data_flood_closes_connection() {
+    let (running, der, _certificate) = serve(LONG_TIMEOUTS);
     let client = Frames::open(&running, &der).await;
     let (code, sent) = client
         .flood(|number| match number {
@@ -279,10 +279,10 @@ async fn sec_39_data_without_bytes_ends_its_connection() {
 /// Each of these frames needs an acknowledgement. If the client reads none, the server stops reading and closes the
 /// connection after `server.write_timeout`.
 #[tokio::test(flavor = "multi_thread")]
-async fn sec_39_what_must_be_answered_is_not_read_on_while_answers_wait() {
+async fn unread_acks_apply_backpressure() {
     let (running, der, _certificate) = serve(ServerOptions {
         write_timeout: Duration::from_millis(500),
-        ..PATIENT
+        ..LONG_TIMEOUTS
     });
     let ping = frame(PING, NO_FLAGS, 0, &[7; 8]).repeat(100);
     let settings = frame(SETTINGS, NO_FLAGS, 0, &[0, 4, 0, 0, 0xff, 0xff]).repeat(100);
@@ -299,8 +299,8 @@ async fn sec_39_what_must_be_answered_is_not_read_on_while_answers_wait() {
 
 /// Requests that would allow smuggling if they were forwarded over HTTP/1.1.
 #[tokio::test(flavor = "multi_thread")]
-async fn sec_38_what_http2_forbids_never_becomes_a_request() {
-    let (running, der, _certificate) = serve(PATIENT);
+async fn malformed_http2_requests_are_rejected() {
+    let (running, der, _certificate) = serve(LONG_TIMEOUTS);
     let with = |more: &[(&str, &str)]| [request("PUT", "/echo"), fields(more)].concat();
     let again = |name: &str, value: &str| [request("PUT", "/echo"), fields(&[(name, value)])].concat();
     for (name, head) in [
@@ -345,8 +345,8 @@ async fn sec_38_what_http2_forbids_never_becomes_a_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sec_41_headers_over_http2_are_bounded_too() {
-    let (running, der, _certificate) = serve(PATIENT);
+async fn http2_header_size_is_limited() {
+    let (running, der, _certificate) = serve(LONG_TIMEOUTS);
     let stream = handshake(running.address, &der, &[b"h2"], rustls::ALL_VERSIONS)
         .await
         .unwrap();
@@ -367,10 +367,10 @@ async fn sec_41_headers_over_http2_are_bounded_too() {
 
 /// A client can stall one stream while the connection stays active.
 #[tokio::test(flavor = "multi_thread")]
-async fn sec_42_a_stream_that_is_not_taken_is_given_up() {
+async fn stalled_stream_times_out() {
     let (running, der, _certificate) = serve(ServerOptions {
         write_timeout: Duration::from_millis(500),
-        ..PATIENT
+        ..LONG_TIMEOUTS
     });
     let stream = handshake(running.address, &der, &[b"h2"], rustls::ALL_VERSIONS)
         .await
@@ -391,18 +391,21 @@ async fn sec_42_a_stream_that_is_not_taken_is_given_up() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     });
-    soon(running.surface.given_up.acquire()).await.unwrap().forget();
+    soon(running.surface.dropped_bodies.acquire())
+        .await
+        .unwrap()
+        .forget();
     soon(lively).await.unwrap();
     drop(untaken);
     driver.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_that_is_taken_slowly_is_served() {
+async fn slow_stream_is_served() {
     use http_body_util::BodyExt;
     let (running, der, _certificate) = serve(ServerOptions {
         write_timeout: Duration::from_secs(2),
-        ..PATIENT
+        ..LONG_TIMEOUTS
     });
     let stream = handshake(running.address, &der, &[b"h2"], rustls::ALL_VERSIONS)
         .await
@@ -421,7 +424,7 @@ async fn a_stream_that_is_taken_slowly_is_served() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert_eq!(
-        running.surface.given_up.available_permits(),
+        running.surface.dropped_bodies.available_permits(),
         0,
         "gave up a client that makes progress"
     );
@@ -431,9 +434,9 @@ async fn a_stream_that_is_taken_slowly_is_served() {
 /// RFC 9113, section 8.1: a server may answer before it has read a request, and ends the stream without
 /// an error then.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_over_http2_is_read_whole_whatever_is_being_sent() {
+async fn early_http2_error_arrives_complete() {
     use http_body_util::{BodyExt, Full};
-    let (running, der, _certificate) = serve(PATIENT);
+    let (running, der, _certificate) = serve(LONG_TIMEOUTS);
     let stream = handshake(running.address, &der, &[b"h2"], rustls::ALL_VERSIONS)
         .await
         .unwrap();

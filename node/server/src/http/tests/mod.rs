@@ -2,9 +2,9 @@
 
 mod abuse;
 mod early;
-mod endings;
 mod floods;
 mod routes;
+mod shutdown;
 mod surface;
 mod tls;
 
@@ -28,8 +28,8 @@ use node_config::{ClusterSettings, Config, Loader};
 use surface::TestSurface;
 
 /// Bounds that no test reaches by accident.
-const PATIENT: ServerOptions = ServerOptions {
-    patience: IdleTimeouts {
+const LONG_TIMEOUTS: ServerOptions = ServerOptions {
+    timeouts: IdleTimeouts {
         head: Duration::from_secs(60),
         idle: Duration::from_secs(60),
     },
@@ -154,7 +154,7 @@ impl Raw {
 }
 
 /// Asserts that a response from the listener is an S3 error document with the request id.
-fn assert_tells(answer: &Answer, code: &str) {
+fn assert_s3_error(answer: &Answer, code: &str) {
     let body = String::from_utf8(answer.body.clone()).unwrap();
     let id = answer.header("x-amz-request-id").unwrap();
     assert_eq!(id.len(), 16, "{id}");

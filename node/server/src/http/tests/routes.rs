@@ -4,8 +4,8 @@ use super::*;
 use crate::http::NoSurface;
 
 #[tokio::test]
-async fn health_says_that_the_process_lives_and_readiness_whether_it_serves() {
-    let running = start(PATIENT);
+async fn probes_report_liveness_and_readiness() {
+    let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;
     let starting = client.get("/health/ready").await;
     assert_eq!(
@@ -30,7 +30,7 @@ async fn health_says_that_the_process_lives_and_readiness_whether_it_serves() {
 
 #[tokio::test]
 async fn a_node_that_cannot_serve_reads_is_not_ready() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     running
         .health
         .assembled(Arc::new(Node(Readiness::NotReady("no quorum"))));
@@ -44,7 +44,7 @@ async fn a_node_that_cannot_serve_reads_is_not_ready() {
 
 #[tokio::test]
 async fn head_gets_the_same_without_a_body_and_other_methods_go_to_s3() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;
     client.send("HEAD /health HTTP/1.1\r\nHost: a\r\n\r\n").await;
     let answer = client.answer_to("HEAD").await;
@@ -61,7 +61,7 @@ async fn head_gets_the_same_without_a_body_and_other_methods_go_to_s3() {
 
 #[tokio::test]
 async fn metrics_are_where_the_configuration_puts_them() {
-    let shared = start_with(PATIENT, "metrics: {path: /stats}", None);
+    let shared = start_with(LONG_TIMEOUTS, "metrics: {path: /stats}", None);
     let mut client = Raw::connect(shared.address).await;
     let answer = client.get("/stats").await;
     assert_eq!(
@@ -70,12 +70,12 @@ async fn metrics_are_where_the_configuration_puts_them() {
     );
     assert_eq!(client.get("/metrics").await.body, b"GET localhost /metrics");
 
-    let apart = start_with(PATIENT, "metrics: {address: '127.0.0.1:1'}", None);
+    let apart = start_with(LONG_TIMEOUTS, "metrics: {address: '127.0.0.1:1'}", None);
     assert_eq!(
         Raw::connect(apart.address).await.get("/metrics").await.body,
         b"GET localhost /metrics"
     );
-    let off = start_with(PATIENT, "metrics: {enabled: false}", None);
+    let off = start_with(LONG_TIMEOUTS, "metrics: {enabled: false}", None);
     assert_eq!(
         Raw::connect(off.address).await.get("/metrics").await.body,
         b"GET localhost /metrics"
@@ -91,7 +91,7 @@ async fn a_listener_of_metrics_serves_metrics_and_health_and_nothing_else() {
     let _server = Server::start(
         listener,
         None,
-        PATIENT,
+        LONG_TIMEOUTS,
         routes,
         Arc::new(SetOnce::from(NoSurface)),
     );
@@ -104,7 +104,7 @@ async fn a_listener_of_metrics_serves_metrics_and_health_and_nothing_else() {
 
 #[tokio::test]
 async fn below_the_host_of_a_bucket_every_path_is_an_object() {
-    let running = start_with(PATIENT, "server: {domain: s3.example.com}", None);
+    let running = start_with(LONG_TIMEOUTS, "server: {domain: s3.example.com}", None);
     let mut client = Raw::connect(running.address).await;
     for (host, is_object) in [
         ("photos.s3.example.com", true),
@@ -135,13 +135,13 @@ async fn below_the_host_of_a_bucket_every_path_is_an_object() {
 
 #[tokio::test]
 async fn an_unsigned_get_of_the_root_is_a_health_check_only_where_configured() {
-    let plain = start(PATIENT);
+    let plain = start(LONG_TIMEOUTS);
     assert_eq!(
         Raw::connect(plain.address).await.get("/").await.body,
         b"GET localhost /"
     );
 
-    let lenient = start_with(PATIENT, "server: {root_health: true}", None);
+    let lenient = start_with(LONG_TIMEOUTS, "server: {root_health: true}", None);
     let mut client = Raw::connect(lenient.address).await;
     assert_eq!(client.get("/").await.body, br#"{"status":"ok"}"#);
     assert_eq!(client.get("/?x-id=ListBuckets").await.body, br#"{"status":"ok"}"#);
@@ -155,16 +155,16 @@ async fn an_unsigned_get_of_the_root_is_a_health_check_only_where_configured() {
 }
 
 #[tokio::test]
-async fn s3_is_told_to_come_back_while_the_node_starts() {
+async fn s3_is_unavailable_during_startup() {
     let listener = bind(&(Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let address = listener.address();
     let routes = Routes::of_s3_listener(&configuration(""), Health::default(), &Metrics::detached());
     let cell: Arc<SetOnce<TestSurface>> = Arc::new(SetOnce::new());
-    let _server = Server::start(listener, None, PATIENT, routes, Arc::clone(&cell));
+    let _server = Server::start(listener, None, LONG_TIMEOUTS, routes, Arc::clone(&cell));
     let mut client = Raw::connect(address).await;
     let answer = client.get("/bucket/key").await;
     assert_eq!((answer.status(), answer.header("retry-after")), (503, Some("1")));
-    assert_tells(&answer, "ServiceUnavailable");
+    assert_s3_error(&answer, "ServiceUnavailable");
     let said = String::from_utf8(answer.body.clone()).unwrap();
     assert!(said.contains("<Resource>/bucket/key</Resource>"), "{said}");
     let host = answer.header("x-amz-id-2").unwrap();
@@ -175,14 +175,14 @@ async fn s3_is_told_to_come_back_while_the_node_starts() {
 }
 
 #[tokio::test]
-async fn a_request_that_comes_while_the_node_starts_is_answered_once_it_serves() {
+async fn early_request_waits_for_startup() {
     let listener = bind(&(Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let address = listener.address();
     let routes = Routes::of_s3_listener(&configuration(""), Health::default(), &Metrics::detached());
     let cell: Arc<SetOnce<TestSurface>> = Arc::new(SetOnce::new());
     let options = ServerOptions {
         start_wait: Duration::from_secs(60),
-        ..PATIENT
+        ..LONG_TIMEOUTS
     };
     let _server = Server::start(listener, None, options, routes, Arc::clone(&cell));
     let mut early = Raw::connect(address).await;
@@ -193,8 +193,8 @@ async fn a_request_that_comes_while_the_node_starts_is_answered_once_it_serves()
 }
 
 #[tokio::test]
-async fn a_request_its_handler_and_its_body_have_one_id_and_no_two_requests_the_same() {
-    let running = start(PATIENT);
+async fn request_id_is_unique_and_propagated() {
+    let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;
     let mut seen = Vec::new();
     for _ in 0..2 {
@@ -211,7 +211,7 @@ async fn a_request_its_handler_and_its_body_have_one_id_and_no_two_requests_the_
 async fn the_rate_limit_follows_the_proxied_client_and_spares_health_checks() {
     let limits = "server: {proxy_protocol: true}\n\
                   rate_limit: {enabled: true, requests_per_sec: 0.01, burst: 1, trusted_proxies: [127.0.0.1]}\n";
-    let running = start_with(PATIENT, limits, None);
+    let running = start_with(LONG_TIMEOUTS, limits, None);
     for address in ["192.0.2.1", "192.0.2.2"] {
         let mut client = Raw::connect(running.address).await;
         client
@@ -227,7 +227,7 @@ async fn the_rate_limit_follows_the_proxied_client_and_spares_health_checks() {
 
 #[tokio::test]
 async fn minio_probes_follow_readiness() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;
     let paths = ["ready", "cluster", "cluster/read"].map(|probe| format!("/minio/health/{probe}"));
     assert_eq!(client.get("/minio/health/live").await.body, br#"{"status":"ok"}"#);
@@ -249,7 +249,7 @@ async fn minio_probes_follow_readiness() {
 
 #[tokio::test]
 async fn a_bucket_named_minio_works() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;
     for path in [
         "/minio",
@@ -269,7 +269,7 @@ async fn a_bucket_named_minio_works() {
 
 #[tokio::test]
 async fn a_disabled_admin_api_names_its_key() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;
     assert_eq!(
         client.get("/admin/api/status").await.body,

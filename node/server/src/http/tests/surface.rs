@@ -40,7 +40,7 @@ pub(super) struct TestSurface {
     /// One permit per request that may continue.
     pub(super) release: Arc<Semaphore>,
     /// One permit per endless body that was dropped.
-    pub(super) given_up: Arc<Semaphore>,
+    pub(super) dropped_bodies: Arc<Semaphore>,
     /// The current and peak number of concurrent requests.
     pub(super) handled: Arc<Handled>,
 }
@@ -80,7 +80,7 @@ impl Default for TestSurface {
         Self {
             held: none(),
             release: none(),
-            given_up: none(),
+            dropped_bodies: none(),
             handled: Arc::default(),
         }
     }
@@ -131,7 +131,7 @@ impl TestSurface {
                 let borne = request.extensions().get::<RequestId>().copied();
                 TestBody::Request(vec![borne, current_request()])
             }
-            "/endless" => TestBody::Endless(GivenUp(self.given_up)),
+            "/endless" => TestBody::Endless(DropSignal(self.dropped_bodies)),
             path => {
                 let host = request
                     .headers()
@@ -147,7 +147,7 @@ pub(super) enum TestBody {
     Whole(Full<Bytes>),
     Broken,
     Request(Vec<Option<RequestId>>),
-    Endless(#[expect(dead_code, reason = "held for its drop")] GivenUp),
+    Endless(#[expect(dead_code, reason = "held for its drop")] DropSignal),
 }
 
 impl TestBody {
@@ -157,9 +157,9 @@ impl TestBody {
 }
 
 /// Adds a permit when dropped.
-pub(super) struct GivenUp(Arc<Semaphore>);
+pub(super) struct DropSignal(Arc<Semaphore>);
 
-impl Drop for GivenUp {
+impl Drop for DropSignal {
     fn drop(&mut self) {
         self.0.add_permits(1);
     }

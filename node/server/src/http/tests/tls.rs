@@ -96,7 +96,7 @@ pub(super) fn start_tls(certificate: &Certificate, options: ServerOptions) -> (R
 #[tokio::test]
 async fn a_reload_changes_the_certificate_of_new_connections_and_keeps_the_old_ones() {
     let (certificate, first) = Certificate::new(HttpProtocols::Http1, TlsVersion::V1_2);
-    let (running, tls) = start_tls(&certificate, PATIENT);
+    let (running, tls) = start_tls(&certificate, LONG_TIMEOUTS);
     let mut old = handshake(running.address, &first, &[], rustls::ALL_VERSIONS)
         .await
         .unwrap();
@@ -119,7 +119,7 @@ async fn a_reload_changes_the_certificate_of_new_connections_and_keeps_the_old_o
 #[tokio::test]
 async fn versions_below_the_oldest_accepted_are_refused() {
     let (certificate, der) = Certificate::new(HttpProtocols::Http1, TlsVersion::V1_3);
-    let (running, _tls) = start_tls(&certificate, PATIENT);
+    let (running, _tls) = start_tls(&certificate, LONG_TIMEOUTS);
     assert!(
         handshake(running.address, &der, &[], &[&rustls::version::TLS12])
             .await
@@ -133,14 +133,14 @@ async fn versions_below_the_oldest_accepted_are_refused() {
 }
 
 #[tokio::test]
-async fn where_client_certificates_are_demanded_nobody_is_heard_without_one() {
+async fn mutual_tls_requires_a_certificate() {
     let (mut certificate, der) = Certificate::new(HttpProtocols::Http1, TlsVersion::V1_2);
     let authority = certificate.files.cert_file.with_file_name("clients.pem");
     let [known, unknown] =
         [(), ()].map(|()| rcgen::generate_simple_self_signed(vec!["client".to_owned()]).unwrap());
     std::fs::write(&authority, known.cert.pem()).unwrap();
     certificate.files.client_ca_file = Some(authority);
-    let (running, _tls) = start_tls(&certificate, PATIENT);
+    let (running, _tls) = start_tls(&certificate, LONG_TIMEOUTS);
     let with = |client: Option<&rcgen::CertifiedKey<rcgen::KeyPair>>| {
         let mut roots = RootCertStore::empty();
         roots.add(der.clone()).unwrap();
@@ -168,13 +168,19 @@ async fn where_client_certificates_are_demanded_nobody_is_heard_without_one() {
 }
 
 #[tokio::test]
-async fn a_handshake_that_does_not_come_ends_the_connection() {
+async fn stalled_handshake_times_out() {
     let (certificate, _) = Certificate::new(HttpProtocols::Http1, TlsVersion::V1_2);
-    let patience = IdleTimeouts {
+    let timeouts = IdleTimeouts {
         head: Duration::from_millis(200),
         idle: Duration::from_secs(60),
     };
-    let (running, _tls) = start_tls(&certificate, ServerOptions { patience, ..PATIENT });
+    let (running, _tls) = start_tls(
+        &certificate,
+        ServerOptions {
+            timeouts,
+            ..LONG_TIMEOUTS
+        },
+    );
     Raw::connect(running.address).await.end().await;
     let mut plain = Raw::connect(running.address).await;
     plain.send("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
@@ -183,9 +189,9 @@ async fn a_handshake_that_does_not_come_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_handshake_that_does_not_come_does_not_hold_the_end_up() {
+async fn stalled_handshake_does_not_block_shutdown() {
     let (certificate, _) = Certificate::new(HttpProtocols::Http1, TlsVersion::V1_2);
-    let (running, _tls) = start_tls(&certificate, PATIENT);
+    let (running, _tls) = start_tls(&certificate, LONG_TIMEOUTS);
     let mut silent = Raw::connect(running.address).await;
     // The server answers this with its part of the handshake, so it was accepted.
     silent.send([&[0x16, 3, 1, 0, 2][..], &[1, 0]].concat()).await;
@@ -197,16 +203,16 @@ async fn a_handshake_that_does_not_come_does_not_hold_the_end_up() {
 }
 
 #[tokio::test]
-async fn http2_is_spoken_only_where_it_is_offered() {
+async fn http2_is_used_only_if_offered() {
     let (certificate, der) = Certificate::new(HttpProtocols::Http1, TlsVersion::V1_2);
-    let (running, _tls) = start_tls(&certificate, PATIENT);
+    let (running, _tls) = start_tls(&certificate, LONG_TIMEOUTS);
     let stream = handshake(running.address, &der, &[b"h2", b"http/1.1"], rustls::ALL_VERSIONS)
         .await
         .unwrap();
     assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
 
     let (certificate, der) = Certificate::new(HttpProtocols::Http1AndHttp2, TlsVersion::V1_2);
-    let (running, _tls) = start_tls(&certificate, PATIENT);
+    let (running, _tls) = start_tls(&certificate, LONG_TIMEOUTS);
     let stream = handshake(running.address, &der, &[b"h2"], rustls::ALL_VERSIONS)
         .await
         .unwrap();
@@ -235,11 +241,17 @@ async fn http2_is_spoken_only_where_it_is_offered() {
 #[tokio::test]
 async fn an_idle_http2_connection_is_closed() {
     let (certificate, der) = Certificate::new(HttpProtocols::Http1AndHttp2, TlsVersion::V1_2);
-    let patience = IdleTimeouts {
+    let timeouts = IdleTimeouts {
         head: Duration::from_secs(60),
         idle: Duration::from_millis(200),
     };
-    let (running, _tls) = start_tls(&certificate, ServerOptions { patience, ..PATIENT });
+    let (running, _tls) = start_tls(
+        &certificate,
+        ServerOptions {
+            timeouts,
+            ..LONG_TIMEOUTS
+        },
+    );
     let stream = handshake(running.address, &der, &[b"h2"], rustls::ALL_VERSIONS)
         .await
         .unwrap();

@@ -5,7 +5,7 @@ use crate::http::Drained;
 
 #[tokio::test]
 async fn draining_finishes_running_requests_and_accepts_nothing_more() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;
     client.send("GET /hold HTTP/1.1\r\nHost: a\r\n\r\n").await;
     running.surface.held.acquire().await.unwrap().forget();
@@ -25,8 +25,8 @@ async fn draining_finishes_running_requests_and_accepts_nothing_more() {
 }
 
 #[tokio::test]
-async fn draining_cuts_what_takes_too_long() {
-    let running = start(PATIENT);
+async fn drain_timeout_closes_connections() {
+    let running = start(LONG_TIMEOUTS);
     let mut clients = Vec::new();
     for _ in 0..3 {
         let mut client = Raw::connect(running.address).await;
@@ -45,16 +45,16 @@ async fn draining_cuts_what_takes_too_long() {
 
 #[tokio::test]
 async fn a_server_without_connections_drains_at_once() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     assert_eq!(soon(running.server.drain(SOON)).await, Drained::Whole);
     assert!(TcpStream::connect(running.address).await.is_err());
 }
 
 #[tokio::test]
-async fn whoever_was_connected_when_the_port_closes_is_answered_also_if_nobody_had_accepted_yet() {
+async fn drain_serves_the_accept_queue() {
     use std::io::Write;
     for _ in 0..10 {
-        let running = start(PATIENT);
+        let running = start(LONG_TIMEOUTS);
         let address = running.address;
         // On a single thread, the accept loop cannot run between these connects and the shutdown.
         let late: Vec<_> = (0..5)
@@ -79,8 +79,8 @@ async fn whoever_was_connected_when_the_port_closes_is_answered_also_if_nobody_h
 }
 
 #[tokio::test]
-async fn whoever_has_just_connected_when_the_server_ends_may_still_ask_once() {
-    let running = start(PATIENT);
+async fn drain_allows_a_first_request() {
+    let running = start(LONG_TIMEOUTS);
     let mut new = Raw::connect(running.address).await;
     let mut accepted = running.server.remaining.clone();
     soon(accepted.wait_for(|connections| *connections == 1))
@@ -97,8 +97,8 @@ async fn whoever_has_just_connected_when_the_server_ends_may_still_ask_once() {
 }
 
 #[tokio::test]
-async fn a_leaving_server_serves_and_ends_each_connection_with_its_answer() {
-    let running = start(PATIENT);
+async fn stopping_server_disables_keep_alive() {
+    let running = start(LONG_TIMEOUTS);
     let mut old = Raw::connect(running.address).await;
     assert!(!old.get("/").await.closes());
     running.server.leave();
@@ -111,13 +111,13 @@ async fn a_leaving_server_serves_and_ends_each_connection_with_its_answer() {
 }
 
 #[tokio::test]
-async fn a_half_sent_head_does_not_hold_the_end_up_longer_than_it_may() {
+async fn partial_head_does_not_block_shutdown() {
     let running = start(ServerOptions {
-        patience: IdleTimeouts {
+        timeouts: IdleTimeouts {
             head: Duration::from_millis(200),
             idle: Duration::from_secs(60),
         },
-        ..PATIENT
+        ..LONG_TIMEOUTS
     });
     let mut client = Raw::connect(running.address).await;
     assert_eq!(client.get("/").await.status(), 200);
@@ -128,7 +128,7 @@ async fn a_half_sent_head_does_not_hold_the_end_up_longer_than_it_may() {
 
 #[tokio::test]
 async fn a_dropped_server_ends_everything() {
-    let running = start(PATIENT);
+    let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;
     client.send("GET /hold HTTP/1.1\r\nHost: a\r\n\r\n").await;
     running.surface.held.acquire().await.unwrap().forget();
@@ -137,7 +137,7 @@ async fn a_dropped_server_ends_everything() {
 }
 
 #[tokio::test]
-async fn a_port_is_taken_once_and_the_second_is_told_why() {
+async fn second_bind_reports_port_in_use() {
     let first = bind(&(Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let again = (Ipv4Addr::LOCALHOST, first.address().port()).into();
     let error = bind(&again).unwrap_err().to_string();

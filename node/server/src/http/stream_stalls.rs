@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 /// The response chunks that are waiting for the client, across all streams of a connection.
 #[derive(Debug, Default)]
-pub(super) struct Offers {
+pub(super) struct StreamStalls {
     waiting: Mutex<Waiting>,
 }
 
@@ -24,19 +24,19 @@ struct Waiting {
 
 /// One stream's entry, removed on drop.
 #[derive(Debug)]
-pub(super) struct Offer {
-    offers: Arc<Offers>,
+pub(super) struct StreamGuard {
+    stream_stalls: Arc<StreamStalls>,
     stream: u64,
 }
 
-impl Offers {
+impl StreamStalls {
     /// Registers a stream with no pending chunk.
-    pub(super) fn begin(self: &Arc<Self>) -> Offer {
+    pub(super) fn begin(self: &Arc<Self>) -> StreamGuard {
         let mut waiting = self.waiting.lock();
         waiting.streams += 1;
-        Offer {
+        StreamGuard {
             stream: waiting.streams,
-            offers: Arc::clone(self),
+            stream_stalls: Arc::clone(self),
         }
     }
 
@@ -46,10 +46,10 @@ impl Offers {
     }
 }
 
-impl Offer {
+impl StreamGuard {
     /// Records that a chunk was passed to the connection, which polls for the next once the client reads.
-    pub(super) fn made(&self) {
-        self.offers
+    pub(super) fn chunk_sent(&self) {
+        self.stream_stalls
             .waiting
             .lock()
             .since
@@ -57,14 +57,14 @@ impl Offer {
     }
 
     /// Records that the connection polled for the next chunk.
-    pub(super) fn taken(&self) {
-        self.offers.waiting.lock().since.remove(&self.stream);
+    pub(super) fn chunk_polled(&self) {
+        self.stream_stalls.waiting.lock().since.remove(&self.stream);
     }
 }
 
-impl Drop for Offer {
+impl Drop for StreamGuard {
     fn drop(&mut self) {
-        self.taken();
+        self.chunk_polled();
     }
 }
 
@@ -73,26 +73,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_piece_that_waits_is_known() {
-        let offers = Arc::<Offers>::default();
-        let (one, two) = (offers.begin(), offers.begin());
-        assert_eq!(offers.oldest(), None);
-        one.made();
-        let first = offers.oldest().unwrap();
-        two.made();
-        assert_eq!(offers.oldest(), Some(first));
-        one.taken();
-        let second = offers.oldest().unwrap();
+    fn tracks_oldest_pending_chunk() {
+        let stream_stalls = Arc::<StreamStalls>::default();
+        let (one, two) = (stream_stalls.begin(), stream_stalls.begin());
+        assert_eq!(stream_stalls.oldest(), None);
+        one.chunk_sent();
+        let first = stream_stalls.oldest().unwrap();
+        two.chunk_sent();
+        assert_eq!(stream_stalls.oldest(), Some(first));
+        one.chunk_polled();
+        let second = stream_stalls.oldest().unwrap();
         assert!(second >= first);
-        one.made();
+        one.chunk_sent();
         assert_eq!(
-            offers.oldest(),
+            stream_stalls.oldest(),
             Some(second),
             "the first offers anew, and is the younger one"
         );
         drop(two);
-        assert!(offers.oldest().unwrap() >= second);
+        assert!(stream_stalls.oldest().unwrap() >= second);
         drop(one);
-        assert_eq!(offers.oldest(), None);
+        assert_eq!(stream_stalls.oldest(), None);
     }
 }

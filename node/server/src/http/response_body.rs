@@ -12,7 +12,7 @@ use raft_trace::Span;
 
 use super::BoxError;
 use super::activity::InFlight;
-use super::request::Counted;
+use super::request::RequestGuard;
 use crate::lifecycle::ConsoleBody;
 use crate::telemetry::step_of_request;
 
@@ -22,7 +22,7 @@ pin_project! {
         #[pin]
         content: Content<B>,
         in_flight: InFlight,
-        counted: Option<Counted>,
+        counted: Option<RequestGuard>,
     }
 }
 
@@ -46,7 +46,7 @@ impl<B> AnswerBody<B> {
     }
 
     /// A response from the web console.
-    pub(super) fn console(body: ConsoleBody, in_flight: InFlight, counted: Counted) -> Self {
+    pub(super) fn console(body: ConsoleBody, in_flight: InFlight, counted: RequestGuard) -> Self {
         Self {
             content: Content::Console { body },
             in_flight,
@@ -58,7 +58,7 @@ impl<B> AnswerBody<B> {
     pub(super) fn surface(
         body: B,
         in_flight: InFlight,
-        counted: Counted,
+        counted: RequestGuard,
         request: RequestId,
         span: Span,
     ) -> Self {
@@ -83,7 +83,7 @@ where
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let this = self.project();
-        this.in_flight.asked();
+        this.in_flight.chunk_polled();
         let frame = match this.content.project() {
             ContentProjection::Own { body } => Pin::new(body)
                 .poll_frame(context)
@@ -96,7 +96,7 @@ where
             }),
         };
         if let Poll::Ready(Some(Ok(_))) = &frame {
-            this.in_flight.offered();
+            this.in_flight.chunk_sent();
         }
         frame
     }
