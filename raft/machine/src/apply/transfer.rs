@@ -35,21 +35,9 @@ pub(super) fn change<T: ReadTables>(
         revision,
         change,
     } = command;
-    let (mut settings, key) = (
-        super::bucket::open(context, bucket)?,
-        TransferKey { bucket, transfer },
-    );
-    let mut row = match (context.get(&key)?, &change) {
-        (None, TransferChange::Start(spec))
-            if transfer.0 == settings.transfers + 1 && transfer.0 <= limits::TRANSFERS =>
-        {
-            settings.transfers = transfer.0;
-            context.put(&BucketKey { bucket }, &settings);
-            context.changed(Table::Buckets);
-            new_row(spec.clone())
-        }
-        (row, _) => required(row, Rejection::Changed)?,
-    };
+    let mut settings = super::bucket::open(context, bucket)?;
+    let key = TransferKey { bucket, transfer };
+    let mut row = find_or_create(context, &key, &mut settings, &change)?;
     if revision.is_some_and(|revision| revision != row.revision) {
         return Err(Rejection::Changed.into());
     }
@@ -57,14 +45,6 @@ pub(super) fn change<T: ReadTables>(
     let place = |key| Place {
         default_retention: None,
         ..Place::new(bucket, &settings, key)
-    };
-    let run = |phase| TransferProgress {
-        phase,
-        began: context.now,
-        saved: context.now,
-        last_listed: row.progress.last_listed,
-        current_as_of: row.progress.current_as_of,
-        ..Default::default()
     };
     match change {
         TransferChange::Import(_) | TransferChange::TakeOver(_) if row.is_cancelled || row.spec.is_export => {
@@ -81,76 +61,121 @@ pub(super) fn change<T: ReadTables>(
             return Ok(Outcome::Done);
         }
         TransferChange::Forget(ref list) | TransferChange::Remove(ref list) => {
+            let removes_version = matches!(change, TransferChange::Remove(_));
             for key in bounded(&list.keys)? {
-                forget(
-                    context,
-                    &place(key),
-                    transfer,
-                    matches!(change, TransferChange::Remove(_)),
-                )?;
+                forget(context, &place(key), transfer, removes_version)?;
             }
             return Ok(Outcome::Done);
         }
-        TransferChange::Start(spec) => {
-            let located = |spec: &TransferSpec| {
-                (
-                    spec.is_export,
-                    spec.backend,
-                    spec.prefix.clone(),
-                    spec.strips_prefix,
-                    spec.source_bucket.clone(),
-                )
-            };
-            let has_moved = located(&spec) != located(&row.spec);
-            if row.originals.objects > 0 && has_moved {
-                return Err(Rejection::Changed.into());
-            }
-            let phase = if spec.is_export {
-                TransferPhase::Copying
-            } else {
-                TransferPhase::Listing
-            };
-            row.progress = TransferProgress {
-                reads_through: !spec.is_export,
-                ..run(phase)
-            };
-            if has_moved {
-                row.progress.current_as_of = MillisUtc(0);
-            }
-            (row.spec, row.is_cancelled) = (spec, false);
-        }
-        TransferChange::Commit => {
-            if row.progress.phase != TransferPhase::Listing {
-                row.progress = run(TransferPhase::Copying);
-            }
-            row.is_committed = true;
-        }
-        TransferChange::Cancel => {
-            row.progress = run(if row.spec.is_export {
-                TransferPhase::Done
-            } else {
-                TransferPhase::Copying
-            });
-            (row.is_cancelled, row.is_committed) = (true, false);
-        }
-        TransferChange::Save(SaveTransfer { progress, skipped }) => {
-            let first = progress.skipped.saturating_sub(skipped.len() as u64);
-            for (number, skipped) in (first..limits::SKIPPED_LISTED).zip(bounded(&skipped)?) {
-                context.put(
-                    &SkippedKey {
-                        bucket,
-                        transfer,
-                        number,
-                    },
-                    skipped,
-                );
-            }
-            row.progress = progress;
+        TransferChange::Start(spec) => start(&mut row, spec, context.now)?,
+        TransferChange::Commit => commit(&mut row, context.now),
+        TransferChange::Cancel => cancel(&mut row, context.now),
+        TransferChange::Save(save) => {
+            record_skipped(context, &key, &save)?;
+            row.progress = save.progress;
         }
     }
     row.revision += 1;
     context.put(&key, &row);
     Ok(Outcome::Done)
+}
+
+/// Returns the transfer's row, or a new one if `change` starts the bucket's next transfer.
+fn find_or_create<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    key: &TransferKey,
+    settings: &mut BucketRecord,
+    change: &TransferChange,
+) -> Result<TransferRecord, Stop> {
+    let number = key.transfer.0;
+    match (context.get(key)?, change) {
+        (None, TransferChange::Start(spec))
+            if number == settings.transfers + 1 && number <= limits::TRANSFERS =>
+        {
+            settings.transfers = number;
+            context.put(&BucketKey { bucket: key.bucket }, &*settings);
+            context.changed(Table::Buckets);
+            Ok(new_row(spec.clone()))
+        }
+        (row, _) => required(row, Rejection::Changed),
+    }
+}
+
+fn start(row: &mut TransferRecord, spec: TransferSpec, now: MillisUtc) -> Result<(), Stop> {
+    let has_moved = !is_same_location(&spec, &row.spec);
+    if row.originals.objects > 0 && has_moved {
+        return Err(Rejection::Changed.into());
+    }
+    let phase = if spec.is_export {
+        TransferPhase::Copying
+    } else {
+        TransferPhase::Listing
+    };
+    row.progress = TransferProgress {
+        reads_through: !spec.is_export,
+        ..new_run(&row.progress, phase, now)
+    };
+    if has_moved {
+        row.progress.current_as_of = MillisUtc(0);
+    }
+    row.spec = spec;
+    row.is_cancelled = false;
+    Ok(())
+}
+
+fn is_same_location(new: &TransferSpec, old: &TransferSpec) -> bool {
+    new.is_export == old.is_export
+        && new.backend == old.backend
+        && new.prefix == old.prefix
+        && new.strips_prefix == old.strips_prefix
+        && new.source_bucket == old.source_bucket
+}
+
+fn commit(row: &mut TransferRecord, now: MillisUtc) {
+    if row.progress.phase != TransferPhase::Listing {
+        row.progress = new_run(&row.progress, TransferPhase::Copying, now);
+    }
+    row.is_committed = true;
+}
+
+fn cancel(row: &mut TransferRecord, now: MillisUtc) {
+    let phase = if row.spec.is_export {
+        TransferPhase::Done
+    } else {
+        TransferPhase::Copying
+    };
+    row.progress = new_run(&row.progress, phase, now);
+    row.is_cancelled = true;
+    row.is_committed = false;
+}
+
+/// The progress of a run that starts now in `phase`.
+fn new_run(previous: &TransferProgress, phase: TransferPhase, now: MillisUtc) -> TransferProgress {
+    TransferProgress {
+        phase,
+        began: now,
+        saved: now,
+        last_listed: previous.last_listed,
+        current_as_of: previous.current_as_of,
+        ..Default::default()
+    }
+}
+
+fn record_skipped<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    key: &TransferKey,
+    save: &SaveTransfer,
+) -> Result<(), Stop> {
+    let first = save.progress.skipped.saturating_sub(save.skipped.len() as u64);
+    for (number, skipped) in (first..limits::SKIPPED_LISTED).zip(bounded(&save.skipped)?) {
+        let skipped_key = SkippedKey {
+            bucket: key.bucket,
+            transfer: key.transfer,
+            number,
+        };
+        context.put(&skipped_key, skipped);
+    }
+    Ok(())
 }
 
 fn needs_level_6(change: &TransferChange) -> bool {
