@@ -133,7 +133,8 @@ fn what_the_readme_tells_to_type_ends_in_a_node_that_serves() {
     let root = Root::new();
     let readme = document("README.md");
     let yaml = blocks(&readme, "yaml").remove(0);
-    fs::write(root.path("config.yaml"), root.below(&yaml)).unwrap();
+    fs::create_dir_all(root.path("etc/holdfast")).unwrap();
+    fs::write(root.path("etc/holdfast/config.yaml"), root.below(&yaml)).unwrap();
     let script = root.below(&blocks(&readme, "sh").remove(0));
     let (before, serve) = script.trim_end().rsplit_once('\n').unwrap();
     assert!(serve.starts_with("holdfast serve"), "{serve}");
