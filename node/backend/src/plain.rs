@@ -30,7 +30,7 @@ use crate::port::Reply;
 /// [`NotFound`](crate::ErrorKind::NotFound) means that the object is missing or has another tag, and
 /// [`Invalid`](crate::ErrorKind::Invalid) that the store cannot hold it or cannot return its bytes.
 pub trait PlainStore: Debug + Send + Sync {
-    /// Up to `limit` entries after the name `after`. Each page is sorted, but a provider with another order may
+    /// Up to `limit` entries after the name `after`. Each page is sorted, but a provider with an unknown order may
     /// have earlier names on later pages. Use [`scan`](Self::scan) to visit every key.
     fn list<'a>(&'a self, query: &'a ListQuery) -> Reply<'a, Page>;
 
@@ -127,6 +127,11 @@ pub trait PlainStore: Debug + Send + Sync {
     /// Finds out by listing `prefix`.
     fn hides_nested_keys<'a>(&'a self, _prefix: &'a str) -> Reply<'a, bool> {
         Box::pin(async { Ok(false) })
+    }
+
+    /// The name of its bucket, if it is at a provider.
+    fn bucket_name(&self) -> Option<&str> {
+        None
     }
 
     /// Whether it names no bucket, and so stands for all [`buckets`](Self::buckets).

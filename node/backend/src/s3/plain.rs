@@ -8,6 +8,7 @@ mod list;
 mod listing;
 mod read;
 mod request;
+mod tree_order;
 mod write;
 
 use std::error::Error as StdError;
@@ -177,6 +178,10 @@ impl PlainStore for S3Backend {
 
     fn hides_nested_keys<'a>(&'a self, prefix: &'a str) -> Reply<'a, bool> {
         Box::pin(self.is_minio(prefix))
+    }
+
+    fn bucket_name(&self) -> Option<&str> {
+        given(&self.options.bucket)
     }
 
     fn is_account(&self) -> bool {

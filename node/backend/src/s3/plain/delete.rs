@@ -30,6 +30,10 @@ impl S3Backend {
         else {
             return Ok(());
         };
+        if self.has_newer_version(key, &version).await {
+            self.delete_by_id(key, &marker).await?;
+            return Err(self.changed(Operation::Delete));
+        }
         let deleted = self.delete_by_id(key, &version).await;
         if deleted.as_ref().is_err_and(had_no_effect) {
             // Makes the version visible to the next try. The first error is the one to report.
@@ -52,12 +56,31 @@ impl S3Backend {
                 .eq([Some(version)])
     }
 
+    /// Whether a write has arrived between the check and the marker. `false` also if the versions cannot be listed.
+    async fn has_newer_version(&self, key: &str, version: &str) -> bool {
+        let query = ScanQuery::new(key, "", 100);
+        let Ok(Some(listing)) = self.fetch_versions(&query, "").await else {
+            return false;
+        };
+        let mut objects = listing.items;
+        objects.retain(|item| item.key == key && !item.version.is_delete_marker);
+        let checked = objects
+            .iter()
+            .find(|item| item.version.id.as_deref() == Some(version));
+        checked.is_some_and(|checked| {
+            objects
+                .iter()
+                .any(|item| item.version.modified_ms > checked.version.modified_ms)
+        })
+    }
+
     /// Returns the id of the delete marker, if the bucket is versioned.
     async fn delete_by_key(&self, key: &str, tag: &str) -> Result<Option<String>> {
         let request = self.client.delete_object().bucket(&self.options.bucket).key(key);
         let conditional = request.clone().if_match(format!("\"{tag}\""));
         let response = match self.charged(Operation::Delete, conditional.send()).await {
             Err(error) if Refusal::of(&error).is_some_and(Refusal::is_unsupported) => {
+                self.current_version(key, tag).await?;
                 self.charged(Operation::Delete, request.send()).await?
             }
             response => response?,

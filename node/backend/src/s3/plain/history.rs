@@ -40,7 +40,7 @@ impl S3Backend {
             let Some(listing) = self.fetch_versions(&request, &marker).await? else {
                 return self.scan_objects(query).await.map(Into::into);
             };
-            if listing.is_truncated && request.cursor.is_empty() && listing.server.starts_with("SeaweedFS") {
+            if listing.is_truncated && request.cursor.is_empty() && listing.is_from_seaweedfs() {
                 if request.limit < 1000 {
                     request.limit = 1000;
                     continue;

@@ -3,6 +3,7 @@
 use serde::Deserialize;
 
 use super::listing::{Item, Listing};
+use super::tree_order::past_namesake;
 use super::{given, unsafe_key};
 use crate::error::{Error, Operation, Result};
 use crate::plain::{ListQuery, NOT_UTF8, Page, ScanPage, ScanQuery, Skipped, own_data, own_folder, past};
@@ -19,6 +20,9 @@ struct Cursor {
     after: String,
     /// The last folder of Holdfast's data that was jumped over. Each is tried once, in case `start-after` is ignored.
     jumped: String,
+    /// Whether the scan has gone on after an early end, which it does once.
+    #[serde(default)]
+    reopened: bool,
 }
 
 impl Cursor {
@@ -30,7 +34,22 @@ impl Cursor {
     }
 
     fn encode(&self) -> String {
-        serde_json::json!({"token": self.token, "after": self.after, "jumped": self.jumped}).to_string()
+        serde_json::json!({"token": self.token, "after": self.after, "jumped": self.jumped, "reopened": self.reopened}).to_string()
+    }
+
+    /// Where to go on if SeaweedFS has ended the listing too early; see [`past_namesake`].
+    fn after_early_end(&self, prefix: &str, listing: &Listing) -> Option<Self> {
+        let after = past_namesake(prefix, &self.after)?;
+        let is_confined = listing
+            .items
+            .iter()
+            .all(|item| past_namesake(prefix, &item.key).is_some());
+        (listing.is_from_seaweedfs() && is_confined && !self.reopened).then(|| Self {
+            token: String::new(),
+            after,
+            jumped: self.jumped.clone(),
+            reopened: true,
+        })
     }
 
     fn advanced(&self, listing: &Listing) -> Self {
@@ -50,6 +69,7 @@ impl Cursor {
                 token: String::new(),
                 after: past(folder),
                 jumped: folder.to_owned(),
+                reopened: self.reopened,
             };
         }
         next
@@ -57,7 +77,7 @@ impl Cursor {
 }
 
 impl S3Backend {
-    async fn fetch_objects(&self, query: &ListQuery, token: &str) -> Result<Listing> {
+    pub(super) async fn fetch_objects(&self, query: &ListQuery, token: &str) -> Result<Listing> {
         let limit = query.limit.clamp(1, 1000).to_string();
         let has_start = token.is_empty() && query.after >= query.prefix;
         let parameters = [
@@ -93,6 +113,9 @@ impl S3Backend {
         let mut token = String::new();
         loop {
             let listing = self.fetch_objects(query, &token).await?;
+            if listing.is_from_seaweedfs() {
+                return Box::pin(self.page_of_tree(query)).await;
+            }
             let next = last_name(&listing).filter(|next| listing.is_truncated && *next != query.after);
             if next.is_some() || !listing.is_truncated {
                 return Ok(sorted(listing, &query.prefix, next));
@@ -123,7 +146,11 @@ impl S3Backend {
             }
             listing => listing?,
         };
-        let next = listing.is_truncated.then(|| cursor.advanced(&listing));
+        let next = if listing.is_truncated {
+            Some(cursor.advanced(&listing))
+        } else {
+            cursor.after_early_end(&query.prefix, &listing)
+        };
         if next.as_ref() == Some(&cursor) {
             return Err(self.stuck());
         }

@@ -24,6 +24,12 @@ pub(super) struct Listing {
     pub(super) key_marker: String,
 }
 
+impl Listing {
+    pub(super) fn is_from_seaweedfs(&self) -> bool {
+        self.server.starts_with("SeaweedFS")
+    }
+}
+
 /// An object, a version, a delete marker or a common prefix.
 #[derive(Default)]
 pub(super) struct Item {

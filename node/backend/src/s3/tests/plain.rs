@@ -30,6 +30,21 @@ impl Rig {
         tag
     }
 
+    /// Responds to deletes as a versioned bucket does.
+    fn create_markers(&self) {
+        let script = Arc::downgrade(&self.script);
+        let creates_marker = move |request: &RequestHead| {
+            if operation(request) == "DeleteObject" {
+                *script.upgrade().unwrap().headers.lock() = vec![
+                    ("x-amz-delete-marker", Some("true".to_owned())),
+                    ("x-amz-version-id", Some("marker".to_owned())),
+                ];
+            }
+            false
+        };
+        self.when(creates_marker, Treatment::Pass);
+    }
+
     /// The version id of each delete, or nothing if it named none.
     fn deleted_versions(&self) -> Vec<String> {
         let seen = self.seen();
@@ -219,20 +234,41 @@ async fn delete_names_the_only_version() {
 async fn refused_delete_removes_its_marker() {
     let rig = Rig::new().await;
     let tag = rig.put_original().await;
-    let script = Arc::downgrade(&rig.script);
-    let creates_marker = move |request: &RequestHead| {
-        if operation(request) == "DeleteObject" {
-            *script.upgrade().unwrap().headers.lock() = vec![
-                ("x-amz-delete-marker", Some("true".to_owned())),
-                ("x-amz-version-id", Some("marker".to_owned())),
-            ];
-        }
-        false
-    };
-    rig.when(creates_marker, Treatment::Pass);
+    rig.create_markers();
     rig.on_query("versionId=null", Treatment::error(403, "AccessDenied"));
     assert_eq!(label(rig.plain().delete("k", &tag).await), "denied");
     assert_eq!(rig.deleted_versions(), ["", "null", "marker"]);
+}
+
+#[tokio::test]
+async fn delete_keeps_a_racing_write_current() {
+    let rig = Rig::new().await;
+    let tag = rig.put_original().await;
+    rig.create_markers();
+    let versions = [("racing", 2002), ("null", 2001)].map(|(id, year)| {
+        format!(
+            "<Version><Key>k</Key><VersionId>{id}</VersionId><LastModified>{year}-01-01T00:00:00Z</LastModified></Version>"
+        )
+    });
+    rig.on(
+        "ListObjectVersions",
+        document("ListVersionsResult", &versions.concat()),
+    );
+    rig.on_query("versionId=", Treatment::Answer(204, String::new()));
+    assert_eq!(label(rig.plain().delete("k", &tag).await), "not_found");
+    assert_eq!(rig.deleted_versions(), ["", "marker"]);
+}
+
+#[tokio::test]
+async fn unconditional_delete_follows_a_check() {
+    let rig = Rig::new().await;
+    let tag = rig.put_original().await;
+    rig.when(
+        |request| request.headers.contains_key("if-match"),
+        Treatment::error(501, "NotImplemented"),
+    );
+    rig.plain().delete("k", &tag).await.unwrap();
+    assert_eq!(rig.operations(), ["HeadObject", "DeleteObject"].repeat(2));
 }
 
 #[tokio::test]
