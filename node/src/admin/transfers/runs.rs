@@ -19,6 +19,8 @@ use crate::admin::gateway::Administrator;
 use crate::admin::service::fault;
 use crate::objects::{Verifier, retried};
 
+const MAX_HIDDEN_KEYS: usize = 100;
+
 #[tonic::async_trait]
 impl TransferRuns for Administrator {
     async fn start_run(&self, request: Request<RunRequest>) -> Result<Response<TransferStatus>, Status> {
@@ -102,10 +104,15 @@ impl TransferRuns for Administrator {
             id,
             bytes,
             after,
+            hidden_keys,
             ..
         } = request.into_inner();
         let cursor = after.unwrap_or_default();
         check_cursor(&cursor)?;
+        if hidden_keys.len() > MAX_HIDDEN_KEYS {
+            let why = format!("`hidden_keys` has more than {MAX_HIDDEN_KEYS} entries; send several requests");
+            return Err(Error::Invalid(why).into());
+        }
         let (key, row) = service.query(move |tables| named(tables, &bucket, id)).await?;
         if row.spec.is_export {
             let why = "only imports and migrations can be verified; an export compares each object whenever it runs";
@@ -118,12 +125,16 @@ impl TransferRuns for Administrator {
             spec: row.spec.clone(),
             reads_bytes: bytes,
         };
-        let page = housekeeping(Box::pin(verifier.page(&cursor)))
-            .await
-            .map_err(store_failed)?;
+        let page = if hidden_keys.is_empty() {
+            housekeeping(Box::pin(verifier.page(&cursor)))
+                .await
+                .map_err(store_failed)?
+        } else {
+            housekeeping(Box::pin(verifier.hidden(&hidden_keys))).await
+        };
 
         let mut response = TransferComparison::default();
-        if page.next.is_none() {
+        if page.next.is_none() && hidden_keys.is_empty() {
             let probe = retried(|| verifier.store.hides_nested_keys(&row.spec.prefix));
             response.may_hide_keys = housekeeping(probe).await.map_err(store_failed)?;
             let entries = page.matching.objects + page.superseded + page.differences.len() as u64;

@@ -35,6 +35,7 @@ mod gateway;
 mod granted;
 mod list;
 mod lock_clock;
+mod lost_copies;
 mod memory;
 mod multipart;
 mod old_versions;

@@ -115,12 +115,15 @@ impl Source {
                 .await?;
             state = self.key_state(key, id)?;
         }
+        let replaces_lost = self.spec.updates && id.is_none() && self.has_lost_copy(key)?;
         match state.external {
             Some(_) if !state.has_tag(head) => Err(RewriteError::Impossible(
                 "its original has changed since it became an old version; restore the original or delete that version",
             )),
             None if !state.may_write => Ok(TakenOver::Superseded),
-            None if state.has_tag(head) && state.is_at(id, found.modified) => Ok(TakenOver::Unchanged),
+            None if state.has_tag(head) && state.is_at(id, found.modified) && !replaces_lost => {
+                Ok(TakenOver::Unchanged)
+            }
             _ => Box::pin(self.copy_opened(state, found, id, opened, throttle)).await,
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::port::{ByteRange, Error};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use node_backend::plain::{Details, History, PlainStore, ScanPage, ScanQuery, Version};
+use node_backend::plain::{Details, Entry, History, PlainStore, ScanPage, ScanQuery, Version};
 use node_backend::{Reply, backoff};
 use node_common::chain;
 use raft_machine::queries::{self, KeyWriter, Lookup, VersionListEntry, VersionStart, VersionsQuery};
@@ -20,8 +20,9 @@ use raft_types::{BucketId, ObjectKey};
 use super::compare::have_same_bytes;
 use super::external::shown_etag;
 use super::gateway::Gateway;
+use super::lost_copies::{LOST, is_lost};
 use super::rewrite::RewriteError::{self, Impossible};
-use super::rewrite::{StoredBody, USER};
+use super::rewrite::USER;
 use super::source_metadata::{check_attributes, check_headers};
 use super::{old_versions, superseded};
 
@@ -36,8 +37,9 @@ const OTHER_BYTES: &str = "its bytes differ from the bucket's; upload the right 
 const MISSING_VERSION: &str =
     "the bucket lacks one of its versions or delete markers, which was not copied yet or was deleted since";
 const NOT_COPIED: &str = "its bytes are only at the source; migrate again, or import with --copy";
-const LOST: &str = "its copy in the bucket has no good replica; upload it from the source with an S3 client, or, \
-    with --versions, migrate into a new bucket";
+const HIDDEN: &str = "the source does not list it, so it was not copied; copy it by name with an S3 client";
+const HIDDEN_VERSIONS: &str = "the source does not list it, so its noncurrent versions cannot be found; if you do not \
+    need them, remove it from the hidden keys";
 const UNREADABLE: &str = "it cannot be read from the bucket; check the backends with `holdfast admin status`, and if \
     they are up, upload it from the source with an S3 client";
 const SAME_SIZE: &str =
@@ -69,6 +71,24 @@ pub struct Comparison {
     pub old_versions: Option<String>,
     /// The cursor of the next page.
     pub next: Option<String>,
+}
+
+impl Comparison {
+    fn count(&mut self, key: String, verdict: Result<Verdict, RewriteError>) {
+        match verdict {
+            Ok(verdict) => {
+                self.superseded += u64::from(verdict.is_superseded);
+                for pair in verdict.pairs {
+                    self.matching.add(pair.source.size);
+                    self.unproven += u64::from(!pair.is_proven);
+                }
+            }
+            Err(error) => self.differences.push(SkippedRecord {
+                key,
+                reason: chain(&error),
+            }),
+        }
+    }
 }
 
 /// The result for a key without a difference.
@@ -114,19 +134,7 @@ impl Verifier {
             });
         }
         for (history, verdict) in page.entries.into_iter().zip(verdicts) {
-            match verdict {
-                Ok(verdict) => {
-                    comparison.superseded += u64::from(verdict.is_superseded);
-                    for pair in verdict.pairs {
-                        comparison.matching.add(pair.source.size);
-                        comparison.unproven += u64::from(!pair.is_proven);
-                    }
-                }
-                Err(error) => comparison.differences.push(SkippedRecord {
-                    key: history.key,
-                    reason: chain(&error),
-                }),
-            }
+            comparison.count(history.key, verdict);
         }
         let omits_versions =
             self.spec.backend.is_none() && !self.spec.copies_versions && !self.store.is_local();
@@ -134,6 +142,39 @@ impl Verifier {
             return Ok(self.find_old_versions("", comparison).await);
         }
         Ok(comparison)
+    }
+
+    /// Compares objects that the source does not list, named `BUCKET/KEY`. Ignores those outside the transfer.
+    pub async fn hidden(&self, names: &[String]) -> Comparison {
+        let mut comparison = Comparison::default();
+        for name in names {
+            if let Some((bucket, key)) = name.split_once('/')
+                && self.store.bucket_name() == Some(bucket)
+                && key.starts_with(&self.spec.prefix)
+            {
+                let verdict = self.check_hidden(key).await;
+                comparison.count(key.to_owned(), verdict);
+            }
+        }
+        comparison
+    }
+
+    async fn check_hidden(&self, key: &str) -> Result<Verdict, RewriteError> {
+        let head = match retried(|| self.store.head(key)).await {
+            Err(error) if error.is_not_found() => return Err(Impossible(HIDDEN_VERSIONS)),
+            head => head?,
+        };
+        let history = History::from(Entry {
+            key: key.to_owned(),
+            size: head.size,
+            tag: Some(head.tag),
+            modified_ms: head.modified_ms,
+        });
+        match self.check(&history).await {
+            Err(Impossible(MISSING | CHANGED)) => Err(Impossible(HIDDEN)),
+            Ok(_) if self.spec.copies_versions => Err(Impossible(HIDDEN_VERSIONS)),
+            verdict => verdict,
+        }
     }
 
     async fn check(&self, history: &History) -> Result<Verdict, RewriteError> {
@@ -341,17 +382,6 @@ fn conflict(source: &Version, held: &[VersionEntry]) -> &'static str {
         }
         _ => superseded::NEWER_AT_SOURCE,
     }
-}
-
-/// Whether one of the version's blobs has no present replica.
-fn is_lost(tables: &impl ReadTables, object: &ObjectRecord) -> Result<bool, Fault> {
-    let bodies = StoredBody::all_of(tables, object)?;
-    for piece in bodies.iter().flat_map(|body| &body.record.pieces) {
-        if queries::blob(tables, piece.blob)?.is_none_or(|blob| blob.present() == 0) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 /// Whether the entry has the source's ETag, or was copied from an original with its tag. Delete markers are all alike.

@@ -18,6 +18,7 @@ use super::numbered::required;
 use super::stop::Stop;
 use super::take_over::take_over;
 use super::versions::{self, Place};
+use crate::effect::Effect;
 use crate::port::ReadTables;
 use crate::{queries, rows};
 
@@ -46,6 +47,7 @@ pub(super) fn change<T: ReadTables>(
         default_retention: None,
         ..Place::new(bucket, &settings, key)
     };
+    let starts_run = !matches!(change, TransferChange::Save(_));
     match change {
         TransferChange::Import(_) | TransferChange::TakeOver(_) if row.is_cancelled || row.spec.is_export => {
             return Err(Rejection::Changed.into());
@@ -77,6 +79,9 @@ pub(super) fn change<T: ReadTables>(
     }
     row.revision += 1;
     context.put(&key, &row);
+    if starts_run {
+        context.effect(Effect::Changed(Table::Transfers));
+    }
     Ok(Outcome::Done)
 }
 

@@ -1,9 +1,11 @@
 //! `holdfast admin import`, `migrate`, `export` and `transfers`.
 
+mod hidden_keys;
 mod report;
 mod runs;
 mod verify;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use api::admin::proto::transfer_runs_client::TransferRunsClient;
@@ -41,11 +43,14 @@ pub(super) struct ImportArgs {
 enum ImportCommand {
     /// Let the imports of a bucket delete originals, now and from now on: each once its object has been copied,
     /// overwritten or deleted. Originals that another program has changed are kept.
+    ///
+    /// First stop the programs that overwrite originals, or enable versioning at the provider. Otherwise MinIO and
+    /// directories lose a write that arrives between the last check and the delete.
     Commit {
         /// The bucket that was imported.
         #[arg(long)]
         bucket: String,
-        /// Do not ask for confirmation.
+        /// Confirm without a prompt that no other program overwrites unversioned originals.
         #[arg(long)]
         yes: bool,
     },
@@ -160,6 +165,10 @@ enum TransfersCommand {
         /// Read both sides and compare the bytes as well as the metadata. A directory needs this.
         #[arg(long)]
         bytes: bool,
+        /// Also compare the objects in this file, one BUCKET/KEY per line. MinIO needs this, because it does not list
+        /// every key. The guide "Move from MinIO" shows how to create the file.
+        #[arg(long, value_name = "FILE")]
+        hidden_keys: Option<PathBuf>,
     },
     /// Stop a transfer. Objects that an import or migration has not copied leave the bucket and stay at their source.
     Cancel {
@@ -264,7 +273,8 @@ impl ImportArgs {
             return Err(CallError::Said(Error::NotFound(format!("bucket {bucket} has no import"))).into());
         }
         if !yes {
-            consent::obtain("delete the originals that the bucket no longer needs").await?;
+            consent::obtain("confirm that no other program overwrites unversioned originals, and delete those that the bucket no \
+                 longer needs").await?;
         }
         let mut ended = Vec::new();
         for import in imports {
@@ -352,9 +362,22 @@ impl TransfersArgs {
                 form.write(&last_runs, |all| show(all))?;
                 last_runs.iter().try_for_each(Report::check)
             }
-            TransfersCommand::Verify { selection, bytes } => {
+            TransfersCommand::Verify {
+                selection,
+                bytes,
+                hidden_keys,
+            } => {
+                let hidden = hidden_keys.as_deref().map(hidden_keys::read).transpose()?;
                 let transfers = selection.resolve(node).await?;
-                verify::verify(node, &transfers, selection.remote.as_deref(), bytes, form).await
+                verify::verify(
+                    node,
+                    &transfers,
+                    selection.remote.as_deref(),
+                    bytes,
+                    hidden.as_deref(),
+                    form,
+                )
+                .await
             }
             TransfersCommand::Cancel {
                 name: Name { bucket, id },

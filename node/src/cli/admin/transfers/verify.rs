@@ -14,12 +14,13 @@ use crate::cli::admin::{AdminError, OutputFormat};
 
 /// Further differences are only counted.
 const MOST_LISTED: usize = 10_000;
+const HIDDEN_PER_REQUEST: usize = 100;
 
 const NOT_MIGRATED: &str = "no migration covers the whole bucket; run `holdfast admin migrate` with --all-buckets or \
     --source-bucket, or verify the transfers one by one";
 
-const HIDDEN_KEYS: &str = "this covers only listed keys, and MinIO does not list `a/b` while it has an object `a`; \
-    before you drop it, follow \"Find hidden keys\" in the guide \"Move from MinIO\"";
+const HIDDEN_KEYS: &str = "MinIO does not list `a/b` while it has an object `a`; search its drives as in \
+    \"Find hidden keys\" in the guide \"Move from MinIO\", and pass the result with --hidden-keys";
 
 /// The sum of all pages of one transfer.
 #[derive(Default, Serialize)]
@@ -39,6 +40,8 @@ struct Verification {
     obstacles: Vec<String>,
     /// Whether the verdict omits keys that the source does not list.
     may_hide_keys: bool,
+    /// How many such keys a search of the drives has found, in all buckets.
+    hidden_keys: Option<usize>,
     can_drop_source: bool,
 }
 
@@ -52,7 +55,10 @@ impl Verification {
         self.different += page.differences.len() as u64;
         self.differences.extend(page.differences);
         self.differences.truncate(MOST_LISTED);
-        self.may_hide_keys |= page.may_hide_keys;
+        if page.may_hide_keys && self.hidden_keys.is_none() {
+            self.may_hide_keys = true;
+            self.obstacles.push(HIDDEN_KEYS.to_owned());
+        }
         self.obstacles.extend(page.obstacles);
         self.can_drop_source =
             page.next.is_none() && self.different + self.unproven == 0 && self.obstacles.is_empty();
@@ -94,9 +100,6 @@ impl Verification {
             "must be kept"
         };
         lines.push(format!("the source {:?} {verdict}", self.source));
-        if self.may_hide_keys {
-            lines.push(HIDDEN_KEYS.to_owned());
-        }
         lines.join("\n  ")
     }
 }
@@ -106,11 +109,12 @@ pub(super) async fn verify(
     transfers: &[Report],
     remote: Option<&str>,
     reads_bytes: bool,
+    hidden: Option<&[String]>,
     form: OutputFormat,
 ) -> Result<(), AdminError> {
     let mut all = Vec::new();
     for report in transfers {
-        all.push(compare(node, report, reads_bytes).await?);
+        all.push(compare(node, report, reads_bytes, hidden).await?);
     }
     if let Some(remote) = remote {
         let mut request = ListRemoteBucketsRequest::default();
@@ -149,19 +153,30 @@ fn unmigrated(remote: &str, mut buckets: Vec<String>, transfers: &[Report]) -> V
     failed.collect()
 }
 
-async fn compare(node: &AdminClient, report: &Report, reads_bytes: bool) -> Result<Verification, CallError> {
+async fn compare(
+    node: &AdminClient,
+    report: &Report,
+    reads_bytes: bool,
+    hidden: Option<&[String]>,
+) -> Result<Verification, CallError> {
     let transfer = &report.transfer;
     let mut sum = Verification {
         bucket: transfer.bucket.clone(),
         id: transfer.id,
         source: format!("{}/{}", report.store(), transfer.prefix),
         versions: report.options.versions,
+        hidden_keys: hidden.map(<[String]>::len),
         ..Verification::default()
     };
     let mut request = VerifyTransferRequest::default();
     request.bucket.clone_from(&transfer.bucket);
     request.id = transfer.id;
     request.bytes = reads_bytes;
+    for names in hidden.unwrap_or_default().chunks(HIDDEN_PER_REQUEST) {
+        let mut by_name = request.clone();
+        by_name.hidden_keys.extend_from_slice(names);
+        sum.add_page(next_page(node, &by_name).await?);
+    }
     let mut follower = Follower::new();
     loop {
         let page = match next_page(node, &request).await {
@@ -211,11 +226,16 @@ mod tests {
     }
 
     #[test]
-    fn the_verdict_names_hidden_keys() {
-        let mut sum = Verification::default();
-        assert!(!sum.text().contains(HIDDEN_KEYS));
-        sum.add_page(serde_json::from_value(json!({"may_hide_keys": true})).unwrap());
-        assert!(sum.text().contains(HIDDEN_KEYS));
+    fn minio_needs_a_search_for_hidden_keys() {
+        for (hidden_keys, can_drop) in [(None, false), (Some(0), true)] {
+            let mut sum = Verification {
+                hidden_keys,
+                ..Verification::default()
+            };
+            sum.add_page(serde_json::from_value(json!({"may_hide_keys": true})).unwrap());
+            assert_eq!(sum.can_drop_source, can_drop);
+            assert_eq!(sum.text().contains(HIDDEN_KEYS), !can_drop);
+        }
     }
 
     #[test]

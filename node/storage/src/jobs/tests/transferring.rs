@@ -12,12 +12,14 @@ use node_backend::plain::{
 use node_backend::{ByteRange, Error, ErrorKind, Operation, ReadBody, Reply};
 use parking_lot::Mutex;
 use raft_machine::queries;
-use raft_types::commands::{BucketTarget, ConfigureBucket, SetVersioning, TransferChange};
+use raft_types::commands::{
+    BucketTarget, ConfigureBucket, JobChange, MarkSuspect, SetVersioning, TransferChange,
+};
 use raft_types::keys::TransferKey;
 use raft_types::records::{BucketLock, TransferPhase, TransferProgress, TransferSpec, Versioning};
 use raft_types::{BackendName, Command, TransferId};
 
-use crate::jobs::Jobs;
+use crate::jobs::{JobId, JobTimes, Jobs};
 use crate::objects::{Source, Stores, Verifier};
 use crate::testing::{World, until};
 
@@ -110,16 +112,16 @@ struct Fixture {
 
 impl Fixture {
     async fn migration() -> Self {
-        Self::with_min_age(Duration::ZERO).await
+        Self::with_times(|times| times.min_age = Duration::ZERO).await
     }
 
     async fn import(min_age: Duration) -> Self {
-        let mut fixture = Self::with_min_age(min_age).await;
+        let mut fixture = Self::with_times(|times| times.min_age = min_age).await;
         fixture.source.spec.backend = Some(fixture.world.backends[0].id);
         fixture
     }
 
-    async fn with_min_age(min_age: Duration) -> Self {
+    async fn with_times(change: impl FnOnce(&mut JobTimes)) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let store = Arc::new(TestStore {
             directory: Directory::new(store_name(), folder.path().to_owned()),
@@ -130,7 +132,7 @@ impl Fixture {
         let parts = Arc::get_mut(&mut world.jobs.shared.gateway.parts).unwrap();
         parts.stores = Arc::new(OneStore(Arc::<TestStore>::clone(&store)));
         let mut job_parts = world.take_jobs();
-        job_parts.times.min_age = min_age;
+        change(&mut job_parts.times);
         let jobs = Jobs::start(job_parts);
         let found = queries::bucket_by_name(&world.metadata.local(), &"bucket".parse().unwrap());
         let source = Source {
@@ -189,6 +191,18 @@ impl Fixture {
         let view = self.world.metadata.local();
         let rows = queries::skipped(&view, self.source.bucket, self.source.transfer, 0, 1000);
         rows.unwrap().into_iter().map(|row| row.key).collect()
+    }
+
+    /// Marks every replica of the key's current version as suspect.
+    async fn lose(&self, key: &str) {
+        let pause = JobId::Repair.control(JobChange::Pause("it would clear the suspects".to_owned()));
+        self.world.metadata.execute(pause).await.unwrap();
+        let blob = self.world.blobs_of(key)[0];
+        for replica in self.world.blob(blob).replicas {
+            let address = replica.address();
+            let command = Command::MarkSuspect(MarkSuspect { blob, address });
+            self.world.metadata.execute(command).await.unwrap();
+        }
     }
 
     async fn enable_versioning(&self) {
@@ -389,5 +403,44 @@ async fn verify_compares_user_metadata() {
     fixture.start().await;
     fixture.store.details.lock().head.metadata = [("a".to_owned(), "b".to_owned())].into();
     assert!(fixture.differences().await.contains("user metadata"));
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn a_run_starts_without_a_tick() {
+    let fixture = Fixture::with_times(|times| times.repair_tick = Duration::from_secs(3600)).await;
+    fixture.write("k", "text");
+    // Lets the job take its first step.
+    fixture.enable_versioning().await;
+    assert_eq!(fixture.start().await.copied.objects, 1);
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn update_replaces_a_lost_copy() {
+    let mut fixture = Fixture::migration().await;
+    fixture.write("k", "text");
+    fixture.start().await;
+    fixture.lose("k").await;
+    assert_eq!(fixture.start().await.skipped, 1);
+
+    fixture.source.spec.updates = true;
+    assert_eq!(fixture.start().await.copied.objects, 1);
+    assert!(fixture.skipped().is_empty());
+    assert_eq!(fixture.world.get("k").await.unwrap(), "text");
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn a_lost_noncurrent_copy_is_reported() {
+    let mut fixture = Fixture::migration().await;
+    fixture.enable_versioning().await;
+    fixture.source.spec.copies_versions = true;
+    fixture.source.spec.updates = true;
+    fixture.write("k", "text");
+    fixture.start().await;
+    fixture.lose("k").await;
+    fixture.world.put("k", &"client".into()).await.unwrap();
+    assert_eq!(fixture.start().await.skipped, 1);
     fixture.finish().await;
 }

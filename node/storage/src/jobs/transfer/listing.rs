@@ -113,6 +113,7 @@ impl Run {
 
     async fn visit_and_refresh(&self, key: &ObjectKey, versions: &[Version]) -> Result<Listed, RewriteError> {
         let listed = self.visit(key, versions).await?;
+        self.source.check_replicas(key, versions).await?;
         // An external version gets its tags and lock when it is copied. A client's version keeps its own.
         if self.row.spec.refreshes_attributes
             && self.external(key)?.is_none()
@@ -146,7 +147,8 @@ impl Run {
             let is_rewritten = known
                 .modified
                 .is_some_and(|time| time.seconds() < MillisUtc(newest.modified_ms).seconds());
-            let is_unchanged = tag.as_ref() == Some(&known.tag) && !(spec.updates && is_rewritten);
+            let needs_copy = spec.updates && (is_rewritten || self.source.has_lost_copy(key)?);
+            let is_unchanged = tag.as_ref() == Some(&known.tag) && !needs_copy;
             // The old tag of a changed object stays recorded, so that every run reports the change.
             if is_unchanged || (!spec.updates && self.is_copied(key)?) {
                 return self.account_for(key, tag.as_deref(), newest.modified_ms).await;

@@ -12,9 +12,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use node_backend::meter::housekeeping;
-use raft_machine::{Fault, queries};
-use raft_types::keys::TransferKey;
+use raft_machine::{Effect, Fault, queries};
+use raft_types::keys::{Table, TransferKey};
 use raft_types::records::{BackendState, Tally, TransferPhase, TransferRecord};
+use tokio::sync::broadcast;
+use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 
 use super::runner::{Job, Scope, Turn};
@@ -31,6 +33,7 @@ pub(super) struct Transfers {
     running: BTreeMap<TransferKey, JoinSet<Option<Counts>>>,
     /// The counts at the start of a transfer's last run, if that left nothing to retry.
     settled: BTreeMap<TransferKey, Counts>,
+    effects: Option<broadcast::Receiver<Effect>>,
 }
 
 /// While these are unchanged, no further original of an import becomes unneeded.
@@ -47,7 +50,15 @@ impl Job for Transfers {
     const TRACES_STEPS: bool = false;
 
     async fn wait(&mut self, shared: &Shared) {
-        next_tick(shared.times.repair_tick).await;
+        let Some(effects) = &mut self.effects else {
+            // The first step finds the runs that were started before this.
+            self.effects = Some(shared.metadata.handle().effects());
+            return;
+        };
+        tokio::select! {
+            () = next_tick(shared.times.repair_tick) => {}
+            () = run_started(effects) => {}
+        }
     }
 
     async fn step(
@@ -110,6 +121,17 @@ impl Job for Transfers {
         self.running.clear();
         self.settled.clear();
         Ok(())
+    }
+}
+
+/// Completes when an operator starts, commits or cancels a transfer. The next tick covers a missed effect.
+async fn run_started(effects: &mut broadcast::Receiver<Effect>) {
+    loop {
+        match effects.recv().await {
+            Ok(Effect::Changed(Table::Transfers)) => return,
+            Ok(_) | Err(RecvError::Lagged(_)) => {}
+            Err(RecvError::Closed) => return std::future::pending().await,
+        }
     }
 }
 

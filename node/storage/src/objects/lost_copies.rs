@@ -1,0 +1,80 @@
+//! Recognizes copies that are known to have no good replica, and so still need their source.
+
+use api::port::Error;
+use node_backend::plain::Version;
+use raft_machine::queries::{self, KeyWriter};
+use raft_machine::{Fault, ReadTables};
+use raft_types::records::{ObjectRecord, VersionEntry};
+use raft_types::{BucketId, ObjectKey};
+
+use super::external::Source;
+use super::rewrite::{RewriteError, StoredBody};
+use super::verify::all_versions;
+
+pub(super) const LOST: &str = "its copy in the bucket has no good replica; run `migrate --update` or upload it with an \
+    S3 client, or, with --versions, migrate into a new bucket";
+
+impl Source {
+    /// Whether a transfer wrote the key's current version, and that is lost.
+    pub(crate) fn has_lost_copy(&self, key: &ObjectKey) -> Result<bool, Fault> {
+        let view = self.gateway.parts.metadata.local();
+        let Some(object) = queries::current(&view, self.bucket, key)? else {
+            return Ok(false);
+        };
+        Ok(is_lost(&view, &object)? && queries::key_writer(&view, self.bucket, key)? != KeyWriter::Client)
+    }
+
+    /// Fails if the copy of one of the store's `versions` is lost.
+    pub(crate) async fn check_replicas(
+        &self,
+        key: &ObjectKey,
+        versions: &[Version],
+    ) -> Result<(), RewriteError> {
+        let mut has_loss = self.has_lost_copy(key)?;
+        if self.spec.copies_versions {
+            let view = self.gateway.parts.metadata.local();
+            let bucket = self.bucket;
+            let key = key.clone();
+            let versions = versions.to_vec();
+            let search =
+                tokio::task::spawn_blocking(move || has_lost_version(&view, bucket, &key, &versions));
+            has_loss |= search.await.map_err(|_| Error::Internal)??;
+        }
+        if has_loss {
+            return Err(RewriteError::Impossible(LOST));
+        }
+        Ok(())
+    }
+}
+
+/// A copy has the size and the time of its original.
+fn has_lost_version(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    key: &ObjectKey,
+    originals: &[Version],
+) -> Result<bool, Fault> {
+    for entry in all_versions(tables, bucket, key)? {
+        let VersionEntry::Object(object) = entry else {
+            continue;
+        };
+        let is_original = |version: &Version| {
+            version.size == object.size && version.modified_ms / 1000 == object.modified.0 / 1000
+        };
+        if is_lost(tables, &object)? && originals.iter().any(is_original) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether one of the version's blobs has no present replica.
+pub(super) fn is_lost(tables: &impl ReadTables, object: &ObjectRecord) -> Result<bool, Fault> {
+    let bodies = StoredBody::all_of(tables, object)?;
+    for piece in bodies.iter().flat_map(|body| &body.record.pieces) {
+        if queries::blob(tables, piece.blob)?.is_none_or(|blob| blob.present() == 0) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
