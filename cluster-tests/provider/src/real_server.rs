@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -140,6 +140,11 @@ impl RealServer {
             ServerKind::Minio | ServerKind::MinioObjectLock | ServerKind::Garage => {}
         }
         Some(server)
+    }
+
+    /// The data directory of a MinIO.
+    pub fn minio_drive(&self) -> PathBuf {
+        self.folder.path().join("data")
     }
 
     /// The address of the S3 API.

@@ -11,7 +11,7 @@ use http::Method;
 
 use crate::job_board::admin;
 use crate::pass_through::direct;
-use crate::transfers::{PATIENCE, remote, run, with_bucket};
+use crate::transfers::{PATIENCE, remote, run, with_slow_ticks};
 
 /// Compares the keys and bytes of a source bucket and a bucket of the cluster.
 pub(crate) fn rclone_check(
@@ -61,13 +61,16 @@ async fn assert_migrates(server: &RealServer) {
     let keys = fill(&source).await;
     let store = Store::fs("disk");
     let remotes = format!("remotes:\n{}", remote("old", server, "store"));
-    let cluster = with_bucket(1, &[&store], &remotes).await;
+    let cluster = with_slow_ticks(1, &store, &remotes).await;
     let s3 = cluster.client(0);
+
+    let estimate = run(&cluster, "migrate old --bucket bucket --prefix docs --dry-run");
+    assert_eq!(estimate["objects"], 1_012);
 
     admin(&cluster, 0, "jobs pause transfer").expect(0);
     run(&cluster, "migrate old --bucket bucket --detach");
     assert_eq!(s3.get("/bucket/docs.zip").await.expect(200).text(), "docs.zip");
-    assert!(s3.list("bucket").await.is_sorted_by(|one, next| one < next));
+    assert_eq!(s3.list("bucket").await, keys);
     admin(&cluster, 0, "jobs resume transfer").expect(0);
     assert_eq!(run(&cluster, "migrate old --bucket bucket")["left_objects"], 0);
     assert_eq!(s3.list("bucket").await, keys);

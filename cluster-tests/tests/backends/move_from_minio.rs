@@ -159,6 +159,18 @@ async fn assert_permissions(address: SocketAddr) {
     reader.get("/vault/held").await.expect(403);
 }
 
+/// Runs the guide's search on the server's drive. Returns the command that verifies with its result.
+fn search_drive(server: &RealServer, home: &Path) -> String {
+    let guide = include_str!("../../../docs/guides/move-from-minio.md");
+    let block = guide.split("```").find(|block| block.contains("xl.meta"));
+    let script = block.unwrap().strip_prefix("sh").unwrap();
+    let mut search = tools::command(Path::new("/bin/sh"), home);
+    search.current_dir(server.minio_drive()).args(["-c", script]);
+    tools::succeed(&mut search);
+    let file = home.join("hidden-keys.txt");
+    format!("transfers verify --remote old --hidden-keys {}", file.display())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_minio_is_moved_under_writes() {
     let [Some(mc), Some(rclone)] = ["mc", "rclone"].map(|name| tools::find_or_skip(TEST, name)) else {
@@ -198,22 +210,31 @@ async fn a_minio_is_moved_under_writes() {
         (text == "followed").then_some(()).ok_or(text)
     })
     .await;
-    admin(&cluster, 0, "transfers verify --remote old").expect(1);
+    admin(&cluster, 0, &search_drive(&server, home.path())).expect(1);
 
     stops.store(true, Ordering::Relaxed);
     writes.await.unwrap();
     old.delete("/site/obsolete").await.expect(204);
     run(&cluster, "transfers cutover --remote old");
-    let verified = run(&cluster, "transfers verify --remote old --bytes");
+    let unsearched = admin(&cluster, 0, "--json transfers verify --remote old").expect(1);
+    assert_eq!(unsearched.json()[0]["may_hide_keys"], true);
+    let verify = search_drive(&server, home.path());
+    let verified = run(&cluster, &format!("{verify} --bytes"));
     assert_eq!(verified.as_array().unwrap().len(), BUCKETS.len());
-    assert_eq!(verified[0]["may_hide_keys"], true);
     for bucket in BUCKETS {
         rclone_check(&rclone, &server, bucket, &cluster, bucket);
     }
     assert_eq!(history(&new).await, history(&old).await);
     assert_same_documents(&old, &new).await;
+
+    old.put("/site/index.html/hidden", "text").await.expect(200);
+    let verify = search_drive(&server, home.path());
+    let refused = admin(&cluster, 0, &verify).expect(1);
+    assert!(refused.out.contains("index.html/hidden"), "{}", refused.out);
+    new.put("/site/index.html/hidden", "text").await.expect(200);
+    run(&cluster, &verify);
     old.put("/late", "").await.expect(200);
-    admin(&cluster, 0, "transfers verify --remote old").expect(1);
+    admin(&cluster, 0, &verify).expect(1);
 
     drop(server);
     assert_permissions(cluster.node(0).address()).await;

@@ -29,6 +29,17 @@ pub(crate) async fn with_bucket(size: usize, stores: &[&Store], extra: &str) -> 
     cluster
 }
 
+/// For tests with many objects. At the usual 20 ms, the idle jobs of a debug build take a quarter of a core.
+pub(crate) async fn with_slow_ticks(size: usize, store: &Store, extra: &str) -> Cluster {
+    let mut cluster = Cluster::prepare_over(size, &[store], extra).await;
+    for node in 0..size {
+        cluster.node(node).configure("interval: 20ms", "interval: 300ms");
+    }
+    cluster.run_all().await;
+    cluster.client(0).put("/bucket", "").await.expect(200);
+    cluster
+}
+
 pub(crate) fn run(cluster: &Cluster, words: &str) -> Value {
     admin(cluster, 0, &format!("--json {words}")).expect(0).json()
 }
@@ -368,7 +379,8 @@ async fn insist(s3: &Client, method: Method, key: &str, body: &str) -> cluster_t
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_migration_under_writes_deletes_and_a_leader_kill_matches_the_model() {
-    const OBJECTS: usize = 10_000;
+    // Three pages of a listing: the leader dies after the first.
+    const OBJECTS: usize = 3_000;
     let Some(server) = RealServer::start(ServerKind::Minio) else {
         return;
     };
@@ -394,7 +406,7 @@ async fn a_migration_under_writes_deletes_and_a_leader_kill_matches_the_model() 
         remote("old", &server, "store"),
         remote("out", &server, "exported")
     );
-    let mut cluster = with_bucket(3, &[&store], &remotes).await;
+    let mut cluster = with_slow_ticks(3, &store, &remotes).await;
     let leader = cluster.leader().await;
     let (other, is_done) = ((leader + 1) % 3, AtomicBool::new(false));
     let s3 = cluster.client(other);

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use cluster_tests_provider::{BUCKET, Dialect, Double, Provider, REGION, RealServer};
 use serde_json::{Value, json};
@@ -21,9 +21,7 @@ const SMALL_OBJECTS: usize = 4_000;
 /// More than one page of a listing.
 const REPEATED_OBJECTS: usize = 1_500;
 /// The limit for one migration.
-const TIMEOUT: Duration = Duration::from_secs(200);
-/// Each poll starts a process, which takes CPU time from the node.
-const POLL: Duration = Duration::from_millis(100);
+const TIMEOUT: &str = "200s";
 /// The node's subfolder of the plan's folders.
 const NODE: &str = "migration";
 
@@ -168,14 +166,10 @@ impl<'a> Node<'a> {
 
     /// Seconds until the bucket holds all `objects` of the remote.
     fn migrate(&self, flags: &[&str], objects: usize) -> Result<f64, SuiteError> {
-        let mut arguments = vec!["migrate", "old", "--bucket", BUCKET, "--detach"];
+        let mut arguments = vec!["migrate", "old", "--bucket", BUCKET];
         arguments.extend_from_slice(flags);
         let begun = Instant::now();
-        let mut transfer = self.admin(&arguments)?;
-        while transfer["state"] != "done" && begun.elapsed() < TIMEOUT {
-            std::thread::sleep(POLL);
-            transfer = self.admin(&["transfers"])?[0].clone();
-        }
+        let transfer = self.admin(&arguments)?;
         let is_complete = transfer["state"] == "done"
             && transfer["listed_objects"] == objects
             && transfer["left_objects"] == 0
@@ -187,8 +181,10 @@ impl<'a> Node<'a> {
     }
 
     fn admin(&self, arguments: &[&str]) -> Result<Value, SuiteError> {
-        let mut command = Command::new(&self.plan.holdfast);
+        let mut command = Command::new("timeout");
         command
+            .args(["--verbose", TIMEOUT])
+            .arg(&self.plan.holdfast)
             .args(["admin", "--json", "--data-dir"])
             .arg(self.plan.disk.join(NODE).join("data"))
             .args(arguments);
