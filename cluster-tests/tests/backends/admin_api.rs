@@ -66,6 +66,10 @@ async fn the_api_serves_grpc_calls_and_the_orchestrators_endpoints_to_the_token_
         4
     );
     assert!(call("GET /openapi.json", "").1["paths"]["/admin/api/v1/Admin/GetStatus"].is_object());
+    let preview = call("DELETE /backends/first?purge=true", "").1;
+    assert_eq!(preview["object_count"], 1);
+    let token = preview["confirm_token"].as_str().unwrap();
+    let confirmed = format!("DELETE /backends/first?purge=true&confirm={token}");
     for (request, body, status) in [
         (
             "POST /v1/Admin/StatObject",
@@ -83,6 +87,10 @@ async fn the_api_serves_grpc_calls_and_the_orchestrators_endpoints_to_the_token_
         ("POST /rotate-encryption-key", r#"{"old_key_id":"nonsense"}"#, 400),
         ("PUT /status", "", 405),
         ("DELETE /backends/first", "", 409),
+        (confirmed.as_str(), "", 409),
+        ("DELETE /backends/second?purge=true", "", 200),
+        ("DELETE /backends/second?purge=true&confirm=wrong", "", 400),
+        ("DELETE /backends/none?purge=true", "", 404),
         ("POST /backends/first/drain", "", 202),
         ("GET /backends/first/drain", "", 200),
         ("DELETE /backends/first/drain", "", 200),

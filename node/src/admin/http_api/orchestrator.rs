@@ -26,6 +26,9 @@ use crate::lifecycle::chain;
 /// How long a request waits for a job before it reports that the job goes on.
 const JOB_WAIT: Duration = Duration::from_secs(30);
 
+/// Confirms a purge. It need not be secret or expire, because a purge removes only an empty backend.
+const CONFIRM_TOKEN: &str = "remove-if-empty";
+
 pub(super) struct Endpoint {
     pub(super) method: &'static str,
     pub(super) path: &'static str,
@@ -56,7 +59,7 @@ pub(super) fn endpoints() -> Vec<Endpoint> {
         post "/backends/{name}/drain" as ChangeBackend => |call, name| change(call, name, BackendAction::Drain), "Starts a drain.";
         get "/backends/{name}/drain" as ListDrains => drain, "The progress of a drain.";
         delete "/backends/{name}/drain" as ChangeBackend => |call, name| change(call, name, BackendAction::Cancel), "Cancels a drain.";
-        delete "/backends/{name}" as ChangeBackend => |call, name| change(call, name, BackendAction::Remove), "Removes an empty backend.";
+        delete "/backends/{name}" as ChangeBackend => remove, "Removes an empty backend. `?purge=true` without `confirm` only shows what it holds.";
         post "/encrypt-existing" as ControlJob => |call| convert(call, false), "Encrypts unencrypted objects; waits up to 30 s.";
         post "/decrypt-existing" as ControlJob => |call| convert(call, true), "Decrypts encrypted objects; waits up to 30 s.";
         post "/rotate-encryption-key" as CheckVault => rotate, "Waits up to 30 s until the configured master key wraps all bucket keys.";
@@ -104,12 +107,16 @@ async fn status(Extension(caller): Call) -> Reply {
     ))
 }
 
+/// The value of a query parameter, still percent-encoded.
+fn parameter<'a>(query: &'a str, name: &str) -> Option<&'a str> {
+    query
+        .split('&')
+        .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+}
+
 async fn locations(Extension(caller): Call, RawQuery(query): RawQuery) -> Reply {
     let query = query.unwrap_or_default().replace('+', " ");
-    let path = query
-        .split('&')
-        .find_map(|pair| pair.strip_prefix("key="))
-        .unwrap_or_default();
+    let path = parameter(&query, "key").unwrap_or_default();
     let path = percent_decode_str(path).decode_utf8_lossy();
     let (bucket, key) = path
         .split_once('/')
@@ -186,6 +193,31 @@ async fn change(Extension(caller): Call, Path(backend): Path<String>, action: Ba
         _ => (StatusCode::ACCEPTED, "removal started"),
     };
     Ok(Json(code, json!({"status": status, "backend": backend})))
+}
+
+/// s3-orchestrator's clients send a purge twice: as a preview, then with the preview's token.
+async fn remove(call: Call, Path(name): Path<String>, RawQuery(query): RawQuery) -> Reply {
+    let query = query.unwrap_or_default();
+    let is_purge = parameter(&query, "purge").is_some_and(|value| value != "false");
+    let token = parameter(&query, "confirm").unwrap_or_default();
+    if !is_purge || token == CONFIRM_TOKEN {
+        return change(call, Path(name), BackendAction::Remove).await;
+    }
+    if !token.is_empty() {
+        return Err(Error::Invalid("wrong `confirm`; omit it to get the confirm_token".to_owned()).into());
+    }
+    let backends = call.administrator.backends().await?;
+    let backend = backends
+        .iter()
+        .find(|backend| backend.name == name && backend.state != BackendState::Removed)
+        .ok_or_else(|| Error::NotFound("there is no such backend".to_owned()))?;
+    Ok(ok(json!({
+        "status": "confirmation required",
+        "backend": name,
+        "object_count": backend.replicas,
+        "total_bytes": backend.stored_bytes,
+        "confirm_token": CONFIRM_TOKEN,
+    })))
 }
 
 async fn drain(Extension(caller): Call, Path(name): Path<String>) -> Reply {
