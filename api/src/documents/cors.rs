@@ -48,7 +48,8 @@ fn matches(pattern: &str, text: &str) -> bool {
 }
 
 impl Cors {
-    pub(crate) fn parse(text: &str) -> Result<Self, Invalid> {
+    #[doc(hidden)]
+    pub fn parse(text: &str) -> Result<Self, Invalid> {
         let mut cors: Self = xml::parse(text, "CORSConfiguration")?;
         for rule in &cors.rules {
             let problem = if cors.rules.len() > MAX_RULES {
@@ -87,7 +88,8 @@ impl Cors {
         Ok(cors)
     }
 
-    pub(crate) fn document(&self) -> String {
+    #[doc(hidden)]
+    pub fn document(&self) -> String {
         xml::write("CORSConfiguration", self)
     }
 

@@ -144,7 +144,8 @@ fn after(start: u64, days: u32, day: u64) -> u64 {
 }
 
 impl Lifecycle {
-    pub(crate) fn parse(text: &str) -> Result<Self, Invalid> {
+    #[doc(hidden)]
+    pub fn parse(text: &str) -> Result<Self, Invalid> {
         let mut lifecycle: Self = xml::parse(text, "LifecycleConfiguration")?;
         if lifecycle.rules.len() > MAX_RULES {
             return invalid(
@@ -168,7 +169,8 @@ impl Lifecycle {
         Ok(lifecycle)
     }
 
-    pub(crate) fn document(&self) -> String {
+    #[doc(hidden)]
+    pub fn document(&self) -> String {
         xml::write("LifecycleConfiguration", self)
     }
 

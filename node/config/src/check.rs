@@ -84,6 +84,13 @@ impl<'a> Check<'a> {
         parent: &str,
         voice: WarningScope,
     ) -> Option<(Value, Origin)> {
+        if key.is_filter
+            && let Some(raw) = dict.get(key.name)
+            && is_empty(raw)
+        {
+            let message = "must not be empty; give it a value, or remove it to set no limit";
+            self.report(raw.tag(), &join(parent, key.name), message.to_owned());
+        }
         let mut given = std::iter::once(&key.name)
             .chain(key.aliases)
             .filter_map(|name| dict.get(*name).map(|raw| (*name, raw)))
@@ -315,6 +322,14 @@ impl<'a> Check<'a> {
             message,
             layer,
         });
+    }
+}
+
+fn is_empty(raw: &Raw) -> bool {
+    match raw {
+        Raw::Empty(..) => true,
+        Raw::Array(_, items) => items.is_empty(),
+        _ => false,
     }
 }
 

@@ -14,6 +14,7 @@ use node_common::{
     ReplicationSettings, Shortage,
 };
 use node_planner::RoutingStrategy;
+use raft_types::commands::DeclaredBucket;
 use raft_types::{BackendName, BucketName, Feature, FeatureV2};
 use zeroize::Zeroizing;
 
@@ -83,6 +84,13 @@ pub struct ClusterSettings {
     /// The configuration file that these settings were loaded from; empty for settings from the cluster.
     #[doc(hidden)]
     pub file: Arc<crate::FileSource>,
+    /// The buckets whose versioning or documents are declared.
+    #[doc(hidden)]
+    pub declared_buckets: Vec<DeclaredBucket>,
+    /// The limits of the access keys that have any.
+    #[doc(hidden)]
+    pub key_scopes: BTreeMap<String, crate::KeyScope>,
+    pub(super) has_declaration_keys: bool,
     pub(super) has_level_6_keys: bool,
     /// Features that are needed because a key is present, whatever its value.
     pub(super) features: Vec<Feature>,
@@ -228,7 +236,10 @@ impl ClusterSettings {
     /// Like [`features`](Self::features), from level 6 on.
     pub fn features_v2(&self) -> Vec<FeatureV2> {
         let is_needed = self.has_level_6_keys || !self.credentials.is_empty();
-        Vec::from_iter(is_needed.then_some(FeatureV2::ManagedSettings))
+        let declares = self.has_declaration_keys || !self.key_scopes.is_empty();
+        let mut features = Vec::from_iter(is_needed.then_some(FeatureV2::ManagedSettings));
+        features.extend(declares.then_some(FeatureV2::Declarations));
+        features
     }
 
     /// The backends that have a quota, with it.

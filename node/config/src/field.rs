@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use node_common::{ScrubMode, Shortage};
 use node_planner::RoutingStrategy;
+use raft_types::records::Versioning;
 
 use super::backend_secrets::CredentialSource;
 use super::cluster::{BackendType, EncryptionMode, Sharing};
@@ -194,5 +195,6 @@ field_types! {
     } else Aws;
     ScrubMode { "auto" => Auto, "full" => Full, "sample" => Sample } else Auto;
     RoutingStrategy { "pack" => Pack, "spread" => Spread } else Pack;
+    Versioning { "enabled" => Enabled, "suspended" => Suspended } else Enabled;
     TlsVersion { "1.2" => V1_2, "1.3" => V1_3 } else V1_2;
 }

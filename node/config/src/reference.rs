@@ -23,7 +23,8 @@ redacted.
 - Booleans: `true`, `yes` or `on`, and `false`, `no` or `off`.
 - Addresses: `:9000` (every interface), `127.0.0.1:9000`, `[::1]:9000`.
 - Access keys, secrets and names are strings: quote them in YAML if they consist of digits.
-- An unknown key is an error, and the message suggests the closest known key. A key without a value counts as absent.
+- An unknown key is an error, and the message suggests the closest known key. A key without a value counts as absent,
+  except that the limits of an access key and the filters of a lifecycle rule must not be empty.
 - Anchors, aliases and merge keys (`<<: *defaults`) work. A merge is shallow, and the mapping's own keys take precedence.
   To define an anchor outside the settings, use a top-level key that starts with `x-`, or any top-level mapping that is
   merged elsewhere in the file, such as `defaults: &defaults`.
@@ -111,6 +112,7 @@ fn names(key: &Key) -> String {
 fn form(form: Form) -> String {
     match form {
         Form::Text => "text".to_owned(),
+        Form::Json => "JSON text".to_owned(),
         Form::Url => "URL".to_owned(),
         Form::Secret => "secret text".to_owned(),
         Form::Secrets => "list of secrets".to_owned(),

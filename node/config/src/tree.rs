@@ -149,6 +149,13 @@ pub(crate) fn read(form: Form, text: &str) -> Result<Value, String> {
             return Err("must not contain control characters".to_owned());
         }
         Form::Text | Form::Url => Value::Text(text.to_owned()),
+        Form::Json => {
+            serde_json::from_str::<serde::de::IgnoredAny>(text)
+                .map_err(|error| format!("not JSON: {error}"))?;
+            // Valid JSON has these characters only between tokens.
+            let line: String = text.split(['\n', '\r', '\t']).map(str::trim).collect();
+            read(Form::Text, &line)?
+        }
         Form::Secret => Value::Secret(Secret::new(text.to_owned())),
         Form::Path if !text.starts_with('/') => return Err("expected an absolute path".to_owned()),
         Form::Path => Value::Text(text.to_owned()),
@@ -201,6 +208,7 @@ pub(crate) fn read(form: Form, text: &str) -> Result<Value, String> {
 pub(crate) fn expected(form: Form) -> &'static str {
     match form {
         Form::Text | Form::Url | Form::Secret => "expected a string; quote numbers and words such as `true`",
+        Form::Json => "expected JSON as a string; write `|` after the key, and indent the JSON below it",
         Form::Path => "expected an absolute path",
         Form::Flag => "expected true or false",
         Form::Count(..) => "expected a whole number",

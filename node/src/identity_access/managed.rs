@@ -13,7 +13,7 @@ use raft_types::records::{AccessKeyRecord, Action, AdminRole, UserRecord};
 use raft_types::{BucketName, MillisUtc, PrincipalName};
 
 use super::{Grant, Grants};
-use crate::config::{AllowedBuckets, BucketCreation, ClusterSettings};
+use crate::config::{AllowedBuckets, BucketCreation, ClusterSettings, KeyScope, split_scope};
 
 #[derive(Debug)]
 pub(super) struct KeyLimits {
@@ -25,9 +25,8 @@ pub(super) struct KeyLimits {
     rate: Option<Arc<DefaultDirectRateLimiter>>,
 }
 
-/// The bucket and prefix of a scope.
-pub(crate) fn split_scope(scope: &str) -> (&str, &str) {
-    scope.split_once('/').unwrap_or((scope, ""))
+fn may_write(actions: &[Action]) -> bool {
+    actions.is_empty() || actions.contains(&Action::Write)
 }
 
 fn is_past(time: Option<MillisUtc>) -> bool {
@@ -86,7 +85,6 @@ impl Grants {
                 );
                 continue;
             };
-            let may_write = key.actions.is_empty() || key.actions.contains(&Action::Write);
             let grant = Grant {
                 credential: Arc::new(Credential {
                     access_key: key.id.as_str().into(),
@@ -94,7 +92,7 @@ impl Grants {
                     secret: SecretKey::new(String::from_utf8_lossy(&opened).into_owned()),
                 }),
                 buckets: buckets.clone(),
-                creation: if user.create_buckets && may_write {
+                creation: if user.create_buckets && may_write(&key.actions) {
                     BucketCreation::Allowed
                 } else {
                     BucketCreation::Denied
@@ -112,6 +110,22 @@ impl Grants {
             };
             self.by_key.entry(key.id).or_insert(grant);
         }
+    }
+}
+
+impl Grant {
+    /// Gives a key of the configuration the limits that a managed key can have.
+    pub(super) fn confine(&mut self, scope: &KeyScope) {
+        if !may_write(&scope.actions) {
+            self.creation = BucketCreation::Denied;
+        }
+        self.limits = Some(KeyLimits {
+            expires: None,
+            actions: scope.actions.clone(),
+            scopes: scope.scopes.clone(),
+            role: None,
+            rate: None,
+        });
     }
 }
 

@@ -14,7 +14,7 @@ use raft_types::records::{Action, AdminRole};
 use crate::config::{AllowedBuckets, BucketCreation, ClusterSettings, CredentialSettings};
 use crate::objects::{AccessPolicy, CreateBuckets};
 use managed::KeyLimits;
-pub(crate) use managed::{key_status, split_scope};
+pub(crate) use managed::key_status;
 
 /// Stands for the console's admin login, which may use every bucket. No access key contains a slash, and it has no
 /// credential, so no S3 request can name it.
@@ -38,7 +38,7 @@ struct Grant {
     credential: Arc<Credential>,
     buckets: AllowedBuckets,
     creation: BucketCreation,
-    /// `None` for a key of the configuration.
+    /// `None` for an unlimited key of the configuration.
     limits: Option<KeyLimits>,
 }
 
@@ -65,6 +65,11 @@ impl Grants {
                     limits: None,
                 };
                 by_key.insert(key.access_key_id.clone(), grant);
+            }
+        }
+        for (key, scope) in &settings.key_scopes {
+            if let Some(grant) = by_key.get_mut(key) {
+                grant.confine(scope);
             }
         }
         let configured = settings
@@ -213,6 +218,7 @@ users:
   - {access_key: reader, secret_key: secret-of-reader, allowed_buckets: ['*'], create_buckets: false}
   - {name: pair, access_key: pair-key, secret_key: secret-of-pair, allowed_buckets: [Photos, films]}
   - {name: maker, access_key: maker-key, secret_key: secret-of-maker, create_buckets: true}
+  - {access_key: scoped, secret_key: secret-of-scoped, allowed_buckets: ['*'], actions: [read]}
 ";
 
     fn grants() -> Grants {
@@ -299,6 +305,13 @@ users:
                 .iter()
                 .any(|bucket| grants.is_configured(bucket))
         );
+    }
+
+    #[test]
+    fn scoped_key_is_kept_from_pass_through() {
+        let grants = grants();
+        assert!(grants.is_managed("scoped"));
+        assert!(!grants.is_managed("everything"));
     }
 
     #[test]

@@ -107,14 +107,14 @@ fn bring_back_bucket(
         );
         record.name = name_aside(bucket)?;
     }
-    put_back(
-        draft,
-        Undelete::Bucket(
-            bucket,
-            record.clone(),
-            queries::bucket_documents(earlier, bucket)?,
-        ),
-    )?;
+    // Its declaration was removed before it could be deleted.
+    let declared = queries::declaration(earlier, bucket)?.kinds;
+    let mut documents = queries::bucket_documents(earlier, bucket)?;
+    documents.retain(|document| !declared.contains(&document.kind));
+    if documents.is_empty() {
+        record.documents_revision = 0;
+    }
+    put_back(draft, Undelete::Bucket(bucket, record.clone(), documents))?;
     for (transfer, row) in queries::transfers_of(earlier, bucket, &record)? {
         put_back(draft, Undelete::Transfer(TransferKey { bucket, transfer }, row))?;
     }

@@ -14,7 +14,7 @@ use raft_machine::{Fault, queries};
 use raft_types::commands::{ProposeSettings, SettingsProposal};
 use raft_types::keys::Table;
 use raft_types::records::SettingsRecord;
-use raft_types::{BackendName, Command, Digest, NodeId, Outcome, Rejection, SettingsVerdict};
+use raft_types::{BackendName, Digest, NodeId, Outcome, Rejection, SettingsVerdict};
 
 use crate::config::{ClusterSettings, Problems};
 use crate::identity_access::Grants;
@@ -176,6 +176,7 @@ impl Agreement {
             validate_level(new, identity.feature_level)?;
         }
         self.check_backends(new)?;
+        self.check_declarations(new)?;
         // Settings that are missing or unreadable must not stand in the way of those that replace them.
         if let Ok((_, present)) = self.present()
             && let Some(name) = dropped_early(&self.metadata.local(), &present, new)?
@@ -238,7 +239,8 @@ impl Agreement {
             fingerprint,
             proposal: SettingsProposal::Offer,
         };
-        match self.metadata.execute(Command::ProposeSettings(offer)).await? {
+        let command = self.command_for(offer, own)?;
+        match self.metadata.execute(command).await? {
             Outcome::SettingsTaken(SettingsVerdict::Taken) => {
                 tracing::info!(%fingerprint, "updated the cluster settings from this node's configuration file");
                 Ok(())
@@ -261,7 +263,8 @@ impl Agreement {
             fingerprint,
             proposal: SettingsProposal::Replace(present.fingerprint),
         };
-        match self.metadata.execute(Command::ProposeSettings(replace)).await? {
+        let command = self.command_for(replace, new)?;
+        match self.metadata.execute(command).await? {
             Outcome::SettingsTaken(SettingsVerdict::Taken | SettingsVerdict::Equal) => Ok(()),
             Outcome::Rejected(Rejection::Changed) => Err(SettingsError::Changed),
             outcome => Err(SettingsError::Refused(outcome)),

@@ -42,6 +42,14 @@ impl Agreement {
                 .with_keys(keys)
                 .is_ok_and(|wanted| wanted.document() == present.document())
         };
+        let has_buckets = |keys: &serde_json::Value| keys.get("buckets").is_some();
+        let had_buckets = own.file.saved.file_keys.as_ref().is_some_and(has_buckets);
+        if had_buckets && !has_buckets(&own.file.cluster_keys) && !present.declared_buckets.is_empty() {
+            tracing::warn!(
+                "`buckets` was removed from this node's file, but the declared policies and rules stay in force in \
+                 the cluster settings; remove them with `holdfast admin settings apply`"
+            );
+        }
         if own.file.saved.file_keys.as_ref().is_some_and(agrees) && !agrees(&own.file.cluster_keys) {
             self.edit(|json| merge(json, &own.file.cluster_keys)).await?;
         }

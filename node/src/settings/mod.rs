@@ -3,6 +3,7 @@
 pub(crate) mod adopted;
 pub(crate) mod agreement;
 pub(crate) mod buckets;
+mod declarations;
 pub(crate) mod managed;
 mod storage_policy;
 pub(crate) mod used_backends;

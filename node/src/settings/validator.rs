@@ -1,6 +1,6 @@
 //! Validates cluster settings against the constraints of this node and the running cluster.
 
-use raft_types::{BackendName, FeatureLevel};
+use raft_types::{BackendName, BucketName, FeatureLevel};
 
 use crate::config::{BackendSettings, ClusterSettings, EncryptionMode};
 
@@ -19,6 +19,9 @@ pub(crate) enum InvalidSettings {
     /// The node needs the name for itself.
     #[error("the bucket name {0} is reserved")]
     Reserved(String),
+    /// The declared configuration of a bucket conflicts with the cluster's state.
+    #[error("cannot configure bucket {0}: {1}")]
+    Declaration(BucketName, String),
     /// Nothing could be sealed.
     #[error("cannot enable encryption: this node has no master key")]
     NoMasterKey,

@@ -12,7 +12,7 @@
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
 //! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`], [`Feature::NodeDisks`], [`Feature::Users`], [`Feature::BucketConfiguration`] |
-//! | 6 | [`FeatureV2::ManagedSettings`], [`FeatureV2::Tenants`], [`FeatureV2::LiveTransfers`], [`FeatureV2::StableEventCursors`], [`FeatureV2::EncryptionRules`] |
+//! | 6 | [`FeatureV2::ManagedSettings`], [`FeatureV2::Tenants`], [`FeatureV2::LiveTransfers`], [`FeatureV2::StableEventCursors`], [`FeatureV2::EncryptionRules`], [`FeatureV2::Declarations`] |
 //!
 //! To add a level, add a [`FeatureV2`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
 //! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
@@ -75,6 +75,8 @@ pub enum FeatureV2 {
     StableEventCursors,
     /// Buckets store the options of their encryption rule.
     EncryptionRules,
+    /// The settings may limit their keys, and declare the versioning and documents of buckets.
+    Declarations,
 }
 
 impl FeatureV2 {
@@ -85,6 +87,7 @@ impl FeatureV2 {
         Self::LiveTransfers,
         Self::StableEventCursors,
         Self::EncryptionRules,
+        Self::Declarations,
     ];
 
     /// The first level that enables the feature.
@@ -95,7 +98,8 @@ impl FeatureV2 {
             | Self::Tenants
             | Self::LiveTransfers
             | Self::StableEventCursors
-            | Self::EncryptionRules => FeatureLevel(6),
+            | Self::EncryptionRules
+            | Self::Declarations => FeatureLevel(6),
         }
     }
 
@@ -112,6 +116,9 @@ impl FeatureV2 {
             Self::LiveTransfers => "transfers that follow changes and copy versions, tags and locks",
             Self::StableEventCursors => "webhooks that share a URL keep their events when one is removed",
             Self::EncryptionRules => "blocking SSE-C in a bucket",
+            Self::Declarations => {
+                "scoped keys, and bucket versioning, policies, CORS and lifecycle rules in the settings"
+            }
         }
     }
 }

@@ -86,6 +86,12 @@ pub const BACKUPS_BEGUN: usize = 16;
 /// Settings, in bytes: they travel in one command.
 pub const SETTINGS_SIZE: usize = 512 * 1024;
 
+/// Buckets with a declared configuration. One command writes two rows for each, in the old and the new settings.
+pub const DECLARED_BUCKETS: usize = 200;
+
+/// All declared documents, in bytes: they travel in one command with the settings.
+pub const DECLARED_SIZE: usize = 384 * 1024;
+
 /// Buckets and users in one `AddUsage`.
 pub const USAGE_ENTRIES: usize = 200;
 

@@ -21,10 +21,10 @@ use crate::s3::xml::{self, constant};
 /// The most bytes of the document of an operation.
 pub(super) fn size_limit(operation: Operation) -> u64 {
     match operation {
-        Operation::PutBucketPolicy => 20 << 10,
-        Operation::PutBucketLifecycleConfiguration => 192 << 10,
+        Operation::PutBucketPolicy => documents::MAX_POLICY_BYTES,
+        Operation::PutBucketLifecycleConfiguration => documents::MAX_LIFECYCLE_BYTES,
+        Operation::PutBucketCors => documents::MAX_CORS_BYTES,
         Operation::CreateBucket
-        | Operation::PutBucketCors
         | Operation::PutBucketTagging
         | Operation::PutBucketAcl
         | Operation::PutObjectAcl => 64 << 10,

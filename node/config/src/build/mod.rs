@@ -7,6 +7,8 @@ mod access;
 mod automation;
 mod budgets;
 mod copies;
+mod declarations;
+mod key_scopes;
 mod maintenance;
 mod node;
 mod pass_through;
@@ -156,6 +158,9 @@ fn cluster(
             || root.background.is_given()
             || root.integrity.scrubber_period.is_given()
             || !replaced.is_empty(),
+        has_declaration_keys: declarations::needs_feature(root),
+        declared_buckets: declarations::build(root, findings),
+        key_scopes: key_scopes::build(root, findings),
         replaced,
         disk_reserve: *root.disk_reserve,
         background: maintenance::background(root, findings),

@@ -1,16 +1,18 @@
 //! Schema of `buckets`, `users` and `auth`: credentials and permissions.
 
+use raft_types::records::Versioning;
 use raft_types::{BucketName, PrincipalName};
 
+use super::declarations::{CorsKeys, ExpiryKeys};
 use super::{ANY_COUNT, ANY_SIZE, Form, key};
-use crate::field::List;
+use crate::field::{FieldType, List};
 use crate::{AllowedBuckets, BucketCreation, CredentialSettings, Secret};
 
 section! {
     struct BucketKeys {
         /// Bucket name; must follow the S3 naming rules.
         name: Option<String> = key(Form::Text).required();
-        /// Credentials with full access to the objects in this bucket and to nothing else.
+        /// Credentials with access to the objects in this bucket and to nothing else.
         credentials: List<CredentialKeys> = key(Form::Sections(CredentialKeys::KEYS));
         /// Maximum number of multipart uploads in progress; 0 means no limit. Further ones get 503 SlowDown.
         max_multipart_uploads: Option<u64> = key(ANY_COUNT);
@@ -21,8 +23,14 @@ section! {
         /// Maximum logical size of all versions and parts; 0 means no limit. Checked when a write starts, so concurrent
         /// writes can exceed it by their size.
         quota_bytes: Option<u64> = key(ANY_SIZE);
-        /// The CORS rules of s3-orchestrator.
-        cors = key(Form::Any).no_effect("set the rules with `aws s3api put-bucket-cors`");
+        /// The bucket's versioning, which clients then cannot change. Removing the key leaves it as it is.
+        versioning: Option<Versioning> = key(Form::Choice(Versioning::WORDS));
+        /// The bucket policy, of at most 20 KiB, which clients then cannot change. Removing the key deletes it.
+        policy: Option<String> = key(Form::Json);
+        /// The bucket's CORS rules, at most 100, which clients then cannot change. Removing them deletes them.
+        cors: List<CorsKeys> = key(Form::Sections(CorsKeys::KEYS));
+        /// The bucket's lifecycle rules, at most 1,000, which clients then cannot change. Removing them deletes them.
+        lifecycle: List<ExpiryKeys> = key(Form::Sections(ExpiryKeys::KEYS));
     }
 
     /// A bucket defined in the configuration.
@@ -41,6 +49,10 @@ section! {
         access_key_id: Option<String> = key(Form::Text).aliases(&["access_key"]).required();
         /// Secret access key.
         secret_access_key: Option<Secret> = key(Form::Secret).aliases(&["secret_key"]).required();
+        /// The only actions that the key allows: `read`, `write`, `delete` or `list`. Defaults to all.
+        actions: Option<Vec<String>> = key(Form::Texts).filter();
+        /// Confines the key to the objects whose keys start with this; at most 1,024 bytes.
+        prefix: Option<String> = key(Form::Text).filter();
         /// A token for the X-Proxy-Token header.
         token = key(Form::Secret).not_built(&[], "requests are authenticated by signatures only");
     }
@@ -59,6 +71,10 @@ section! {
         /// Whether the user can create buckets. A user owns the buckets it creates and can delete only those.
         /// Defaults to true if `allowed_buckets` has `*`, otherwise false.
         create_buckets: Option<bool> = key(Form::Flag);
+        /// The only actions that the key allows: `read`, `write`, `delete` or `list`. Defaults to all.
+        actions: Option<Vec<String>> = key(Form::Texts).filter();
+        /// Confines the key to at most 20 places, each `BUCKET` or `BUCKET/PREFIX`. A scope grants no access.
+        scopes: Option<Vec<String>> = key(Form::Texts).filter();
     }
 
     /// A user defined in the configuration.

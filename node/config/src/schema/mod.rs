@@ -15,6 +15,7 @@ pub(super) mod backup;
 pub(super) mod budgets;
 pub(super) mod cache;
 pub(super) mod cluster;
+pub(super) mod declarations;
 pub(super) mod jobs;
 mod later;
 pub(super) mod limits;
@@ -71,6 +72,8 @@ pub(crate) struct Key {
     pub(crate) standing: KeySupport,
     /// Whether an unset environment variable leaves the key unset with a warning, instead of being an error.
     pub(crate) tolerates_unset: bool,
+    /// Whether it narrows a right or a deletion, so that an empty value is an error instead of meaning "everything".
+    pub(crate) is_filter: bool,
     /// Description for the reference page.
     pub(crate) doc: &'static str,
 }
@@ -82,6 +85,8 @@ pub(crate) enum Form {
     Text,
     /// Text of which only the scheme, host and port are shown.
     Url,
+    /// Text that holds JSON. Line breaks and indentation are dropped.
+    Json,
     /// Text that is never shown.
     Secret,
     /// A list of texts that are never shown, read as one secret with a line for each.
@@ -137,7 +142,7 @@ pub(crate) enum Kind {
 impl Form {
     const fn kind(self) -> Kind {
         match self {
-            Self::Text | Self::Url => Kind::Text,
+            Self::Text | Self::Url | Self::Json => Kind::Text,
             Self::Secret | Self::Secrets => Kind::Secret,
             Self::Flag => Kind::Flag,
             Self::Count(..) | Self::Size(..) => Kind::Number,
@@ -216,6 +221,7 @@ const fn key(form: Form) -> Key {
         change: Change::Restart,
         standing: KeySupport::Works,
         tolerates_unset: false,
+        is_filter: false,
         doc: "",
     }
 }
@@ -289,6 +295,11 @@ impl Key {
         self
     }
 
+    const fn filter(mut self) -> Self {
+        self.is_filter = true;
+        self
+    }
+
     const fn no_effect(mut self, why: &'static str) -> Self {
         self.standing = KeySupport::NoEffect(why);
         self
@@ -350,7 +361,7 @@ section! {
         node_name: String = key(Form::Text).default("node-1").local();
         /// Metadata snapshots and Raft log retention.
         metadata: MetadataKeys = key(Form::Section(MetadataKeys::KEYS));
-        /// Buckets created at startup, each with its own credentials.
+        /// Buckets created at startup, each with its own credentials and configuration.
         buckets: List<BucketKeys> = key(Form::Sections(BucketKeys::KEYS)).live();
         /// Users and the buckets they can access.
         users: List<UserKeys> = key(Form::Sections(UserKeys::KEYS)).live();
@@ -453,6 +464,11 @@ impl RootKeys {
     /// Whether the cluster holds the settings, so that the file need not.
     pub(crate) fn is_managed(&self) -> bool {
         self.cluster.settings_file.is_given()
+    }
+
+    /// Whether there are only pass-through buckets, and so no metadata.
+    pub(crate) fn passes_everything_through(&self) -> bool {
+        self.backends.is_empty() && self.master_credentials.is_given()
     }
 
     /// `data_dir`, or its default beside a SQLite database; `None` if it is invalid.

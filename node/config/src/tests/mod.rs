@@ -2,6 +2,7 @@ mod access;
 mod budgets;
 mod canary;
 mod copies;
+mod declarations;
 mod differences;
 mod examples;
 mod files;
@@ -37,6 +38,7 @@ pub(super) fn variables(name: &str) -> Option<String> {
         "BACKEND1_SECRET_KEY" => "canary-backend-secret",
         "BUCKET_ACCESS_KEY" => "f00dfeed00112233445566778899aabbccddeeff",
         "BUCKET_SECRET_KEY" => "canary-bucket-secret",
+        "REPORTS_SECRET_KEY" => "canary-reports-secret",
         "UI_ADMIN_KEY" => "canary-admin-key",
         "UI_ADMIN_SECRET" => "canary-admin-secret",
         "UI_SESSION_SECRET" => "canary-session-secret",

@@ -127,6 +127,23 @@ async fn confirmed_policy_keeps_imported_rights() {
 }
 
 #[tokio::test]
+async fn declared_documents_are_kept() {
+    let node = Fixture::new().await;
+    let policy = UPLOADS.replace(r#""Allow""#, r#""Allow","Principal":{"AWS":"ann"}"#);
+    let bucket = format!("name: photos, policy: '{policy}', lifecycle: [{{abort_upload_days: 1}}]");
+    let settings = file(&format!("{SETTINGS}buckets: [{{{bucket}}}]"));
+    Box::pin(node.service.agreement.reach(&settings)).await.unwrap();
+    let report = node.copy(|request| request.allow_public = true).await.unwrap();
+    assert_eq!(report.left_out.len(), 2, "{report:?}");
+    let refusal = node.import("bob", "bob-secret").await.unwrap_err();
+    assert!(matches!(refusal, Error::Refused(why) if why.contains("declared")));
+    let (_, documents) = node.bucket().await.unwrap();
+    for declared in &settings.declared_buckets[0].documents {
+        assert!(documents.stored.contains(declared));
+    }
+}
+
+#[tokio::test]
 async fn bucket_of_a_user_is_refused() {
     let node = Fixture::new().await;
     let create = Command::CreateBucket(CreateBucket {

@@ -229,6 +229,12 @@ fn plan(tables: &impl ReadTables, request: &ImportUserRequest, review: &PolicyRe
         }
         if policy.set_user(&request.name, statements) {
             let refused = |why: String| Error::Refused(format!("the policy of bucket {name}: {why}"));
+            let declared = queries::declaration(tables, *id).map_err(fault)?;
+            if declared.kinds.contains(&kind) {
+                return Err(refused(
+                    "it is declared in the settings; create the user, and add its rights there".to_owned(),
+                ));
+            }
             let text = policy.text().map_err(refused)?;
             if has_statements {
                 review.check(&text, name).map_err(refused)?;

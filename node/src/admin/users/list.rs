@@ -46,13 +46,7 @@ pub(super) fn configured(settings: &ClusterSettings) -> Vec<User> {
         role: "none".to_owned(),
         buckets,
         create_buckets,
-        keys: vec![UserAccessKey {
-            id: key.to_owned(),
-            user: name.to_owned(),
-            status: "active".to_owned(),
-            file_managed: true,
-            ..UserAccessKey::default()
-        }],
+        keys: vec![configured_key(settings, name, key)],
         ..User::default()
     };
     let users = settings.users.iter().map(|own| {
@@ -72,6 +66,23 @@ pub(super) fn configured(settings: &ClusterSettings) -> Vec<User> {
         keys.map(|key| user(key, key, vec![bucket.name.to_string()], false))
     });
     users.chain(of_buckets).collect()
+}
+
+fn configured_key(settings: &ClusterSettings, user: &str, id: &str) -> UserAccessKey {
+    let scope = settings.key_scopes.get(id).cloned().unwrap_or_default();
+    UserAccessKey {
+        id: id.to_owned(),
+        user: user.to_owned(),
+        status: "active".to_owned(),
+        actions: scope
+            .actions
+            .iter()
+            .map(|action| action.name().to_owned())
+            .collect(),
+        scopes: scope.scopes,
+        file_managed: true,
+        ..UserAccessKey::default()
+    }
 }
 
 pub(super) fn describe(name: &PrincipalName, user: &UserRecord) -> User {

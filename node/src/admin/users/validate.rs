@@ -3,17 +3,14 @@
 use api::admin::proto::{CreateAccessKeyRequest, UserChange};
 use api::port::admin::Error;
 use raft::{Clock, SystemClock};
-use raft_types::records::{AccessKeyRecord, Action, AdminRole, UserRecord};
+use raft_types::records::{AccessKeyRecord, AdminRole, UserRecord};
 use raft_types::{BucketName, MillisUtc, PrincipalName};
 
-use crate::config::OPERATOR;
-use crate::identity_access::split_scope;
+use crate::config::{KeyScope, OPERATOR};
 
 const MAX_NAME: usize = 64;
 pub(super) const MAX_BUCKETS: usize = 100;
 const MAX_RATE: u32 = 1_000_000;
-const MAX_SCOPES: usize = 20;
-const MAX_PREFIX: usize = 1024;
 const MAX_DESCRIPTION: usize = 200;
 const MAX_LIFETIME_MS: u64 = 100 * 366 * 86_400_000;
 
@@ -84,23 +81,7 @@ pub(super) fn key(request: CreateAccessKeyRequest) -> Result<AccessKeyRecord, Er
         description,
         ..
     } = request;
-    let is_known = |name: &String| Action::ALL.iter().any(|action| action.name() == name);
-    ensure(
-        actions.iter().all(is_known),
-        "an action must be read, write, delete or list",
-    )?;
-    ensure(
-        scopes.len() <= MAX_SCOPES,
-        format!("a key can have at most {MAX_SCOPES} scopes"),
-    )?;
-    for (name, prefix) in scopes.iter().map(|scope| split_scope(scope)) {
-        bucket(name)?;
-        ensure(
-            prefix.len() <= MAX_PREFIX,
-            format!("a prefix must have at most {MAX_PREFIX} bytes"),
-        )?;
-        ensure(!prefix.ends_with('*'), "a prefix has no wildcards; omit the `*`")?;
-    }
+    let KeyScope { actions, scopes } = KeyScope::parse(&actions, scopes).map_err(Error::Invalid)?;
     ensure(
         description.len() <= MAX_DESCRIPTION,
         format!("the description must have at most {MAX_DESCRIPTION} bytes"),
@@ -110,11 +91,7 @@ pub(super) fn key(request: CreateAccessKeyRequest) -> Result<AccessKeyRecord, Er
         "the expiry is in the past",
     )?;
     Ok(AccessKeyRecord {
-        actions: Action::ALL
-            .iter()
-            .copied()
-            .filter(|action| actions.iter().any(|name| name == action.name()))
-            .collect(),
+        actions,
         expires: expires_ms.map(expiry).transpose()?,
         scopes,
         description,

@@ -44,8 +44,8 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Whether the key is stored in the Raft log. Such keys do not reach pass-through buckets, whose requests take no
-    /// read barrier.
+    /// Whether the key is stored in the Raft log or has limits. Such keys do not reach pass-through buckets, whose
+    /// requests take no read barrier and check no limits.
     fn is_managed(&self, _access_key: &str) -> bool {
         false
     }

@@ -80,6 +80,21 @@ async fn has_feature(view: &RequestView, feature: FeatureV2) -> Result<bool, Err
     Ok(enabled.await?.1)
 }
 
+/// Explains the refusal of a change to what the settings declare. The state machine enforces it.
+pub(super) async fn unless_declared(view: &RequestView, command: Command) -> Result<Command, Error> {
+    let checked = view.decide(command, |view, command| {
+        queries::overrides_declaration(view.tables(), command).map_err(state_fault)
+    });
+    let (command, overrides) = checked.await?;
+    if overrides {
+        return Err(Error::refused(
+            ErrorCode::AccessDenied,
+            "This setting is declared in the server's configuration. An operator can change it there, under `buckets`.",
+        ));
+    }
+    Ok(command)
+}
+
 fn not_finalized() -> Error {
     Error::refused(
         ErrorCode::NotImplemented,
@@ -158,7 +173,7 @@ impl Gateway {
             )
             .await?
         {
-            Some(command) => self.execute(command).await?,
+            Some(command) => self.execute(unless_declared(&view, command).await?).await?,
             None => return Ok(()),
         }
         self.audit_admin_change(&caller, &bucket.record, resource.permission);

@@ -9,6 +9,7 @@ use raft_types::records::{self, VersionEntry, VersionName};
 use raft_types::{Command, ObjectKey};
 
 use super::access::UsableBucket;
+use super::configuration::unless_declared;
 use super::errors::state_fault;
 use super::gateway::Gateway;
 use super::list::{bytes_of, list_entry, text};
@@ -28,7 +29,6 @@ impl Gateway {
             .authorized(&view, &caller, &bucket, Permission::PutBucketVersioning, "")
             .await?
             .bucket;
-        drop(view);
         let versioning = match versioning {
             Versioning::Enabled => records::Versioning::Enabled,
             Versioning::Suspended => records::Versioning::Suspended,
@@ -37,6 +37,8 @@ impl Gateway {
             bucket: id,
             versioning,
         });
+        let command = unless_declared(&view, command).await?;
+        drop(view);
         self.execute(command).await?;
         self.audit_admin_change(&caller, &record, Permission::PutBucketVersioning);
         Ok(())

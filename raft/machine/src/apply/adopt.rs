@@ -16,7 +16,7 @@ use raft_types::{Incarnation, Outcome, Rejection};
 
 use super::context::Context;
 use super::stop::Stop;
-use super::{blob, bucket, commit, rebuild, upload};
+use super::{blob, bucket, commit, declaration, rebuild, upload};
 use crate::port::ReadTables;
 use crate::queries;
 
@@ -119,6 +119,7 @@ fn adopt_backend<T: ReadTables>(
             let name = attach.name.clone();
             context.put(&BackendNameKey { name }, &BackendNameRecord { backend });
             if context.get(&SettingsKey)?.is_some() {
+                declaration::replace(context, Vec::new())?;
                 context.delete(&SettingsKey);
                 context.changed(Table::Settings);
             }
@@ -174,7 +175,9 @@ fn adopt_bucket<T: ReadTables>(
     };
     if let Some(known) = context.get(&BucketKey { bucket })? {
         // Without versioning, a write could replace a locked version.
-        let keeps_versioning = versioning == Versioning::Off || known.lock.is_some();
+        let keeps_versioning = versioning == Versioning::Off
+            || known.lock.is_some()
+            || queries::declaration(&*context.tx, bucket)?.versioning == Some(Versioning::Enabled);
         record = BucketRecord {
             name: record.name,
             owner: record.owner,

@@ -1,8 +1,8 @@
 //! The cluster itself: binding, nodes, settings, incidents.
 
 use raft_types::commands::{
-    BindCluster, DismissIncident, ProposeSettings, RaiseFeatureLevel, RegisterNode, RemoveNode,
-    SettingsProposal,
+    BindCluster, DeclaredBucket, DismissIncident, ProposeSettings, RaiseFeatureLevel, RegisterNode,
+    RemoveNode, SettingsProposal,
 };
 use raft_types::keys::{
     CountersKey, IdentityKey, IncarnationKey, IncidentKey, NodeKey, NodeNameKey, SettingsKey, Table,
@@ -16,6 +16,7 @@ use raft_types::{
 };
 
 use super::context::Context;
+use super::declaration;
 use super::numbered::required;
 use super::session;
 use super::stop::Stop;
@@ -190,6 +191,7 @@ pub(super) fn remove_node<T: ReadTables>(
 pub(super) fn propose_settings<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: ProposeSettings,
+    buckets: Vec<DeclaredBucket>,
 ) -> Result<Outcome, Stop> {
     if command.content.len() > limits::SETTINGS_SIZE {
         return Err(Stop::malformed("the settings are too long"));
@@ -211,12 +213,14 @@ pub(super) fn propose_settings<T: ReadTables>(
         context.changed(Table::Nodes);
     }
     if verdict == SettingsVerdict::Taken {
+        let declarations = declaration::replace(context, buckets)?;
         let record = SettingsRecord {
             revision: context.index,
             content: command.content,
             fingerprint: command.fingerprint,
             taken: context.now,
             node: command.node,
+            declarations,
         };
         context.put(&SettingsKey, &record);
         context.changed(Table::Settings);

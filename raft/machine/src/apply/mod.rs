@@ -19,6 +19,7 @@ mod context;
 mod convert;
 mod copy;
 mod counters;
+mod declaration;
 mod delete;
 mod drain;
 mod events;

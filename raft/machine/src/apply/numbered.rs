@@ -10,8 +10,8 @@ use super::context::{Context, Moment};
 use super::stop::Stop;
 use super::{
     Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, configuration,
-    convert, copy, delete, drain, events, job, keep_time, key, life, lock, member, rebuild, release,
-    reservation, rotation, session, transfer, upload, usage, user,
+    convert, copy, declaration, delete, drain, events, job, keep_time, key, life, lock, member, rebuild,
+    release, reservation, rotation, session, transfer, upload, usage, user,
 };
 use crate::effect::Applied;
 use crate::fault::Fault;
@@ -148,10 +148,14 @@ fn dispatch<T: ReadTables>(
     command: Command,
 ) -> Result<Outcome, Stop> {
     rebuild::check_allowed(context, &command)?;
+    if queries::overrides_declaration(&*context.tx, &command)? {
+        return Err(Rejection::Changed.into());
+    }
     match command {
         Command::RegisterNode(command) => cluster::register_node(context, command),
         Command::RemoveNode(command) => cluster::remove_node(context, &command),
-        Command::ProposeSettings(command) => cluster::propose_settings(context, command),
+        Command::ProposeSettings(command) => cluster::propose_settings(context, command, Vec::new()),
+        Command::ProposeDeclarations(command) => declaration::propose(context, *command),
         Command::DismissIncident(command) => cluster::dismiss_incident(context, &command),
         Command::SetNodeVote(command) => member::set_vote(context, command),
         Command::RetireNode(command) => member::retire(context, command),

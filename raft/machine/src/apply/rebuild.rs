@@ -68,7 +68,7 @@ pub(super) fn note<T: ReadTables>(
 
 /// Refuses what changes objects, or leads to the deletion of bytes, while a rebuild waits for its operator.
 ///
-/// A bucket may be created: a node makes those that its settings name before it serves.
+/// A bucket may be created, and configured by the settings: a node does both before it serves.
 pub(super) fn check_allowed<T: ReadTables>(
     context: &Context<'_, '_, T>,
     command: &Command,

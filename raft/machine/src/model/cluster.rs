@@ -140,6 +140,7 @@ impl Model {
         }
         if verdict == SettingsVerdict::Taken {
             self.settings = Some(SettingsRecord {
+                declarations: Vec::new(),
                 revision: self.moment.index,
                 content: command.content.clone(),
                 fingerprint: offered,

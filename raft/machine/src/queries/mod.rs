@@ -10,6 +10,7 @@ mod buckets;
 mod cluster;
 mod configuration;
 mod content;
+mod declarations;
 mod digest;
 mod encryption;
 mod epochs;
@@ -36,6 +37,7 @@ pub use cluster::{
 };
 pub use configuration::{bucket_documents, event_queue, events, lock_clock};
 pub use content::{PieceSpan, resolve};
+pub use declarations::{declaration, overrides_declaration};
 pub use digest::{StateDigest, state_digest};
 pub use encryption::{bucket_keys, key_version, keyring, master_keys, unused_keys, wrapped_blobs};
 pub use epochs::{EpochState, epoch, epoch_state, epochs, has_epochs, quarantined_lives, sweep_targets};

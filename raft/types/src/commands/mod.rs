@@ -10,6 +10,7 @@ mod blob;
 mod bucket;
 mod cluster;
 mod configuration;
+mod declaration;
 mod envelope;
 mod incarnation;
 mod job;
@@ -41,6 +42,7 @@ pub use configuration::{
     Acl, AdvanceEvents, AdvanceLockClock, BucketTarget, ChangeObject, ConfigureBucket, ExpireObjects,
     ExpireTarget, ObjectChange, TagSet,
 };
+pub use declaration::{DeclaredBucket, ProposeDeclarations};
 pub use envelope::{Envelope, Numbered, Proposal};
 pub use incarnation::{BeginLife, EndQuarantine};
 pub use job::{ControlJob, JobChange, MoveCursor};
@@ -236,6 +238,8 @@ choice! {
         172 => PutFormerName(PutFormerName),
         /// Gives a bucket another owner.
         173 => SetBucketOwner(SetBucketOwner),
+        /// Proposes settings that declare the configuration of buckets.
+        189 => ProposeDeclarations(Box<ProposeDeclarations>),
     }
 }
 

@@ -1,7 +1,7 @@
 use crate::codec::{numbered, record};
 use crate::ids::{BucketId, KeyVersion};
 use crate::names::{BucketName, PrincipalName};
-use crate::records::BucketLock;
+use crate::records::{BucketLock, DocumentKind};
 use crate::time::MillisUtc;
 
 numbered! {
@@ -62,5 +62,30 @@ record! {
         4 => uploads: u64,
         /// Logical bytes of part rows that no manifest lists.
         5 => part_bytes: u64,
+    }
+}
+
+record! {
+    /// The parts of a bucket's configuration that only a change of the settings can change.
+    #[non_exhaustive]
+    pub struct Declaration {
+        /// The bucket.
+        1 => bucket: BucketId,
+        /// Its versioning, if that is declared.
+        2 => versioning: Option<Versioning>,
+        /// The declared documents. Their texts are stored with the bucket's other documents.
+        3 => kinds: Vec<DocumentKind>,
+    }
+}
+
+impl Declaration {
+    /// A declaration of nothing.
+    #[must_use]
+    pub fn empty(bucket: BucketId) -> Self {
+        Self {
+            bucket,
+            versioning: None,
+            kinds: Vec::new(),
+        }
     }
 }

@@ -28,7 +28,7 @@ pub use backend::{BackendCounters, BackendNameRecord, BackendRecord, BackendStat
 pub use blob::{
     BlobContent, BlobRecord, Frame, ManifestRecord, Replica, ReplicaState, Sealing, Suite, WrapRecord,
 };
-pub use bucket::{BucketCounters, BucketNameRecord, BucketRecord, Versioning};
+pub use bucket::{BucketCounters, BucketNameRecord, BucketRecord, Declaration, Versioning};
 pub use cluster::{
     BackupMark, BackupsRecord, ClockRecord, CountersRecord, Identity, IncarnationRecord, RevisionRecord,
 };

@@ -4,6 +4,7 @@ use crate::codec::{numbered, record};
 use crate::digest::Digest;
 use crate::ids::{BootNonce, DiskId, NodeId, SessionId};
 use crate::names::NodeName;
+use crate::records::Declaration;
 use crate::time::MillisUtc;
 
 numbered! {
@@ -81,5 +82,7 @@ record! {
         4 => taken: MillisUtc,
         /// The node that proposed them.
         5 => node: NodeId,
+        /// The bucket configuration that they declare. Empty below feature level 6.
+        6 => declarations: Vec<Declaration>,
     }
 }

@@ -9,6 +9,7 @@
 mod accidents;
 mod audit;
 mod clients;
+mod declarations;
 mod history;
 mod live_transfers;
 mod model;

@@ -8,6 +8,7 @@ mod buckets;
 mod cluster;
 mod configuration;
 mod copies;
+mod declarations;
 mod drains;
 mod epochs;
 mod fixture;
