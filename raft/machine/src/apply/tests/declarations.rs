@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 use raft_types::commands::{
-    BucketTarget, ConfigureBucket, DeclaredBucket, DeleteBucket, ExpireObjects, ProposeDeclarations,
-    ProposeSettings, SetVersioning, SettingsProposal,
+    BucketTarget, ConfigureBucket, DeclaredBucket, DeleteBucket, ExpireObjects, ExpireTarget,
+    ProposeDeclarations, ProposeSettings, SetVersioning, SettingsProposal,
 };
 use raft_types::records::{BucketDocument, BucketRecord, DocumentKind, Versioning};
 use raft_types::{
     BucketName, Command, Digest, FeatureLevel, NodeId, Outcome, Rejection, SettingsVerdict, limits,
 };
 
-use super::fixture::Machine;
+use super::fixture::{Machine, key};
 use crate::queries;
 
 const TAKEN: Outcome = Outcome::SettingsTaken(SettingsVerdict::Taken);
@@ -92,6 +92,12 @@ fn removal_deletes_only_declared_documents() {
 #[test]
 fn removal_stops_a_running_expiry() {
     let mut machine = declared();
+    let target = ExpireTarget {
+        key: key("k"),
+        version: machine.put("k").1.version,
+        is_current: true,
+        tags: Vec::new(),
+    };
     let scanned = record(&machine).documents_revision;
     assert_eq!(machine.command(declare(settings(1, 2), &["bucket"])), TAKEN);
     assert_eq!(record(&machine).documents_revision, scanned);
@@ -99,7 +105,7 @@ fn removal_stops_a_running_expiry() {
     let expire = ExpireObjects {
         bucket: machine.bucket,
         documents_revision: scanned,
-        targets: Vec::new(),
+        targets: vec![target],
     };
     assert_eq!(
         machine.rejection(Command::ExpireObjects(expire)),
