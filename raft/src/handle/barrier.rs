@@ -16,12 +16,11 @@ use super::leadership::Leadership;
 use super::sole_leader::SoleLeader;
 use crate::telemetry::HandleMetrics;
 
-/// Readers that may wait at once: far more than connections are served.
+/// Limit of waiting readers, far above the connection limit.
 const WAITING_READERS: usize = 65_536;
-/// Readers taken into a round in one go.
+/// Readers dequeued at once.
 const READERS_PER_ROUND: usize = 4096;
-/// How soon to ask again while there is no leader and nothing is heard of one. A change of
-/// leadership wakes earlier.
+/// Retry interval while there is no leader. A leadership change triggers an earlier retry.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// An index that a linearizable read must have applied.
@@ -36,23 +35,23 @@ impl ReadIndex {
     }
 }
 
-/// Why there is no barrier.
+/// Why a read barrier failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BarrierError {
     /// No leader could confirm its leadership in time.
     #[error("no leader confirmed its leadership within {} ms", waited.as_millis())]
     NoLeader {
-        /// How long was waited.
+        /// The timeout that expired.
         waited: Duration,
     },
-    /// This node has not applied what the leader has in time.
+    /// This node did not apply the read index in time.
     #[error("this node is behind the leader by more than {} ms", waited.as_millis())]
     Behind {
-        /// How long was waited.
+        /// The timeout that expired.
         waited: Duration,
     },
-    /// Too many readers wait.
+    /// Too many readers are waiting.
     #[error("too many reads are waiting for a read barrier")]
     Overloaded,
     /// The node is being shut down.
@@ -62,9 +61,9 @@ pub enum BarrierError {
 
 type Answer = Result<ReadIndex, BarrierError>;
 
-/// Who can tell the index of a linearizable read: see [`RoutedReads`](super::RoutedReads); a double in tests.
+/// Provides read indexes: [`RoutedReads`](super::RoutedReads), or a test double.
 pub(crate) trait ReadIndexSource: Send + Sync + 'static {
-    /// Confirms the leadership and names the index, both after this call began.
+    /// Reads the commit index and confirms leadership, both after this call began.
     fn read_index(&self) -> impl Future<Output = Result<ReadIndex, RoundError>> + Send;
 }
 
@@ -73,11 +72,11 @@ pub(crate) trait ReadIndexSource: Send + Sync + 'static {
 pub(crate) enum RoundError {
     /// Leadership was not confirmed; there may be a leader soon.
     NoLeader,
-    /// There will be no further round.
+    /// The Raft core has stopped.
     Stopped,
 }
 
-/// Lets readers wait for a round, where one is needed.
+/// Queues readers for the next round, unless the single-voter fast path applies.
 pub(crate) struct Barrier {
     readers: mpsc::Sender<Reader>,
     leader_wait: Duration,
@@ -85,11 +84,11 @@ pub(crate) struct Barrier {
     applied: watch::Receiver<u64>,
 }
 
-/// What a barrier knows of this node without asking the core.
+/// Local state that the barrier reads without a request to the Raft core.
 pub(crate) struct OwnState {
-    /// Who leads.
+    /// The current leader.
     pub(crate) leadership: watch::Receiver<Leadership>,
-    /// Whether this node leads alone.
+    /// Whether this node is the leader and the only voter.
     pub(crate) sole: Arc<SoleLeader>,
     /// Index of the last applied entry.
     pub(crate) applied: watch::Receiver<u64>,
@@ -120,7 +119,7 @@ impl Barrier {
         }
     }
 
-    /// An index without a round, where this node can tell one.
+    /// The read index, if the single-voter fast path applies.
     pub(crate) fn now(&self) -> Option<ReadIndex> {
         // The index is looked up after the check: see [`SoleLeader::is_current`].
         self.sole.is_current().then(|| ReadIndex(*self.applied.borrow()))
@@ -184,8 +183,8 @@ impl<S: ReadIndexSource> Rounds<S> {
         }
     }
 
-    /// A round that began and ended in a term in which this node leads alone names an index that holds
-    /// everything committed before the term.
+    /// Enables the fast path if this node was the only voter throughout the round and has applied its index, which
+    /// covers all earlier terms.
     fn note_round(&self, alone_in: Option<u64>, index: ReadIndex) {
         if let Some(term) = alone_in
             && self.own.sole.term() == alone_in

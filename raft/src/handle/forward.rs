@@ -17,22 +17,22 @@ use tonic::Streaming;
 use super::propose::{Answer, Applied, ProposeError, Share};
 use crate::network::{Link, PeerResolver, wire, within};
 
-/// Batches handed to the network and not taken by it yet. While all are, commands gather for the next one.
+/// Limit of batches queued for sending. At the limit, commands accumulate for the next batch.
 const BATCHES_AHEAD: usize = 4;
 /// Commands of one batch; the leader packs as many into an entry.
 const COMMANDS_PER_BATCH: usize = 64;
-/// How long opening the call may take, connecting included.
+/// Timeout for connecting and opening the stream.
 const OPEN_LIMIT: Duration = Duration::from_secs(2);
 /// How long the leader may stay silent while commands are in flight. After that it has probably lost its majority or
 /// its disk hangs, and callers should look for the current leader.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
-/// A command on its way to a leader.
+/// A command being forwarded to the leader.
 struct Forwarded {
     command: Bytes,
     traceparent: String,
     answer: oneshot::Sender<Answer>,
-    /// Given back when the command is answered.
+    /// Released when the response arrives.
     share: Share,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct Forwarder {
 }
 
 impl Forwarder {
-    /// Starts the task that keeps the call open, on the current runtime.
+    /// Starts the routing task on the current runtime.
     pub(crate) fn start(reach: Arc<PeerResolver>) -> Self {
         // Bounded by the shares.
         let (queue, received) = mpsc::unbounded_channel();
@@ -50,7 +50,7 @@ impl Forwarder {
         Self { queue }
     }
 
-    /// Lets `leader` propose `command`.
+    /// Forwards `command` to `leader` and waits for the response.
     pub(crate) async fn propose(&self, leader: NodeId, command: Bytes, share: Share) -> Answer {
         let (answer, answered) = oneshot::channel();
         let forwarded = Forwarded {
@@ -66,7 +66,7 @@ impl Forwarder {
     }
 }
 
-/// Hands each command to the call to its leader. A call to an earlier leader ends once it has its answers.
+/// Routes each command to its leader's stream. A stream to a previous leader closes after its last response.
 async fn route(reach: Arc<PeerResolver>, mut received: mpsc::UnboundedReceiver<(NodeId, Forwarded)>) {
     let mut open: Option<(NodeId, mpsc::UnboundedSender<Forwarded>)> = None;
     while let Some((leader, mut forwarded)) = received.recv().await {
@@ -75,7 +75,7 @@ async fn route(reach: Arc<PeerResolver>, mut received: mpsc::UnboundedReceiver<(
         {
             match queue.send(forwarded) {
                 Ok(()) => continue,
-                // That call has ended.
+                // The stream has closed.
                 Err(mpsc::error::SendError(unsent)) => forwarded = unsent,
             }
         }
@@ -91,28 +91,28 @@ async fn route(reach: Arc<PeerResolver>, mut received: mpsc::UnboundedReceiver<(
     }
 }
 
-/// The open call to one leader.
+/// An open stream to one leader.
 struct Call {
     queued: mpsc::UnboundedReceiver<Forwarded>,
     batches: mpsc::Sender<wire::ProposeRequest>,
     replies: Streaming<wire::ProposeReply>,
     on_their_way: HashMap<u64, Forwarded>,
     next_ticket: u64,
-    /// When the last answer came, or the first command after a silence went out.
+    /// Start of the response timeout: the last response, or the first command sent on an idle stream.
     heard: Instant,
-    /// Commands go to another leader by now.
+    /// Set once new commands are routed to another leader.
     nobody_sends: bool,
 }
 
-/// What happens in a call.
+/// An event on the stream.
 enum Event {
-    /// Answers have come.
+    /// Responses from the leader.
     Reply(wire::ProposeReply),
     /// Commands to send; empty once all senders are gone.
     Batch(mpsc::OwnedPermit<wire::ProposeRequest>, Vec<Forwarded>),
 }
 
-/// Why a call ends.
+/// Why a stream ends.
 enum End {
     /// All senders for this leader are gone, and every command has its response.
     Done,
@@ -164,7 +164,7 @@ impl Call {
         refuse_all(&mut self.queued);
     }
 
-    /// Sends a batch, or takes the answers to one.
+    /// Sends one batch or handles one reply.
     async fn step(&mut self) -> Result<(), End> {
         if self.nobody_sends && self.on_their_way.is_empty() {
             return Err(End::Done);
@@ -215,7 +215,7 @@ impl Call {
             ..
         } = self;
         let next_batch = async {
-            // A place first: what is taken from the queue is sent.
+            // Reserve capacity first, so that cancellation cannot lose dequeued commands.
             let Ok(place) = batches.clone().reserve_owned().await else {
                 return Err(End::Broken("the request stream is closed".to_owned()));
             };
@@ -246,7 +246,7 @@ impl Forwarded {
     }
 }
 
-/// None of these was handed to the network.
+/// Rejects the queued commands, none of which was sent.
 fn refuse_all(queued: &mut mpsc::UnboundedReceiver<Forwarded>) {
     queued.close();
     while let Ok(forwarded) = queued.try_recv() {
@@ -275,7 +275,7 @@ fn read(result: Option<wire::answer::Result>) -> Answer {
             retry_after: Duration::from_millis(overloaded.retry_after_millis),
         }),
         Some(Answered::Unreadable(why)) => Err(ProposeError::Unreadable(why)),
-        // Another one will lead soon.
+        // The leader is shutting down, so retry with its successor.
         Some(Answered::Stopping(_)) => Err(ProposeError::NotLeader { leader: None }),
         Some(Answered::Unknown(_)) | None => Err(ProposeError::Unknown),
     }

@@ -12,10 +12,10 @@ use super::{RaftCore, SoleLeader};
 use crate::consensus::{RaftId, StoredMembership, TypeConfig};
 use crate::telemetry::HandleMetrics;
 
-/// What this node is to the cluster.
+/// This node's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It believes to lead. Only a committed entry of its term proves it.
+    /// It considers itself the leader, but may have been deposed.
     Leader,
     /// It follows a leader, or waits for one.
     Follower,
@@ -27,7 +27,7 @@ pub enum Role {
     Stopped,
 }
 
-/// What this node knows of the leader.
+/// This node's view of the leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Leadership {
     /// The current term.
@@ -46,7 +46,7 @@ impl Leadership {
     };
 }
 
-/// Follows the core until it ends; then returns.
+/// Publishes leadership changes until the core stops.
 pub(crate) async fn watch_leadership(
     raft: RaftCore,
     leadership: watch::Sender<Leadership>,
@@ -55,7 +55,7 @@ pub(crate) async fn watch_leadership(
     let metrics = HandleMetrics::register();
     let mut server = raft.server_metrics();
     let mut members = None;
-    // Holds no borrow while it waits: that would stop the core.
+    // Never hold the metrics borrow across an await: it would block the core.
     loop {
         let now = {
             let server = server.borrow_watched();
@@ -96,8 +96,7 @@ pub(crate) async fn watch_leadership(
     }
 }
 
-/// The term in which this node leads as the only voter. Both the newest configuration and the newest
-/// committed one must say so.
+/// The term in which this node is the leader and the only voter, in both the effective and the committed membership.
 pub(crate) fn alone_in(server: &RaftServerMetrics<TypeConfig>) -> Option<u64> {
     let only_voter = |membership: &StoredMembership| membership.voter_ids().eq([server.id]);
     let alone = server.state == ServerState::Leader

@@ -49,16 +49,15 @@ use crate::state::{StateMachine, StateStore, View};
 
 pub(crate) type RaftCore = openraft::Raft<TypeConfig, StateMachine>;
 
-/// How long this node may be behind what the leader has answered. A log that does not arrive within this does
-/// not arrive at all.
+/// Timeout for applying an index that the leader has returned. After that, replication to this node is assumed broken.
 const APPLY_LIMIT: Duration = Duration::from_secs(5);
-/// How long the leader may take for a report.
+/// Timeout for sending a status report to the leader.
 const REPORT_LIMIT: Duration = Duration::from_secs(2);
 
-/// Who this node is.
+/// The identity of this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeIdentity {
-    /// Its number in the cluster.
+    /// Its id in the cluster.
     pub node: NodeId,
     /// Its configured name.
     pub name: NodeName,
@@ -68,13 +67,13 @@ pub struct NodeIdentity {
     pub disk: DiskId,
 }
 
-/// A boot: what a session is opened with. No two boots of a data directory have the same number, and
-/// no two boots of copies of one the same nonce.
+/// Identifies the boot that opens a session. The number is unique within a data directory; the nonce also
+/// distinguishes copies of that directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Boot {
     /// Counted in the data directory, from 1.
     pub number: u64,
-    /// Drawn at this boot.
+    /// Random, generated at each boot.
     pub nonce: BootNonce,
 }
 
@@ -95,7 +94,7 @@ pub(crate) struct Shared {
     pub(crate) proposer: Proposer,
     /// `None` in a cluster of one.
     pub(crate) forwarder: Option<Forwarder>,
-    /// The way to peers. `None` in a cluster of one.
+    /// Resolves node ids to connections. `None` in a cluster of one.
     pub(crate) reach: Option<Arc<PeerResolver>>,
     pub(crate) reports: Reports,
     /// See [`MetadataHandle::set_serving`].
@@ -123,7 +122,7 @@ impl MetadataHandle {
         }
     }
 
-    /// Who this node is.
+    /// The identity of this node.
     #[must_use]
     pub fn identity(&self) -> &NodeIdentity {
         &self.shared.identity
@@ -136,8 +135,8 @@ impl MetadataHandle {
     /// repeats them safely.
     ///
     /// # Errors
-    /// Only [`ProposeError::Unknown`] leaves open whether the command will be applied. Dropping the
-    /// future does too. What this release cannot read is refused: in the log it would halt every node.
+    /// The outcome is unknown only after [`ProposeError::Unknown`], or if the future is dropped. An envelope that this
+    /// release cannot decode is rejected, because in the log it would halt every node.
     pub async fn propose(&self, envelope: Bytes) -> Result<Applied, ProposeError> {
         self.shared.proposer.check(&envelope)?;
         check_readable(&envelope)?;
@@ -162,19 +161,17 @@ impl MetadataHandle {
         }
     }
 
-    /// Proposes a peer's envelope on this node. Goes no further if this node does not lead.
+    /// Proposes a peer's envelope on this node, without forwarding it again.
     pub(crate) async fn propose_here(self, envelope: Bytes) -> Result<Applied, ProposeError> {
         self.shared.proposer.check(&envelope)?;
         check_readable(&envelope)?;
         self.shared.proposer.propose(envelope).await
     }
 
-    /// Waits until the entries to `index` are applied here. What is read on this node afterwards shows
-    /// them, barrier or not.
+    /// Waits until the entries up to `index` are applied locally, so that later reads see them without a barrier.
     ///
     /// # Errors
-    /// [`ProposeError::Unknown`] where that takes too long or never comes: the leader's log does not reach
-    /// this node. The command may be repeated under its number.
+    /// [`ProposeError::Unknown`] on a timeout or shutdown. The command may be retried with the same sequence number.
     async fn wait_for(&self, index: u64) -> Result<(), ProposeError> {
         let mut applied = self.shared.state.applied();
         let reached = applied.wait_for(|&applied| applied >= index);
@@ -189,7 +186,7 @@ impl MetadataHandle {
     /// after them. Waits for a leader up to the configured bound.
     ///
     /// # Errors
-    /// If there is no leader in time, too many wait, or the node is being shut down.
+    /// If no leader responds in time, too many reads are waiting, or the node is shutting down.
     pub async fn barrier(&self) -> Result<ReadIndex, BarrierError> {
         self.shared.barrier.wait().await
     }
@@ -200,10 +197,10 @@ impl MetadataHandle {
         self.shared.barrier.now()
     }
 
-    /// A view in which at least the entries to `index` are applied. Waits for that.
+    /// Waits until the entries up to `index` are applied, and returns a view that includes them.
     ///
     /// # Errors
-    /// If that takes too long, as on a node that was away and catches up, or the node is shut down first.
+    /// On a timeout, for example while the node is catching up, or on shutdown.
     pub async fn view_at(&self, index: ReadIndex) -> Result<View, BarrierError> {
         if self.shared.state.applied_index() < index.get() {
             let mut applied = self.shared.state.applied();
@@ -219,7 +216,7 @@ impl MetadataHandle {
     /// [`barrier`](Self::barrier), then [`view_at`](Self::view_at): a linearizable view.
     ///
     /// # Errors
-    /// As those two.
+    /// If either step fails.
     pub async fn read(&self) -> Result<View, BarrierError> {
         let index = self.barrier().await?;
         self.view_at(index).await
@@ -237,21 +234,21 @@ impl MetadataHandle {
         self.shared.state.applied()
     }
 
-    /// Who leads, as far as this node knows. Not an authority: a deposed leader may not know yet.
+    /// The current leader as known to this node. Advisory: a deposed leader may still report itself.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         let mut leadership = self.shared.leadership.clone();
-        // A clone has seen what the original has: nothing.
+        // A clone inherits the original receiver's version, which is never marked as seen.
         leadership.mark_unchanged();
         leadership
     }
 
-    /// Says what the clocks of all backends have shown, and when. Each counts like that of a peer.
+    /// Records each backend's clock reading and when it was taken. A backend's clock has the same weight as a peer's.
     pub fn set_backend_clocks(&self, readings: &[(MillisUtc, Instant)]) {
         self.shared.clocks.set_backends(readings);
     }
 
-    /// What is to be said of this node's clock, compared with those of its peers and backends.
+    /// The result of comparing this node's clock with those of its peers and backends.
     #[must_use]
     pub fn clock_verdict(&self) -> ClockVerdict {
         self.shared.clock.verdict()
@@ -265,7 +262,7 @@ impl MetadataHandle {
     /// Sends this node's status report to the leader. Has a timeout; the caller repeats it periodically.
     ///
     /// # Errors
-    /// [`ReportError`] where it was not taken.
+    /// [`ReportError`] if the leader did not accept it.
     pub async fn report(&self, session: SessionId, content: Bytes) -> Result<(), ReportError> {
         let shared = &self.shared;
         let leader = shared.leadership.borrow().leader.ok_or(ReportError::NoLeader)?;
@@ -274,7 +271,8 @@ impl MetadataHandle {
             return Ok(());
         }
         let reach = shared.reach.clone().ok_or(ReportError::NoLeader)?;
-        // A connection belongs to the runtime on which it is made: that of Raft, so that nothing else starves it.
+        // A connection is driven by the runtime that opens it. Use the Raft runtime, so that requests cannot starve
+        // it.
         let told = shared.runtime.spawn(async move {
             let (mut link, header) = reach.to(leader).ok_or(ReportError::NoLeader)?;
             let report = wire::ReportRequest {
@@ -298,14 +296,14 @@ impl MetadataHandle {
             .unwrap_or_else(|error| Err(ReportError::NotTaken(error.to_string())))
     }
 
-    /// The newest report of each session that this node has taken while it led.
+    /// The latest report of each session that this node received as the leader.
     #[must_use]
     pub fn reports(&self) -> Vec<Report> {
         self.shared.reports.all(Instant::now())
     }
 
-    /// Names the sessions that have proved that they can serve. Once this has been called, this node as the leader
-    /// promotes no other learner to voter.
+    /// Sets the sessions that are known to be able to serve requests. After the first call, this node promotes only
+    /// their learners to voters.
     pub fn set_serving(&self, sessions: BTreeSet<SessionId>) {
         *self.shared().serving.lock() = Some(sessions);
     }
@@ -324,8 +322,7 @@ impl MetadataHandle {
         self.shared.state.effects()
     }
 
-    /// A boot that no session was opened with: the one counted when the directory was opened, then
-    /// further ones, counted durably.
+    /// Returns an unused boot: first the one from opening the directory, then new ones, each persisted before use.
     pub(crate) async fn next_boot(&self) -> Result<Boot, Error> {
         let shared = Arc::clone(&self.shared);
         let counted = self.shared.runtime.spawn_blocking(move || {
@@ -350,7 +347,7 @@ impl MetadataHandle {
     }
 }
 
-/// Refuses what this release cannot read.
+/// Rejects an envelope that this release cannot decode or must not replicate.
 fn check_readable(envelope: &Bytes) -> Result<(), ProposeError> {
     match Envelope::decode(envelope.clone()) {
         // Only a stopped node applies these; in the log they would end the incarnation on every node.

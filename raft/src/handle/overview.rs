@@ -10,32 +10,32 @@ use super::{MetadataHandle, Report, Role};
 use crate::consensus::{Membership, RaftId};
 use crate::network::{wire, within};
 
-/// How long the leader may take to answer.
+/// Timeout for the leader's response.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
 /// The cluster, as its leader sees it at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Overview {
-    /// Who leads.
+    /// The leader.
     pub leader: NodeId,
-    /// In which term.
+    /// The leader's term.
     pub term: u64,
     /// Index of the last entry in the leader's log.
     pub last_log: u64,
     /// Index of the last entry that is committed.
     pub committed: u64,
-    /// Voters and learners in the order of their numbers.
+    /// Voters and learners, sorted by id.
     pub members: Vec<Member>,
-    /// What the nodes have said of themselves.
+    /// The nodes' status reports.
     pub reports: Vec<Report>,
 }
 
-/// A node that gets the log.
+/// A voter or learner.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Its number.
+    /// Its id.
     pub node: NodeId,
-    /// Its name; the state may know a newer one.
+    /// Its name in the membership; the `nodes` table may have a newer one.
     pub name: String,
     /// Its peer address, `host:port`; empty if unknown.
     pub address: String,
@@ -43,16 +43,16 @@ pub struct Member {
     pub role: MemberRole,
     /// Index of the last entry that it is known to have.
     pub matched: Option<u64>,
-    /// How long ago the leader has heard from it; nothing for one that it has not heard since it leads.
+    /// Time since its last response to this leader; `None` if there has been none.
     pub heard: Option<Duration>,
 }
 
-/// What a member is to the cluster.
+/// A member's voting status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberRole {
     /// It has a vote.
     Voter,
-    /// It is getting one. It may be needed already, and does not yet stand in for another.
+    /// It is becoming a voter. A quorum may already need it, but it does not replace another voter yet.
     Promoting,
     /// It follows and serves without a vote.
     Learner,
@@ -68,7 +68,7 @@ impl MemberRole {
     /// Voters change by joint consensus. The new voters are needed once the first entry is appended, the old ones
     /// until the second is committed. Stopping either set in between may make an election impossible.
     fn of(node: RaftId, committed: &Membership, effective: &Membership) -> Self {
-        // A joint membership names the voters of before first.
+        // A joint membership lists the old voters first.
         let before = committed.get_joint_config().first();
         if before.is_some_and(|voters| voters.contains(&node)) {
             return Self::Voter;
@@ -84,17 +84,17 @@ impl MemberRole {
     }
 }
 
-/// Why there is no overview. To be asked again.
+/// Why the overview is unavailable. The caller may retry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OverviewError {
     /// No leader is known.
     #[error("no leader is known")]
     NoLeader,
-    /// The leader did not answer.
+    /// The leader did not respond.
     #[error("the leader, node {leader}, did not respond: {why}")]
     NoAnswer {
-        /// Who was asked.
+        /// The node that the request was sent to.
         leader: NodeId,
         /// What went wrong.
         why: String,
@@ -102,7 +102,7 @@ pub enum OverviewError {
 }
 
 impl MetadataHandle {
-    /// The cluster as its leader sees it, from any node. Bounded in time.
+    /// Fetches the leader's view of the cluster, with a timeout. Works on any node.
     ///
     /// # Errors
     /// [`OverviewError`] if there is no leader, or the leader does not respond.
@@ -113,7 +113,7 @@ impl MetadataHandle {
             return self.own_overview().ok_or(OverviewError::NoLeader);
         }
         let reach = self.shared().reach.clone().ok_or(OverviewError::NoLeader)?;
-        // A connection belongs to the runtime on which it is made.
+        // A connection is driven by the runtime that opens it.
         let asked = self.runtime().spawn(async move {
             let (mut link, header) = reach.to(leader).ok_or(OverviewError::NoLeader)?;
             let question = wire::OverviewRequest { header: Some(header) };
@@ -135,7 +135,7 @@ impl MetadataHandle {
         })
     }
 
-    /// What this node sees while it leads; `None` if it does not.
+    /// The local overview; `None` unless this node is the leader.
     pub(crate) fn own_overview(&self) -> Option<Overview> {
         if self.leadership().borrow().role != Role::Leader {
             return None;

@@ -23,9 +23,9 @@ use crate::telemetry::HandleMetrics;
 const IN_FLIGHT_COMMANDS: usize = 4096;
 /// Bytes of commands in flight on one node.
 const IN_FLIGHT_BYTES: usize = 32 << 20;
-/// When to come again: as long as what is in flight takes.
+/// Suggested retry delay: about the time to drain the commands in flight.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The longest command. Larger ones would make append requests that gRPC refuses.
+/// Maximum size of a command, which keeps append requests below the gRPC message limit.
 const COMMAND_BYTES: usize = 1 << 20;
 /// Commands in one log entry: enough that an entry's cost is shared, few enough that apply can write
 /// between entries.
@@ -48,31 +48,30 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 pub struct Applied {
     /// Index of the entry it was in.
     pub index: u64,
-    /// What became of it.
+    /// The result of applying it.
     pub outcome: Outcome,
 }
 
-/// Why a proposal has no outcome.
+/// Why a proposal failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProposeError {
-    /// This node does not lead. The command was not taken into the log and will never be applied.
+    /// This node is not the leader. The command was not appended and will never be applied.
     #[error("this node is not the leader")]
     NotLeader {
-        /// Who does, if known.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// It was taken into the log, or may have been, and this node does not know whether it will be
-    /// applied. It may be repeated only under its number.
+    /// The command may have been appended, and may still be applied. Retry it only with the same sequence number.
     #[error("the outcome of the command is unknown")]
     Unknown,
-    /// Too much is in flight. The command was not taken.
+    /// The in-flight limit is reached. The command was not appended.
     #[error("too many commands are in flight")]
     Overloaded {
-        /// When to come again.
+        /// Suggested retry delay.
         retry_after: Duration,
     },
-    /// The command is too long. It was not taken.
+    /// The command is too large. It was not appended.
     #[error("the command is {length} bytes long, which exceeds the limit of {limit}")]
     TooLarge {
         /// Its length.
@@ -80,17 +79,17 @@ pub enum ProposeError {
         /// The limit.
         limit: usize,
     },
-    /// The command cannot be read by this release. It was not taken.
+    /// This release cannot decode the command. It was not appended.
     #[error("cannot decode the command: {0}")]
     Unreadable(String),
-    /// The node is being shut down. The command was not taken.
+    /// The node is shutting down. The command was not appended.
     #[error("the node is shutting down")]
     Shutdown,
 }
 
 pub(super) type Answer = Result<Applied, ProposeError>;
 
-/// Where entries go. The Raft core; a double in tests.
+/// Accepts log entries: the Raft core, or a test double.
 pub(crate) trait Append: Send + Sync + 'static {
     /// Submits an entry. `answer` is called once, or dropped if the outcome is unknown.
     fn append(&self, proposal: Proposal, answer: Callback<WriteResult>) -> impl Future<Output = ()> + Send;
@@ -98,21 +97,21 @@ pub(crate) trait Append: Send + Sync + 'static {
 
 impl Append for RaftCore {
     async fn append(&self, proposal: Proposal, answer: Callback<WriteResult>) {
-        // A core that is gone drops the callback.
+        // A stopped core drops the callback.
         if let Err(error) = self.client_write_ff(proposal, Some(answer)).await {
             tracing::debug!(%error, "the Raft core is not accepting commands");
         }
     }
 }
 
-/// Takes commands from all tasks and packs them into entries.
+/// Batches commands from all tasks into log entries.
 pub(crate) struct Proposer {
     queue: mpsc::UnboundedSender<Queued>,
     budget: Arc<Budget>,
     metrics: HandleMetrics,
 }
 
-/// What is in flight.
+/// Counts the commands and bytes in flight.
 struct Budget {
     commands: AtomicUsize,
     bytes: AtomicUsize,
@@ -121,7 +120,7 @@ struct Budget {
     gauge: Gauge,
 }
 
-/// A command's share of the budget, given back when it is dropped.
+/// A command's share of the in-flight budget, released on drop.
 pub(crate) struct Share {
     budget: Arc<Budget>,
     bytes: usize,
@@ -135,7 +134,7 @@ struct Queued {
 }
 
 impl Proposer {
-    /// Starts the task that packs, on the current runtime.
+    /// Starts the batching task on the current runtime.
     pub(crate) fn start(target: impl Append, stamper: Stamper) -> Self {
         // Bounded by the budget.
         let (queue, received) = mpsc::unbounded_channel();
@@ -168,7 +167,7 @@ impl Proposer {
         Ok(())
     }
 
-    /// Lets a command in, wherever it will be proposed, if there is room.
+    /// Reserves in-flight budget for a local or forwarded command.
     pub(super) fn admit(&self, command: &Bytes) -> Result<Share, ProposeError> {
         self.check(command)?;
         let share = self.budget.take(command.len()).inspect_err(|error| {
@@ -191,7 +190,7 @@ impl Proposer {
         self.queue.send(queued).map_err(|_| ProposeError::Shutdown)?;
         match timeout(ANSWER_LIMIT, answered).await {
             Ok(Ok(answer)) => answer,
-            // The core has ended with the command in its log, or says nothing.
+            // The core stopped or timed out, possibly after appending the command.
             Ok(Err(_)) | Err(_) => Err(ProposeError::Unknown),
         }
     }
@@ -221,7 +220,7 @@ impl Budget {
     }
 
     fn take(self: &Arc<Self>, bytes: usize) -> Result<Share, ProposeError> {
-        // Taken first and checked then: two who check first could both pass.
+        // Increment before checking, or two concurrent callers could both pass the limit.
         let share = Share {
             budget: Arc::clone(self),
             bytes,
@@ -255,7 +254,7 @@ impl Drop for Share {
 struct Packer<A> {
     target: A,
     stamper: Stamper,
-    /// For the entries that are waited for.
+    /// One permit per entry in flight.
     slots: Arc<Semaphore>,
     metrics: HandleMetrics,
 }
@@ -280,12 +279,12 @@ impl<A: Append> Packer<A> {
         }
     }
 
-    /// Waits for one of the entries on their way; for none of them any longer once all are silent.
+    /// Waits for a free slot. Resets the slots if no entry completes within [`SILENCE_LIMIT`].
     async fn slot(&mut self) -> Option<OwnedSemaphorePermit> {
         loop {
             match timeout(SILENCE_LIMIT, Arc::clone(&self.slots).acquire_owned()).await {
                 Ok(slot) => return slot.ok(),
-                // What is on its way stays bounded by the budget.
+                // The budget still limits the commands in flight.
                 Err(_) => self.slots = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT)),
             }
         }
@@ -325,7 +324,7 @@ fn answer_all(entry: Vec<Queued>, result: WriteResult) {
     let answers = match result {
         Ok(response) => {
             let outcomes = response.data.0;
-            // The state machine answers every command of an entry.
+            // The state machine returns one outcome per command.
             if outcomes.len() == expected {
                 Ok((response.log_id.index(), outcomes))
             } else {

@@ -17,7 +17,7 @@ use crate::network::{PeerResolver, wire, within};
 /// with the current leader.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
-/// Asks this node's core while it leads, the leader otherwise.
+/// Gets the read index from the local core on the leader, and by RPC on other nodes.
 pub(crate) struct RoutedReads {
     pub(crate) raft: RaftCore,
     pub(crate) own: NodeId,
@@ -39,7 +39,7 @@ impl ReadIndexSource for RoutedReads {
 impl RoutedReads {
     async fn ask_own_core(&self) -> Result<ReadIndex, RoundError> {
         let asked = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
-        // A leader that has lost its majority is never answered.
+        // A leader that has lost its majority may never respond.
         match tokio::time::timeout(ANSWER_LIMIT, asked).await {
             Ok(Ok(linearizer)) => Ok(ReadIndex(linearizer.read_log_id().index())),
             Ok(Err(RaftError::APIError(error))) => {
@@ -56,7 +56,7 @@ impl RoutedReads {
             return Err(RoundError::NoLeader);
         };
         let question = wire::ReadIndexRequest { header: Some(header) };
-        // A change of leadership ends the wait for an answer that may never come.
+        // Stop waiting if the leader changes, because the old one may never respond.
         let mut leadership = self.leadership.clone();
         let changed = leadership.wait_for(|now| now.leader != Some(leader));
         let answer = tokio::select! {

@@ -11,30 +11,30 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use raft_types::SessionId;
 
-/// Sessions whose reports are kept: far more than there are nodes. The longest silent one goes first.
+/// Limit of stored reports, far above the number of nodes. The oldest report is evicted first.
 const SESSIONS_KEPT: usize = 1024;
 
-/// A report, as the leader has taken it.
+/// A report received by the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// Whose it is.
+    /// The session that sent it.
     pub session: SessionId,
-    /// What it says.
+    /// The encoded report.
     pub content: Bytes,
-    /// How long ago it came, by the monotonic clock.
+    /// Time since it was received, by the monotonic clock.
     pub age: Duration,
-    /// Index of the last entry that the leader had applied when it came: with this a session's own is compared.
+    /// The leader's applied index on receipt, for computing the sender's lag.
     pub leader_applied: u64,
 }
 
-/// Why a report was not taken. It is sent again.
+/// Why a report was not delivered. The caller retries.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReportError {
     /// No leader is known.
     #[error("no leader is known")]
     NoLeader,
-    /// The leader did not take it.
+    /// The request to the leader failed.
     #[error("the leader did not accept the report: {0}")]
     NotTaken(String),
 }
@@ -51,7 +51,7 @@ struct Taken {
 }
 
 impl Reports {
-    /// Keeps a report that has come `now`, when this node had applied its log up to `applied`.
+    /// Stores a report with its time of receipt and this node's applied index.
     pub(crate) fn take(&self, session: SessionId, content: Bytes, now: Instant, applied: u64) {
         let mut reports = self.0.lock();
         let taken = Taken {

@@ -14,49 +14,49 @@ use parking_lot::Mutex;
 /// No term: terms begin with 1.
 const NONE: u64 = 0;
 
-/// What this node knows of its being alone. Shared by the task that watches the core and all readers.
+/// Tracks whether this node is the leader and the only voter. Shared by the leadership watcher and all readers.
 #[derive(Debug, Default)]
 pub(crate) struct SoleLeader {
     /// The term in which this node leads as the only voter, or [`NONE`].
     term: AtomicU64,
-    /// The term in which a round has shown that what came before it is applied, or [`NONE`].
+    /// The term in which a round confirmed that all entries of earlier terms are applied, or [`NONE`].
     caught_up: AtomicU64,
-    /// Whether the voters may be changing. What is observed then may be out of date already.
+    /// Set during a membership change, when the core's metrics may be stale.
     changing: Mutex<bool>,
 }
 
 impl SoleLeader {
-    /// Notes what the core says: the term in which this node leads as the only voter.
+    /// Records the term in which the core reports this node as the leader and the only voter.
     pub(crate) fn observe(&self, term: Option<u64>) {
         let changing = self.changing.lock();
         let term = term.filter(|_| !*changing);
         self.term.store(term.unwrap_or(NONE), Ordering::SeqCst);
     }
 
-    /// Lets every reader ask the core again, whatever is observed. To be called before the voters change.
+    /// Disables the fast path until [`Self::settle`]. Call it before changing the voters.
     pub(crate) fn resign(&self) {
         let mut changing = self.changing.lock();
         *changing = true;
         self.term.store(NONE, Ordering::SeqCst);
     }
 
-    /// Notes what the core says while no change of the voters is under way.
+    /// Resumes observing the core. Call it only while no membership change is in progress.
     pub(crate) fn settle(&self, term: Option<u64>) {
         *self.changing.lock() = false;
         self.observe(term);
     }
 
-    /// The term in which this node leads alone, whether or not it has caught up.
+    /// The term in which this node is the leader and the only voter, whether or not it has caught up.
     pub(crate) fn term(&self) -> Option<u64> {
         Some(self.term.load(Ordering::SeqCst)).filter(|term| *term != NONE)
     }
 
-    /// Notes that what was committed before `term` is applied.
+    /// Records that all entries committed before `term` are applied.
     pub(crate) fn note_caught_up(&self, term: u64) {
         self.caught_up.store(term, Ordering::SeqCst);
     }
 
-    /// Whether what is applied now, looked up after this call, holds everything acknowledged before it.
+    /// Whether an applied index read after this call covers every write acknowledged before it.
     pub(crate) fn is_current(&self) -> bool {
         let term = self.term.load(Ordering::SeqCst);
         term != NONE && term == self.caught_up.load(Ordering::SeqCst)

@@ -11,38 +11,38 @@ use tokio::time::Instant;
 use super::{MetadataHandle, Role};
 use crate::network::{wire, within};
 
-/// How long one node may take to be elected: it stands for election at once, and its log is all but whole.
+/// Timeout for one target to win its election, which it starts immediately with a nearly complete log.
 const ELECTION_LIMIT: Duration = Duration::from_secs(2);
 /// A voter that has been silent for this long is not chosen as the target, because writes block during the transfer.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
-/// Pause before it is looked again whether a silent voter is there.
+/// Poll interval while waiting for an unresponsive voter.
 const GLANCE: Duration = Duration::from_millis(50);
-/// How much longer than the transfer itself the leader may take to tell how it went.
+/// Added to the transfer's timeout for the leader's response.
 const ANSWER_MARGIN: Duration = Duration::from_secs(1);
 
-/// Why leadership did not move as wished.
+/// Why a leadership transfer failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransferError {
     /// No leader is known.
     #[error("no leader is known")]
     NoLeader,
-    /// The node that was named has no vote.
+    /// The target is not a voter.
     #[error("node {0} is not a voter, so it cannot become leader")]
     NoVoter(NodeId),
-    /// The leader has not heard of the node that was named for a while, so that cannot take over.
+    /// The target has not responded to the leader recently.
     #[error("the leader has had no recent contact with node {0}")]
     Silent(NodeId),
-    /// Another node leads than the one that was named: an election came between.
+    /// A node other than the target won an intervening election.
     #[error("node {0} became leader in an intervening election")]
     Another(NodeId),
     /// The transfer timed out; the leader is unchanged.
     #[error("leadership transfer timed out")]
     Declined,
-    /// The leader did not say how it went.
+    /// The leader did not respond.
     #[error("the leader, node {leader}, did not respond: {why}")]
     NoAnswer {
-        /// Who was asked.
+        /// The node that the request was sent to.
         leader: NodeId,
         /// What went wrong.
         why: String,
@@ -60,7 +60,7 @@ impl MetadataHandle {
     /// on any node. Returns the new leader.
     ///
     /// # Errors
-    /// [`TransferError`] where leadership has not moved as wished.
+    /// [`TransferError`] if leadership did not move to the target.
     pub async fn transfer_leadership(
         &self,
         to: Option<NodeId>,
@@ -75,7 +75,7 @@ impl MetadataHandle {
             return self.hand_over_to(to, limit).await;
         }
         let reach = self.shared().reach.clone().ok_or(TransferError::NoLeader)?;
-        // A connection belongs to the runtime on which it is made.
+        // A connection is driven by the runtime that opens it.
         let asked = self.runtime().spawn(async move {
             let (mut link, header) = reach.to(leader).ok_or(TransferError::NoLeader)?;
             let request = wire::HandOverRequest {
@@ -98,7 +98,7 @@ impl MetadataHandle {
         })
     }
 
-    /// Hands the leadership of this node over.
+    /// Transfers leadership away from this node.
     pub(crate) async fn hand_over_to(
         &self,
         to: Option<NodeId>,
@@ -152,7 +152,7 @@ impl MetadataHandle {
         }
     }
 
-    /// Other voters, the one first that has the most of this leader's log.
+    /// The other voters, with the most up-to-date log first.
     fn heirs(&self) -> Vec<TransferCandidate> {
         let metrics = self.shared().raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -183,10 +183,10 @@ impl MetadataHandle {
 
 /// A voter that could lead.
 struct TransferCandidate {
-    /// How much of this leader's log it has.
+    /// The last log index replicated to it.
     matched: Option<u64>,
     node: NodeId,
-    /// Whether this leader has heard of it of late.
+    /// Whether it has responded recently.
     is_there: bool,
 }
 

@@ -17,14 +17,14 @@ use crate::error::Error;
 use crate::handle::{MetadataHandle, ProposeError};
 use crate::random;
 
-/// The number of the first node of a cluster: the first that the state gives out.
+/// The first node id that the state machine assigns.
 const FIRST_NODE: u64 = 1;
-/// How long the first entry may take; a disk that needs longer cannot be used.
+/// Timeout for committing the first entry; a slower disk is unusable.
 const LIMIT: Duration = Duration::from_secs(30);
 /// Pause before the first entry is proposed again.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The steps after which a test may let the process die.
+/// The steps after which a test can inject a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     ClusterDrawn,
@@ -36,12 +36,12 @@ pub(crate) enum Step {
 }
 
 impl Store {
-    /// Founds a cluster with this node as its only one, or completes what a crash cut off, and
-    /// starts it. The cluster id is drawn here; the first entry binds it to this disk.
+    /// Bootstraps and starts a single-node cluster, or resumes an interrupted bootstrap. Generates the cluster id,
+    /// which the first entry binds to this disk.
     ///
     /// # Errors
-    /// [`Error::AlreadyMember`] for a directory that belongs to a cluster; and whatever keeps the
-    /// core from starting or the first entry from being committed.
+    /// [`Error::AlreadyMember`] if the directory belongs to a cluster, or any error from starting the core or
+    /// committing the first entry.
     pub async fn bootstrap(self, options: NodeOptions) -> Result<Node, Error> {
         self.bootstrap_with(options, &mut |_| Ok(())).await
     }
@@ -59,8 +59,8 @@ impl Store {
                     cluster: hex::encode(&self.identity.cluster_id),
                 });
             }
-            // A directory of before there were several nodes does not say its incarnation: nothing was
-            // committed in it that names one.
+            // A directory that predates multi-node support stores no incarnation, and no committed entry refers to
+            // one.
             Phase::Bootstrapping if self.identity.membership().is_some() => {}
             Phase::Bootstrapping | Phase::Creating | Phase::Pristine => {
                 self.identity.enter(&self.draw_alone()?, FIRST_NODE);
@@ -77,7 +77,7 @@ impl Store {
         match founded {
             Ok(()) => Ok(node),
             Err(error) => {
-                // The error that is reported is the first one.
+                // Report the original error, not one from the shutdown.
                 let _ = node.shutdown().await;
                 Err(error)
             }
@@ -86,7 +86,7 @@ impl Store {
 }
 
 impl Store {
-    /// A cluster of this node alone. A cluster id that was drawn before is kept.
+    /// Generates a single-node membership, reusing the cluster id of an interrupted bootstrap.
     fn draw_alone(&self) -> Result<Membership, Error> {
         let drawn_before = self.identity.cluster_id.as_slice().try_into().ok();
         Ok(Membership {
@@ -107,8 +107,7 @@ impl Store {
 }
 
 impl Node {
-    /// Commits the first entry of `membership`, whichever of the founders leads, and writes down that this
-    /// node is a member.
+    /// Commits the first entry of `membership` through the current leader, then persists that this node is a member.
     pub(super) async fn found(
         &self,
         membership: Option<Membership>,
@@ -120,7 +119,7 @@ impl Node {
         if self.handle.identity().node.0 == FIRST_NODE {
             let peers: BTreeMap<_, _> = membership.founders.iter().map(peer).collect();
             match shared.raft.initialize(peers).await {
-                // Cut off after this step last time.
+                // `NotAllowed` means that an interrupted bootstrap already completed this step.
                 Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
                 Err(error) => return Err(Error::Core(error.to_string())),
             }
@@ -179,7 +178,7 @@ async fn bind(handle: &MetadataHandle, membership: &Membership) -> Result<(), Er
         }
         match handle.propose(envelope.clone()).await {
             Ok(applied) => match applied.outcome {
-                // Looked at once more: what counts is the state.
+                // Ignore the outcome: the loop checks the state again.
                 Outcome::Done | Outcome::Rejected(_) => {}
                 other => {
                     return Err(Error::Core(format!(
@@ -201,7 +200,7 @@ async fn bound_cluster(handle: &MetadataHandle) -> Result<Option<ClusterId>, Err
         .map_err(|fault| Error::Core(fault.to_string()))
 }
 
-/// The state must know this node under the number that Raft knows.
+/// Checks that the state machine and Raft use the same id for this node.
 async fn check(handle: &MetadataHandle, bound: ClusterId) -> Result<(), Error> {
     let ours = handle.identity().clone();
     let name = ours.name.clone();

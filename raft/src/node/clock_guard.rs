@@ -11,9 +11,9 @@ use crate::clock::{ClockVerdict, ComparedClock, PeerClocks};
 use crate::handle::{MetadataHandle, Role};
 use crate::telemetry::ClockMetrics;
 
-/// How often the clock is looked at beside what is stamped.
+/// Interval between clock checks. Stamping an entry also checks the clock.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// How long one node may take to be elected: it stands for election at once.
+/// Timeout for a transfer target to win its election, which it starts immediately.
 const ELECTION_LIMIT: Duration = Duration::from_secs(2);
 /// Checks between two transfer attempts. If no node can take over, frequent retries would only block writes.
 const LOOKS_BETWEEN_TRIES: u32 = 20;
@@ -29,7 +29,7 @@ impl ClockGuard {
     /// Runs until the node stops.
     pub(super) async fn run(self, mut stopping: watch::Receiver<bool>) {
         let metrics = ClockMetrics::register();
-        // That a node without peers starts with too few clocks is no news.
+        // A node without peers always starts with too few clocks, so do not log that.
         let mut said = if self.handle.shared().reach.is_some() {
             ClockVerdict::NotYet
         } else {
@@ -66,7 +66,7 @@ impl ClockGuard {
 }
 
 impl ClockGuard {
-    /// Lets one of these nodes lead, if it has a vote; whether one does.
+    /// Tries to transfer leadership to each voter in `heirs`. Returns whether it succeeded.
     async fn hand_over(&self, heirs: &[NodeName]) -> bool {
         let raft = &self.handle.shared().raft;
         let voters: Vec<u64> = {

@@ -15,7 +15,7 @@ use crate::log::LogStore;
 use crate::snapshot::SnapshotStore;
 use crate::state::StateStore;
 
-/// Looks at the limits now and then, and tells the core what to do.
+/// Periodically checks the log against its limits, and triggers snapshots and purges.
 pub(super) struct Compactor {
     pub(super) raft: RaftCore,
     pub(super) log: LogStore,
@@ -79,8 +79,8 @@ impl Compactor {
         }
     }
 
-    /// Followers that are not away. Of one that has never answered this leader only that can be said for
-    /// how long it has not.
+    /// The responsive followers and their matched indexes. For a follower that has never responded, the timeout starts
+    /// when this node became the leader.
     fn followers(&self, leads_since: &mut Option<Instant>) -> Vec<(NodeId, Option<u64>)> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -102,7 +102,7 @@ impl Compactor {
     }
 }
 
-/// Builds a snapshot that covers `index` at least; the index that it covers.
+/// Builds a snapshot that covers at least `index`, and returns its last index.
 pub(super) async fn build_snapshot(raft: &RaftCore, index: u64) -> Result<u64, Error> {
     let stopped = |error: &dyn std::fmt::Display| Error::Core(error.to_string());
     let mut metrics = raft.metrics();

@@ -1,4 +1,4 @@
-//! The Raft core: its runtime, its settings, its start.
+//! Configures and starts the Raft core.
 
 use std::sync::Arc;
 
@@ -14,19 +14,19 @@ use crate::state::StateMachine;
 
 /// Milliseconds between heartbeats.
 const HEARTBEAT_MS: u64 = 100;
-/// Bounds of the election timeout in milliseconds: ten times and more what an append takes under load,
-/// and a new leader within three seconds.
+/// Election timeout range in milliseconds: at least ten times the append latency under load, and short enough to fail
+/// over within three seconds.
 const ELECTION_MIN_MS: u64 = 600;
 const ELECTION_MAX_MS: u64 = 1200;
 /// Entries of one replication request; its bytes are bounded by the log reader.
 const ENTRIES_PER_REQUEST: u64 = 2048;
 /// Entries of one append to the log.
 const ENTRIES_PER_APPEND: u64 = 4096;
-/// Messages waiting for the core. What clients may have in flight is bounded before that.
+/// Capacity of the core's request queue. The proposer limits commands before they reach it.
 const CORE_QUEUE: u64 = 4096;
 /// Milliseconds that installing a snapshot may take; the transport bounds each piece.
 const SNAPSHOT_MS: u64 = 30 * 60 * 1000;
-/// Pauses between tries to reach a peer that does not answer.
+/// Retry backoff for an unreachable peer.
 const BACKOFF: &str = "100ms 200ms 400ms ..2s";
 
 fn config(cluster: &[u8]) -> Result<Config, Error> {
@@ -44,8 +44,7 @@ fn config(cluster: &[u8]) -> Result<Config, Error> {
         api_channel_size: Some(CORE_QUEUE),
         backoff: BACKOFF.to_owned(),
         enable_pre_vote: Some(true),
-        // A leader that was restarted must be elected again: its unsynced state may be behind what
-        // it has answered.
+        // A restarted leader must be re-elected, because its unsynced state may lack writes that it acknowledged.
         enable_leader_restore: Some(false),
         allow_log_reversion: Some(false),
         ..Config::default()

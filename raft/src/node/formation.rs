@@ -19,17 +19,17 @@ use crate::error::Error;
 use crate::network::{Introduction, PeerNetwork};
 use crate::random;
 
-/// Pause between two rounds of questions.
+/// Delay between two rounds of `Hello` requests.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Knows of clusters from something that outlives the data directories of their nodes.
+/// Detects an existing cluster from evidence outside the nodes' data directories.
 pub trait Witness: Send + Sync + 'static {
-    /// Why no cluster may be founded here, for an operator; `None` where nothing speaks against it. May wait
-    /// until that is known.
+    /// The reason, for an operator, why no cluster may be bootstrapped; `None` if one may. Can wait until that is
+    /// known.
     fn objection(&self) -> BoxFuture<'_, Option<String>>;
 }
 
-/// Waits until the node can enter a cluster, and writes down which. Durable when this returns.
+/// Waits until the node can enter a cluster, and persists its membership.
 pub(super) async fn enter_cluster(store: &mut Store, network: &PeerNetwork) -> Result<(), Error> {
     let mut said = String::new();
     loop {
@@ -105,7 +105,7 @@ fn draw(founders: Vec<Founder>) -> Result<Membership, Error> {
     })
 }
 
-/// What a node with an empty directory knows.
+/// Input of the formation decision on a node with an empty directory.
 #[derive(Debug, Clone)]
 struct View {
     own: NodeName,
@@ -114,24 +114,24 @@ struct View {
     /// Names of the configured nodes, this one included, in order.
     configured: Vec<String>,
     addresses: BTreeMap<NodeName, String>,
-    /// What each other configured node says of itself, or why it says nothing.
+    /// Each configured peer's `Hello` response, or the error.
     answers: BTreeMap<NodeName, Result<Introduction, String>>,
 }
 
-/// What it does.
+/// The next step of cluster formation.
 #[derive(Debug, PartialEq, Eq)]
 enum Decision {
-    /// Ask again; why.
+    /// Retry, for the given reason.
     Wait(String),
-    /// An operator has to decide; why.
+    /// Fail with a message for the operator.
     Refuse(String),
-    /// Begin a cluster of these nodes.
+    /// Bootstrap a cluster of these nodes.
     Found(Vec<Founder>),
-    /// Become a part of this cluster, under this number.
+    /// Enter this cluster with this node id.
     Enter(Membership, u64),
 }
 
-/// Decides. Pure.
+/// Chooses the next step, without side effects.
 fn decide(view: &View) -> Decision {
     let introduced: Vec<(&NodeName, &Introduction)> = view
         .answers
@@ -188,7 +188,7 @@ fn decide(view: &View) -> Decision {
     }
 }
 
-/// A cluster exists: this node is a part of it or is not.
+/// Decides whether this node may enter an existing cluster.
 fn enter(view: &View, cluster: &Membership) -> Decision {
     let Some(known) = cluster.founders.iter().find(|founder| founder.name == view.own) else {
         return Decision::Refuse(format!(

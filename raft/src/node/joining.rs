@@ -15,15 +15,15 @@ use crate::directory::{Identity, Membership, Phase, Store};
 use crate::error::Error;
 use crate::network::{Invitation, PeerNetwork};
 
-/// Pause before all are asked again.
+/// Delay before retrying all addresses.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Addresses used from one file.
 const MAX_LISTED: usize = 64;
 
-/// What lets an instance in, and where it asks.
+/// The token and addresses for joining a cluster.
 #[derive(Debug, Clone)]
 pub struct Join {
-    /// The token that an operator has made.
+    /// A join token created by an operator.
     pub token: JoinToken,
     /// Where nodes of the cluster are reached. Each is `host:port`, or the absolute path of a file that lists such
     /// addresses and is read before each attempt.
@@ -48,7 +48,7 @@ impl Join {
     }
 }
 
-/// Waits until a node lets this one in, and writes down which cluster that is. Durable when this returns.
+/// Waits until a node accepts the join request, and persists the membership.
 pub(super) async fn join_cluster(store: &mut Store, network: &PeerNetwork, join: &Join) -> Result<(), Error> {
     let (node, membership) = invited(network, join).await?;
     tracing::info!(cluster = %membership.cluster, %node, "joining the cluster");
@@ -72,7 +72,7 @@ pub(super) async fn join_again(own: &Identity, network: &PeerNetwork, join: &Joi
     )))
 }
 
-/// Asks until a node lets this one in or refuses it.
+/// Retries the join request until a node accepts or rejects it.
 async fn invited(network: &PeerNetwork, join: &Join) -> Result<(NodeId, Membership), Error> {
     let mut said = String::new();
     loop {
@@ -105,7 +105,7 @@ async fn invited(network: &PeerNetwork, join: &Join) -> Result<(NodeId, Membersh
 }
 
 impl Node {
-    /// Waits until the log has told this node of itself, and writes down that it is a member.
+    /// Waits until this node's own row is applied, then persists that it is a member.
     pub(super) async fn joined(&self) -> Result<(), Error> {
         let own = self.handle.identity().clone();
         let mut applied = self.handle.applied();

@@ -70,8 +70,8 @@ impl Default for NodeOptions {
     }
 }
 
-/// A running node. Shut it down in order with [`Node::shutdown`]; dropped, it stops like a killed
-/// process: nothing acknowledged is lost.
+/// A running node. Stop it gracefully with [`Node::shutdown`]. Dropping it is like killing the process: no
+/// acknowledged write is lost.
 pub struct Node {
     handle: MetadataHandle,
     log: LogStore,
@@ -86,8 +86,7 @@ impl Store {
     /// [`Node::wait_until_recovered`].
     ///
     /// # Errors
-    /// [`Error::NotAMember`] for a directory that belongs to no cluster, or only half to one; and whatever
-    /// keeps the core from starting.
+    /// [`Error::NotAMember`] if the directory has not finished joining a cluster, or any error from starting the core.
     pub async fn start(self, options: NodeOptions) -> Result<Node, Error> {
         if self.identity.life_phase() != Phase::Member {
             return Err(Error::NotAMember { path: self.path });
@@ -95,12 +94,11 @@ impl Store {
         Node::launch(self, options, None).await
     }
 
-    /// Starts a node that has peers. With an empty directory it first waits until it can enter a cluster:
-    /// the one that lets it join, the one that exists, or the one that its configured peers found together.
-    /// Returns once the node is a member.
+    /// Starts a node that has peers, and returns once it is a member. With an empty directory, it first joins with a
+    /// token, enters its peers' existing cluster, or bootstraps a new one with them.
     ///
     /// # Errors
-    /// [`Error::Formation`] where an operator has to decide; and whatever keeps the core from starting.
+    /// [`Error::Formation`] if an operator must intervene, or any error from starting the core.
     pub async fn join_peers(self, peering: Peering, options: NodeOptions) -> Result<Node, Error> {
         if self.identity.life_phase() == Phase::Member {
             return Node::launch(self, options, Some(peering)).await;
@@ -118,7 +116,7 @@ impl Store {
         match entered {
             Ok(()) => Ok(node),
             Err(error) => {
-                // The error that is reported is the first one.
+                // Report the original error, not one from the shutdown.
                 let _ = node.shutdown().await;
                 Err(error)
             }
@@ -127,7 +125,7 @@ impl Store {
 }
 
 impl Node {
-    /// The way to the replicated state.
+    /// Returns a handle to the replicated state.
     #[must_use]
     pub fn handle(&self) -> MetadataHandle {
         self.handle.clone()
@@ -155,11 +153,11 @@ impl Node {
         compactor::build_snapshot(&self.handle.shared().raft, self.state.applied_index()).await
     }
 
-    /// Rewrites the state on the disk without what was deleted or overwritten, and waits for that.
-    /// Returns the bytes that its files hold then. RocksDB does as much in the background, by and by.
+    /// Runs a full compaction of the state and returns the size of its files afterwards. RocksDB also compacts
+    /// incrementally in the background.
     ///
     /// # Errors
-    /// If the database refuses.
+    /// If RocksDB reports an error.
     pub async fn compact_state(&self) -> Result<u64, Error> {
         let generation = self.state.generation();
         let compacted = tokio::task::spawn_blocking(move || {
@@ -177,12 +175,12 @@ impl Node {
         })?
     }
 
-    /// Stops in order: takes no more commands, lets those in flight finish, stops the core and writes
-    /// the memtables out, so that the next start has nothing to replay. The databases are closed, and
-    /// the directory is free for another process, once the last handle, session and view is dropped.
+    /// Shuts down gracefully: rejects new commands, drains those in flight, stops the core and flushes the memtables,
+    /// so that the next start has nothing to replay. The databases close and the directory is unlocked when the last
+    /// handle, session and view is dropped.
     ///
     /// # Errors
-    /// If a database could not be written out. Nothing acknowledged is lost by that.
+    /// If a database could not be flushed. No acknowledged write is lost.
     pub async fn shutdown(mut self) -> Result<(), Error> {
         self.stopping.send_replace(true);
         let shared = self.handle.shared();
@@ -216,7 +214,7 @@ impl Node {
             options,
             peering,
         };
-        // Everything of openraft's runs on the Raft runtime.
+        // openraft spawns its tasks on the current runtime, which must be the Raft runtime.
         let launched = spawner.spawn(launch.run(spawner.clone()));
         let parts = launched
             .await
@@ -432,7 +430,7 @@ fn node_identity(store: &Store) -> NodeIdentity {
     }
 }
 
-/// The other nodes, as far as this one's state knows them.
+/// The other nodes in the local `nodes` table.
 fn others(store: &Store) -> Vec<(NodeId, NodeName)> {
     // An unreadable state is reported elsewhere.
     let nodes = queries::nodes(&store.state.view()).unwrap_or_default();
@@ -442,9 +440,9 @@ fn others(store: &Store) -> Vec<(NodeId, NodeName)> {
     others.map(|(node, record)| (node, record.name)).collect()
 }
 
-/// A node that was taken out of the cluster gets no log any more: whatever it would say is out of date.
+/// Terminates the process when the node is removed from the cluster, because its state no longer receives updates.
 async fn end_when_removed(mut removed: watch::Receiver<bool>, fatal: Fatal) {
-    // An error means that the node is gone.
+    // An error means that the node has stopped.
     if removed.wait_for(|&removed| removed).await.is_ok() {
         fatal.trigger(&FatalCause::Removed);
     }
@@ -452,8 +450,8 @@ async fn end_when_removed(mut removed: watch::Receiver<bool>, fatal: Fatal) {
 
 /// Terminates the process if the Raft core stops unexpectedly, since it never restarts.
 ///
-/// What openraft publishes its state with belongs to the core's task, and goes with it also when that panics. What
-/// fails in the task that applies entries, the core is told, at the latest with the next entry.
+/// The core's task owns the metrics channel, so the channel also closes on a panic. A failure of the apply task stops
+/// the core no later than at the next entry.
 async fn watch_core(
     raft: RaftCore,
     leadership: watch::Sender<Leadership>,
@@ -466,7 +464,7 @@ async fn watch_core(
         return;
     }
     let reason = match &raft.metrics().borrow_watched().running_state {
-        // It says why it ends, if it still can.
+        // The core publishes its error on every exit except a panic.
         Ok(()) => "it panicked".to_owned(),
         Err(error) => error.to_string(),
     };

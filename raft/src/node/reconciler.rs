@@ -16,24 +16,24 @@ use crate::consensus::{Peer, RaftId};
 use crate::handle::{MetadataHandle, SoleLeader, alone_in};
 use crate::members::{Facts, Plan, Seat, Step, plan};
 
-/// How often the leader compares, where no change of the table wakes it: learners catch up, nodes come back.
+/// Poll interval for events that do not change the table, such as a learner catching up or a node reconnecting.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// How long one step may take. What is not done by then is found again.
+/// Timeout for one step. An unfinished step is planned again.
 const STEP_LIMIT: Duration = Duration::from_secs(10);
-/// A member that was not heard from for so long is away: twenty heartbeats.
+/// A member is considered down after this long without a response: twenty heartbeats.
 const SILENCE: Duration = Duration::from_secs(2);
 /// A member that lacks no more entries than this has caught up: a fraction of a second under full load.
 const CAUGHT_UP: u64 = 1000;
 
-/// Compares the table with the membership, and takes one step after the other.
+/// Compares the table with the membership and applies one change at a time.
 pub(super) struct Reconciler {
     pub(super) handle: MetadataHandle,
     pub(super) sole: Arc<SoleLeader>,
-    /// Up to how many nodes get a vote by themselves.
+    /// Learners are promoted automatically up to this number of voters.
     pub(super) voters: usize,
 }
 
-/// Why a step was not taken. It is found again.
+/// Why a step failed. It is planned again.
 type Failed = Box<dyn std::error::Error + Send + Sync>;
 
 impl Reconciler {
@@ -41,7 +41,7 @@ impl Reconciler {
     pub(super) async fn run(self, mut stopping: watch::Receiver<bool>) {
         tokio::select! {
             () = self.follow() => {}
-            // An error means that the node is gone.
+            // An error means that the node has stopped.
             _ = stopping.wait_for(|&stopping| stopping) => {}
         }
     }
@@ -64,16 +64,16 @@ impl Reconciler {
                 }
                 Err(error) => tracing::warn!(error = &*error, "membership change did not complete"),
             }
-            // An error means that the time is up.
+            // Continue on a change or a timeout.
             let _ = tokio::time::timeout(INTERVAL, changed(&mut effects)).await;
         }
     }
 
-    /// Takes the next step, if there is one. Says whether it did, and what has to wait.
+    /// Runs the next step, if any. Returns whether one ran, and the reason if a change is deferred.
     async fn step(&self) -> Result<(bool, Option<String>), Failed> {
         let idle = Ok((false, None));
         if self.was_cut_off() {
-            // The second half of a change whose leader has gone. Without new voters it is just that.
+            // Finish a joint consensus change that a previous leader began. Adding no voters does only that.
             let complete = self.change(ChangeMembers::AddVoterIds(BTreeSet::new()));
             let completed = tokio::time::timeout(STEP_LIMIT, complete).await;
             completed.map_err(|_| "timed out; a majority may be unreachable")??;
@@ -107,7 +107,7 @@ impl Reconciler {
         Ok((true, held))
     }
 
-    /// Whether this node leads, and the voters are those of before and after a change at once.
+    /// Whether this node is the leader and the committed membership is still joint.
     fn was_cut_off(&self) -> bool {
         let server = self.handle.shared().raft.server_metrics();
         let server = server.borrow_watched();
@@ -116,7 +116,7 @@ impl Reconciler {
             && server.membership_config.membership().get_joint_config().len() > 1
     }
 
-    /// What is the case, as far as this node knows; `None` unless it leads and no change is under way.
+    /// Collects the planner's input; `None` unless this node is the leader and no change is in progress.
     fn facts(&self) -> Result<Option<Facts>, Failed> {
         let Some(overview) = self.handle.own_overview() else {
             return Ok(None);
@@ -139,8 +139,8 @@ impl Reconciler {
         };
         let view = self.handle.local_view();
         let nodes: BTreeMap<_, _> = queries::nodes(&view)?.into_iter().collect();
-        // A new node takes the log before it finds out whether it can use the settings. One that cannot ends again and
-        // again, and with a vote would take the majority along.
+        // A new node replicates the log before it validates the settings. If it cannot use them it crash-loops, and as
+        // a voter it could cost the cluster its quorum.
         let has_settings = queries::settings(&view)?.is_some();
         let has_started = |node| !has_settings || nodes.get(&node).is_none_or(|record| record.seen.is_some());
         let serving = self.handle.shared().serving.lock().clone();
@@ -187,7 +187,7 @@ impl Reconciler {
             Step::Forget(node) => {
                 let remove = MemberChange::Remove(RemoveNode { node });
                 let envelope = Envelope::new(Proposal::Member(remove)).encode();
-                // Whatever came of it: what counts is the table, which is looked at next.
+                // Ignore the outcome: the next step reads the table again.
                 self.handle.propose(envelope).await?;
                 Ok(())
             }
@@ -196,7 +196,7 @@ impl Reconciler {
 
     /// Changes the membership; voters who lose their vote stay as learners.
     async fn change(&self, change: ChangeMembers<RaftId, Peer>) -> Result<(), Failed> {
-        // A leader that was alone asks again before it answers readers, until it is known to be alone still.
+        // Disable the single-voter read fast path until the change has completed.
         self.sole.resign();
         let raft = &self.handle.shared().raft;
         let changed = raft.change_membership(change, true).await;
@@ -211,7 +211,7 @@ async fn changed(effects: &mut broadcast::Receiver<Effect>) {
         match effects.recv().await {
             Ok(Effect::Changed(Table::Nodes)) | Err(broadcast::error::RecvError::Lagged(_)) => return,
             Ok(_) => {}
-            // The node is going down.
+            // The node is shutting down.
             Err(broadcast::error::RecvError::Closed) => std::future::pending().await,
         }
     }

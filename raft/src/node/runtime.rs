@@ -10,8 +10,8 @@ use crate::error::Error;
 /// How long dropping a node waits for its tasks, which stop at their next await.
 const CUT_OFF_LIMIT: Duration = Duration::from_secs(5);
 
-/// A runtime that may be dropped anywhere. What runs on it is cut off then, as by a kill, and has ended when
-/// the drop returns: a process that ends while RocksDB's threads still run is aborted by its library.
+/// A runtime that can be dropped in async code. Dropping it cancels its tasks and waits for them, because RocksDB
+/// aborts a process that exits while its threads are running.
 pub(super) struct RaftRuntime(Option<Runtime>);
 
 impl RaftRuntime {
@@ -30,7 +30,7 @@ impl RaftRuntime {
         Ok((Self(Some(runtime)), handle))
     }
 
-    /// The runtime itself, to be ended in order.
+    /// Takes the runtime for a graceful shutdown.
     pub(super) fn take(&mut self) -> Option<Runtime> {
         self.0.take()
     }
@@ -39,7 +39,7 @@ impl RaftRuntime {
 impl Drop for RaftRuntime {
     fn drop(&mut self) {
         let Some(runtime) = self.0.take() else { return };
-        // In a thread of its own: a runtime must not be ended in async code.
+        // Tokio does not allow a blocking shutdown in async code, so use another thread.
         let (ended, wait) = mpsc::channel();
         let ending = std::thread::Builder::new().spawn(move || {
             runtime.shutdown_timeout(CUT_OFF_LIMIT);
@@ -47,7 +47,7 @@ impl Drop for RaftRuntime {
             let _ = ended.send(());
         });
         if ending.is_ok() {
-            // An error means that it took too long.
+            // Ignore a timeout.
             let _ = wait.recv_timeout(CUT_OFF_LIMIT);
         }
     }

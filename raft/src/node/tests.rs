@@ -10,10 +10,10 @@ use crate::log::batch::CommandBatch;
 use crate::testing::{history, open, options, pristine};
 use crate::{ExecuteError, Session, SessionOptions};
 
-/// Far more than a node takes to notice that it is dead.
+/// Far longer than a node takes to detect a fatal error.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// A node that reports why it cannot go on, and goes on.
+/// Starts a node that reports fatal errors to a channel instead of exiting.
 async fn reporting(folder: &Path) -> (Node, mpsc::Receiver<FatalCause>) {
     let (causes, reported) = mpsc::channel();
     let mut options = options(&folder.join("data"));
@@ -30,7 +30,7 @@ async fn impatient_session(handle: &MetadataHandle) -> Session {
     Session::open(handle, options).await.unwrap()
 }
 
-/// Whoever is asked before the process has ended must not take the node for a living one.
+/// Between a fatal error and the process exit, no call may report the node as healthy.
 async fn assert_nothing_looks_alive(handle: &MetadataHandle, session: &Session) {
     let mut leadership = handle.leadership();
     let stopped = leadership.wait_for(|leadership| leadership.role == Role::Stopped);
@@ -48,7 +48,7 @@ async fn an_entry_that_cannot_be_applied_ends_the_process() {
     let handle = node.handle();
     let session = impatient_session(&handle).await;
 
-    // What a later release may have written: past every check of the handle, into the log.
+    // Append an entry as a later release might write it, bypassing the handle's checks.
     let poison = CommandBatch {
         now: 0,
         commands: vec![Bytes::from_static(b"\xff\xff")],
