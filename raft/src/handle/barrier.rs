@@ -22,6 +22,9 @@ const WAITING_READERS: usize = 65_536;
 const READERS_PER_ROUND: usize = 4096;
 /// Retry interval while there is no leader. A leadership change triggers an earlier retry.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// How long after its deadline a reader times out by itself, in case a hung log write blocks the Raft runtime.
+/// Longer than one round.
+const STALL_MARGIN: Duration = Duration::from_secs(2);
 
 /// An index that a linearizable read must have applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -143,7 +146,11 @@ impl Barrier {
             mpsc::error::TrySendError::Full(_) => BarrierError::Overloaded,
             mpsc::error::TrySendError::Closed(_) => BarrierError::Shutdown,
         })?;
-        answered.await.unwrap_or(Err(BarrierError::Shutdown))
+        let waited = self.leader_wait + STALL_MARGIN;
+        match tokio::time::timeout(waited, answered).await {
+            Ok(answer) => answer.unwrap_or(Err(BarrierError::Shutdown)),
+            Err(_) => Err(BarrierError::NoLeader { waited }),
+        }
     }
 }
 

@@ -26,6 +26,8 @@ const OPEN_LIMIT: Duration = Duration::from_secs(2);
 /// How long the leader may stay silent while commands are in flight. After that it has probably lost its majority or
 /// its disk hangs, and callers should look for the current leader.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// The caller's own timeout, in case a hung log write blocks the Raft runtime and the timers above.
+const STALL_LIMIT: Duration = OPEN_LIMIT.saturating_add(ANSWER_LIMIT);
 
 /// A command being forwarded to the leader.
 struct Forwarded {
@@ -62,7 +64,10 @@ impl Forwarder {
         self.queue
             .send((leader, forwarded))
             .map_err(|_| ProposeError::Shutdown)?;
-        answered.await.unwrap_or(Err(ProposeError::Unknown))
+        match tokio::time::timeout(STALL_LIMIT, answered).await {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(_)) | Err(_) => Err(ProposeError::Unknown),
+        }
     }
 }
 

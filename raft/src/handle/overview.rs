@@ -127,12 +127,13 @@ impl MetadataHandle {
                 Some(wire::overview_reply::Result::NotLeader(_)) | None => Err(OverviewError::NoLeader),
             }
         });
-        asked.await.unwrap_or_else(|error| {
-            Err(OverviewError::NoAnswer {
-                leader,
-                why: error.to_string(),
-            })
-        })
+        // The task's own timeout cannot fire while a hung log write blocks the Raft runtime.
+        let why = match tokio::time::timeout(2 * ANSWER_LIMIT, asked).await {
+            Ok(Ok(result)) => return result,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "this node's Raft thread is blocked; check the disk of its data directory".to_owned(),
+        };
+        Err(OverviewError::NoAnswer { leader, why })
     }
 
     /// The local overview; `None` unless this node is the leader.

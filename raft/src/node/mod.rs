@@ -36,8 +36,9 @@ pub use formation::Witness;
 pub use joining::Join;
 use runtime::RaftRuntime;
 
-/// Threads of the Raft runtime, unless configured: one for the core, one for everything around it.
-const WORKER_THREADS: usize = 2;
+/// Default number of Raft runtime threads. Each message passes through a chain of short tasks, so a second thread
+/// mostly adds wake-ups. Applying and syncing have their own threads.
+const WORKER_THREADS: usize = 1;
 /// Default time that a caller waits for a leader (`cluster.leader_wait`).
 const LEADER_WAIT: Duration = Duration::from_secs(5);
 /// How long a shutdown waits for commands in flight. By then these come from other nodes, which resend them, and

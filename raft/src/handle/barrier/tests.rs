@@ -193,3 +193,10 @@ async fn a_round_in_which_the_term_changed_proves_nothing_of_the_new_one() {
     reader.await.unwrap().unwrap();
     assert_eq!(barrier.now(), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_times_out_if_the_round_hangs() {
+    let leader = Leader::default();
+    let (barrier, _leadership) = barrier(&leader);
+    assert!(matches!(barrier.wait().await, Err(BarrierError::NoLeader { .. })));
+}
