@@ -32,9 +32,11 @@ const COMMAND_BYTES: usize = 1 << 20;
 const COMMANDS_PER_ENTRY: usize = 64;
 /// Bytes of commands in one log entry that holds more than one.
 const BYTES_PER_ENTRY: usize = 256 << 10;
-/// Limit of this node's entries in flight. At the limit, commands queue for the next entry, which batches them under
-/// load without a linger delay.
+/// Limit of this node's entries in flight. At the limit, commands queue for the next entry.
 const ENTRIES_IN_FLIGHT: usize = 8;
+/// How long a partly filled entry waits for the entries in flight, as in Nagle's algorithm. The limit keeps
+/// replication pipelined on slow disks and networks. A command never waits if nothing is in flight.
+const BATCH_DELAY: Duration = Duration::from_millis(10);
 /// How long commands queue while no entry in flight completes. A leader without a majority holds accepted entries
 /// until it hears from the others, and rejects new ones once its lease expires. Proposing again after this time lets
 /// callers see that rejection.
@@ -269,12 +271,14 @@ impl<A: Append> Packer<A> {
                     None => return,
                 }
             }
-            let Some(slot) = self.slot().await else { return };
-            while waiting.len() < COMMANDS_PER_ENTRY
-                && let Ok(queued) = queue.try_recv()
-            {
-                waiting.push_back(queued);
+            dequeue(&mut queue, &mut waiting);
+            if !fills_entry(&waiting) {
+                // All slots are free once no entry is in flight. Continue on a timeout too.
+                let idle = self.slots.acquire_many(ENTRIES_IN_FLIGHT as u32);
+                drop(timeout(BATCH_DELAY, idle).await);
             }
+            let Some(slot) = self.slot().await else { return };
+            dequeue(&mut queue, &mut waiting);
             self.submit(take_entry(&mut waiting), slot).await;
         }
     }
@@ -303,6 +307,20 @@ impl<A: Append> Packer<A> {
         });
         self.target.append(Proposal(batch.to_bytes()), answer).await;
     }
+}
+
+/// Moves queued commands to `waiting`, up to the count that one entry holds.
+fn dequeue(queue: &mut mpsc::UnboundedReceiver<Queued>, waiting: &mut VecDeque<Queued>) {
+    while waiting.len() < COMMANDS_PER_ENTRY
+        && let Ok(queued) = queue.try_recv()
+    {
+        waiting.push_back(queued);
+    }
+}
+
+fn fills_entry(waiting: &VecDeque<Queued>) -> bool {
+    let bytes: usize = waiting.iter().map(|queued| queued.command.len()).sum();
+    waiting.len() >= COMMANDS_PER_ENTRY || bytes >= BYTES_PER_ENTRY
 }
 
 /// Takes the commands of one entry from the front.

@@ -241,3 +241,29 @@ async fn whoever_waits_for_a_silent_core_is_told_and_the_core_is_asked_again() {
     drop(held);
     assert_eq!(in_flight(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn commands_behind_an_entry_in_flight_share_the_next() {
+    let (proposer, log) = proposer();
+    let started = tokio::time::Instant::now();
+    let mut tasks = vec![propose(&proposer, b"first")];
+    let (_, answer) = log.take().await;
+    for _ in 0..3 {
+        tasks.push(propose(&proposer, b"later"));
+        tokio::time::sleep(BATCH_DELAY / 10).await;
+    }
+    openraft::raft::responder::Responder::on_complete(answer, applied(1, vec![Outcome::Done]));
+    let (batch, _) = log.take().await;
+    assert_eq!(batch.commands.len(), 3);
+    assert!(started.elapsed() < BATCH_DELAY);
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_entries_are_not_delayed() {
+    static LARGE: [u8; BYTES_PER_ENTRY] = [0; BYTES_PER_ENTRY];
+    let (proposer, log) = proposer();
+    let started = tokio::time::Instant::now();
+    let _tasks = [propose(&proposer, &LARGE), propose(&proposer, &LARGE)];
+    let _in_flight = [log.take().await, log.take().await];
+    assert_eq!(started.elapsed(), Duration::ZERO);
+}
