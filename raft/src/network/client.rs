@@ -16,11 +16,13 @@ use openraft::raft::{
 use raft_types::NodeName;
 use tonic::Status;
 
+use super::acks::Acks;
 use super::address_book::Source;
 use super::failure::{CallFailed, within};
 use super::gate::Gate;
 use super::heartbeat::Heartbeats;
 use super::links::{Lane, Link, Links};
+use super::outgoing::Outgoing;
 use super::wire::{self, Header};
 use super::{append, snapshot_sender};
 use crate::consensus::{Peer, RaftId, Snapshot, TypeConfig, Vote};
@@ -157,8 +159,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
         }
         Box::pin(async move {
             let (link, header) = self.way()?;
-            match append::open(link, header, input).await {
-                Ok(replies) => Ok(replies),
+            let acks = Acks::default();
+            let requests = Outgoing::new(input, acks.clone());
+            match append::open(link, header, requests).await {
+                Ok(replies) => Ok(acks.filter(replies)),
                 Err(failed) => {
                     tokio::time::sleep(OPEN_PAUSE).await;
                     Err(failed.into())

@@ -11,6 +11,7 @@
 //!
 //! A node without peers has no network and treats every target as unknown.
 
+mod acks;
 mod address_book;
 mod append;
 mod client;
@@ -22,6 +23,7 @@ mod incoming;
 mod joining;
 mod links;
 mod member;
+mod outgoing;
 mod peer_resolver;
 mod peering;
 mod server;

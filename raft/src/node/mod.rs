@@ -52,7 +52,8 @@ const RUNTIME_LIMIT: Duration = Duration::from_secs(5);
 pub struct NodeOptions {
     /// The clock that stamps entries.
     pub clock: Arc<dyn Clock>,
-    /// Threads of the Raft runtime, at least 1.
+    /// Threads of the Raft runtime, at least 1. Keep the default of 1 in a cluster: only then is matching a
+    /// replication response to its request, which read barriers rely on, free of races.
     pub worker_threads: usize,
     /// How long reads wait for a leader, and commands of sessions with [`SessionOptions::of`](crate::SessionOptions::of).
     pub leader_wait: Duration,
