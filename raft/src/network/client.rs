@@ -18,6 +18,7 @@ use tonic::Status;
 
 use super::acks::Acks;
 use super::address_book::Source;
+use super::commit_demand::CommitDemand;
 use super::failure::{CallFailed, within};
 use super::gate::Gate;
 use super::heartbeat::Heartbeats;
@@ -36,19 +37,19 @@ const SHORTEST_LIMIT: Duration = Duration::from_millis(500);
 /// which never happens to such a call: it would be tried again at once, hundreds of times in a second.
 const OPEN_PAUSE: Duration = Duration::from_millis(100);
 
-/// Makes clients of peers by their number.
+/// Creates peer clients by node id. The default network has no peers.
+#[derive(Default)]
 pub(crate) struct Network {
     /// `None` in a cluster of one: every target is unknown.
     peers: Option<(Arc<Gate>, Arc<Links>)>,
+    demand: Arc<CommitDemand>,
 }
 
 impl Network {
-    /// The network of a node that has no peers.
-    pub(crate) const NONE: Self = Self { peers: None };
-
-    pub(crate) fn new(gate: Arc<Gate>, links: Arc<Links>) -> Self {
+    pub(crate) fn new(gate: Arc<Gate>, links: Arc<Links>, demand: Arc<CommitDemand>) -> Self {
         Self {
             peers: Some((gate, links)),
+            demand,
         }
     }
 
@@ -59,6 +60,7 @@ impl Network {
             gate: self.peers.as_ref().map(|(gate, _)| Arc::clone(gate)),
             appends,
             heartbeats: Heartbeats::default(),
+            demand: Arc::clone(&self.demand),
         }
     }
 
@@ -103,6 +105,7 @@ pub(crate) struct Client {
     gate: Option<Arc<Gate>>,
     appends: Appends,
     heartbeats: Heartbeats,
+    demand: Arc<CommitDemand>,
 }
 
 impl Client {
@@ -160,7 +163,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         Box::pin(async move {
             let (link, header) = self.way()?;
             let acks = Acks::default();
-            let requests = Outgoing::new(input, acks.clone());
+            let requests = Outgoing::new(input, acks.clone(), self.demand.subscribe(self.target));
             match append::open(link, header, requests).await {
                 Ok(replies) => Ok(acks.filter(replies)),
                 Err(failed) => {

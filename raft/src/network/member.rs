@@ -16,11 +16,12 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
+use super::commit_demand::CommitDemand;
 use super::gate::Gate;
 use super::joining::Admission;
 use super::snapshot_receiver::SnapshotReceiver;
 use super::wire;
-use crate::consensus::{TypeConfig, Vote};
+use crate::consensus::{RaftId, TypeConfig, Vote};
 use crate::handle::{Applied, MetadataHandle, ProposeError, RaftCore, Role, TransferError};
 
 /// Commands of one peer that may be in this node's hands at once: as many as a peer has on its way.
@@ -41,6 +42,7 @@ pub(crate) struct Member {
     pub(super) handle: MetadataHandle,
     snapshots: SnapshotReceiver,
     pub(super) admission: watch::Receiver<Admission>,
+    demand: Arc<CommitDemand>,
 }
 
 impl Member {
@@ -50,6 +52,7 @@ impl Member {
         handle: MetadataHandle,
         snapshots: SnapshotReceiver,
         admission: watch::Receiver<Admission>,
+        demand: Arc<CommitDemand>,
     ) -> Self {
         Self {
             gate,
@@ -57,6 +60,7 @@ impl Member {
             handle,
             snapshots,
             admission,
+            demand,
         }
     }
 
@@ -168,21 +172,28 @@ impl Member {
     /// Proposes commands as they come and answers each as soon as its outcome is known.
     pub(super) fn propose(
         &self,
+        from: RaftId,
         messages: impl Stream<Item = Result<wire::ProposeRequest, Status>> + Send + Unpin + 'static,
     ) -> impl Stream<Item = Result<wire::ProposeReply, Status>> + Send + 'static {
         let (replies, taken) = mpsc::channel(REPLIES_AHEAD);
-        tokio::spawn(propose_all(self.handle.clone(), messages, replies));
+        let demand = Arc::clone(&self.demand);
+        tokio::spawn(propose_all(self.handle.clone(), from, demand, messages, replies));
         ReceiverStream::new(taken)
     }
 
-    pub(super) async fn read_index(&self) -> Result<wire::ReadIndexReply, Status> {
+    pub(super) async fn read_index(&self, from: RaftId) -> Result<wire::ReadIndexReply, Status> {
         if let Some(index) = self.handle.barrier_now() {
+            self.demand.note(from, index.get());
             return Ok(reply(wire::read_index_reply::Result::Index(index.get())));
         }
         let asked = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
         let answered = tokio::time::timeout(READ_INDEX_LIMIT, asked).await;
         Ok(reply(match answered {
-            Ok(Ok(linearizer)) => wire::read_index_reply::Result::Index(linearizer.read_log_id().index()),
+            Ok(Ok(linearizer)) => {
+                let index = linearizer.read_log_id().index();
+                self.demand.note(from, index);
+                wire::read_index_reply::Result::Index(index)
+            }
             // Whether it lost its leadership or its majority: it cannot tell.
             Ok(Err(_)) | Err(_) => wire::read_index_reply::Result::NotLeader(self.other_leader()),
         }))
@@ -264,6 +275,8 @@ fn stopped(error: impl std::fmt::Display) -> Status {
 
 async fn propose_all(
     handle: MetadataHandle,
+    from: RaftId,
+    demand: Arc<CommitDemand>,
     mut messages: impl Stream<Item = Result<wire::ProposeRequest, Status>> + Send + Unpin,
     replies: mpsc::Sender<Result<wire::ProposeReply, Status>>,
 ) {
@@ -292,12 +305,24 @@ async fn propose_all(
                 {
                     answers.push(more);
                 }
+                if let Some(index) = last_applied(&answers) {
+                    demand.note(from, index);
+                }
                 if replies.send(Ok(wire::ProposeReply { answers })).await.is_err() {
                     return;
                 }
             }
         }
     }
+}
+
+/// The highest log index among the applied commands.
+fn last_applied(answers: &[wire::Answer]) -> Option<u64> {
+    let indexes = answers.iter().filter_map(|answer| match &answer.result {
+        Some(wire::answer::Result::Applied(applied)) => Some(applied.index),
+        _ => None,
+    });
+    indexes.max()
 }
 
 fn answer(ticket: u64, answer: Result<Applied, ProposeError>) -> wire::Answer {

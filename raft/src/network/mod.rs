@@ -15,6 +15,7 @@ mod acks;
 mod address_book;
 mod append;
 mod client;
+mod commit_demand;
 mod failure;
 mod gate;
 mod heartbeat;

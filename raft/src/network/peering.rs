@@ -14,6 +14,7 @@ use tonic::transport::Server;
 
 use super::address_book::{AddressBook, Source};
 use super::client::Network;
+use super::commit_demand::CommitDemand;
 use super::failure::within;
 use super::gate::Gate;
 use super::hello::{Hello, Introduction};
@@ -73,6 +74,7 @@ pub(crate) struct PeerNetwork {
     pub(crate) peers: Vec<(NodeName, String)>,
     hello: Arc<Hello>,
     links: Arc<Links>,
+    demand: Arc<CommitDemand>,
     member: Arc<OnceLock<Arc<Member>>>,
     clocks: Arc<PeerClocks>,
     own: NodeName,
@@ -120,6 +122,7 @@ impl PeerNetwork {
             peers,
             hello,
             links: Arc::new(Links::new(dial, book)),
+            demand: Arc::default(),
             member: Arc::default(),
             clocks: Arc::default(),
             own: store.name.clone(),
@@ -345,7 +348,11 @@ impl PeerNetwork {
 
     /// What openraft makes its clients with.
     pub(crate) fn clients(&self, gate: &Arc<Gate>) -> Network {
-        Network::new(Arc::clone(gate), Arc::clone(&self.links))
+        Network::new(
+            Arc::clone(gate),
+            Arc::clone(&self.links),
+            Arc::clone(&self.demand),
+        )
     }
 
     /// The way of this node's own calls to its peers.
@@ -366,7 +373,14 @@ impl PeerNetwork {
         store_path: &std::path::Path,
     ) {
         let snapshots = SnapshotReceiver::new(store_path.join(crate::snapshot::INCOMING));
-        let member = Arc::new(Member::new(gate, raft, handle, snapshots, self.admission.clone()));
+        let member = Arc::new(Member::new(
+            gate,
+            raft,
+            handle,
+            snapshots,
+            self.admission.clone(),
+            Arc::clone(&self.demand),
+        ));
         // Opened once per start.
         let _ = self.member.set(member);
     }

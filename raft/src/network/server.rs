@@ -175,8 +175,9 @@ impl Peer for PeerService {
                 first.header.as_ref()
             })
             .await?;
+        let from = first.header.as_ref().map_or(0, |header| header.from);
         let messages = stream::iter([Ok(first)]).chain(messages);
-        Ok(Response::new(member.propose(messages).boxed()))
+        Ok(Response::new(member.propose(from, messages).boxed()))
     }
 
     async fn read_index(
@@ -184,7 +185,8 @@ impl Peer for PeerService {
         request: Request<wire::ReadIndexRequest>,
     ) -> Result<Response<wire::ReadIndexReply>, Status> {
         let member = self.admit(CallerTrust::Member, &request, request.get_ref().header.as_ref())?;
-        Ok(Response::new(member.read_index().await?))
+        let from = request.get_ref().header.as_ref().map_or(0, |header| header.from);
+        Ok(Response::new(member.read_index(from).await?))
     }
 
     async fn report(

@@ -326,7 +326,7 @@ impl Launch {
         let peers = network.zip(gate);
         let clients = peers
             .as_ref()
-            .map_or(Network::NONE, |(network, gate)| network.clients(gate));
+            .map_or_else(Network::default, |(network, gate)| network.clients(gate));
         let raft = core::start(&store, clients).await?;
         let reach = peers.as_ref().map(|(network, gate)| network.reach(gate, &raft));
         let leadership = watch::Sender::new(Leadership::UNKNOWN);

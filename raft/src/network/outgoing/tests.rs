@@ -1,4 +1,4 @@
-use futures_util::{FutureExt, stream};
+use futures_util::stream;
 use openraft::raft::StreamAppendError;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -6,12 +6,16 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use super::*;
 use crate::consensus::{Vote, log_id};
 use crate::network::append::Answer;
+use crate::network::commit_demand::CommitDemand;
 use crate::testing::blank;
+
+const FOLLOWER: u64 = 2;
 
 struct Replication {
     input: mpsc::UnboundedSender<Request>,
     outgoing: Outgoing<UnboundedReceiverStream<Request>>,
     acks: Acks,
+    demand: CommitDemand,
 }
 
 impl Replication {
@@ -19,12 +23,22 @@ impl Replication {
         let (input, requests) = mpsc::unbounded_channel();
         let acks = Acks::default();
         let requests = UnboundedReceiverStream::new(requests);
-        let outgoing = Outgoing::new(requests, acks.clone());
+        let demand = CommitDemand::default();
+        let outgoing = Outgoing::new(requests, acks.clone(), demand.subscribe(FOLLOWER));
         Self {
             input,
             outgoing,
             acks,
+            demand,
         }
+    }
+
+    /// Entry 5 is sent, and its commit is held back.
+    fn holding() -> Self {
+        let mut replication = Self::new();
+        assert!(replication.offer(4, 5, 4));
+        assert!(!replication.offer(5, 5, 5));
+        replication
     }
 
     /// Offers the entries after `previous` up to `last`, and returns whether they are sent at once.
@@ -74,4 +88,48 @@ async fn a_rejection_is_never_dropped() {
     let rejection = StreamAppendError::HigherVote(Vote::new_committed(2, 2));
     let seen = replication.respond(Ok(Err(rejection)));
     assert!(matches!(seen, Some(Ok(Err(StreamAppendError::HigherVote(_))))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_entry_supersedes_a_held_commit() {
+    let mut replication = Replication::holding();
+    assert!(replication.offer(5, 6, 5));
+    tokio::time::sleep(2 * COMMIT_INTERVAL).await;
+    assert!(!replication.sends_now());
+    let seen = [5, 6].map(|index| replication.acknowledge(index));
+    assert_eq!(seen, [Some(4), Some(6)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_commit_is_sent_after_the_interval() {
+    let mut replication = Replication::holding();
+    tokio::time::sleep(2 * COMMIT_INTERVAL).await;
+    assert!(replication.sends_now());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_commit_of_an_isolated_write_is_not_held() {
+    let mut replication = Replication::new();
+    assert!(replication.offer(4, 4, 4));
+    tokio::time::sleep(COMMIT_INTERVAL).await;
+    assert!(replication.offer(4, 5, 4));
+    assert!(replication.offer(5, 5, 5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_follower_gets_commits_at_once() {
+    let mut replication = Replication::holding();
+    replication.demand.note(FOLLOWER + 1, 5);
+    assert!(!replication.sends_now());
+    replication.demand.note(FOLLOWER, 5);
+    assert!(replication.sends_now());
+    assert!(replication.offer(5, 6, 5));
+    assert!(replication.offer(6, 6, 6));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_held_commit_is_sent_before_the_stream_ends() {
+    let replication = Replication::holding();
+    drop(replication.input);
+    assert_eq!(replication.outgoing.count().now_or_never(), Some(1));
 }
