@@ -14,6 +14,9 @@ use crate::state::StateMachine;
 
 /// Milliseconds between heartbeats.
 const HEARTBEAT_MS: u64 = 100;
+/// A periodic heartbeat is skipped if the follower acknowledged a request sent within this many milliseconds. Read
+/// barriers always send theirs.
+const HEARTBEAT_SKIP_MS: u64 = HEARTBEAT_MS / 2;
 /// Election timeout range in milliseconds: at least ten times the append latency under load, and short enough to fail
 /// over within three seconds.
 const ELECTION_MIN_MS: u64 = 600;
@@ -33,6 +36,7 @@ fn config(cluster: &[u8]) -> Result<Config, Error> {
     let config = Config {
         cluster_name: hex::encode(cluster),
         heartbeat_interval: HEARTBEAT_MS,
+        heartbeat_min_interval: Some(HEARTBEAT_SKIP_MS),
         election_timeout_min: ELECTION_MIN_MS,
         election_timeout_max: ELECTION_MAX_MS,
         max_payload_entries: ENTRIES_PER_REQUEST,
