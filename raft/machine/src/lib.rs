@@ -32,4 +32,4 @@ pub use effect::{Applied, Effect};
 pub use fault::{Fault, Halt};
 pub use memory::{MemoryCursor, MemoryTables};
 pub use port::{Cursor, ReadTables, StorageFault};
-pub use transaction::{MergedCursor, Transaction};
+pub use transaction::{HotRows, MergedCursor, Transaction};

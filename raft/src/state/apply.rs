@@ -11,7 +11,7 @@ use std::time::Instant;
 use openraft::EntryPayload;
 use openraft::storage::ApplyResponder;
 use raft_machine::apply::{RecoveryStep, recover};
-use raft_machine::{Effect, EntryContext, Halt, Transaction};
+use raft_machine::{Effect, EntryContext, Halt, HotRows, Transaction};
 use raft_types::{MillisUtc, Outcome};
 use rocksdb::WriteBatch;
 use tokio::sync::oneshot;
@@ -82,8 +82,9 @@ impl Applier {
         let thread = std::thread::Builder::new()
             .name("raft-apply".into())
             .spawn(move || {
+                let mut cache = None;
                 while let Ok(job) = received.recv() {
-                    let result = apply_entries(&store, job.entries);
+                    let result = apply_entries(&store, job.entries, &mut cache);
                     // The core stops waiting only if it is being shut down.
                     let _ = job.done.send(result);
                 }
@@ -132,7 +133,7 @@ impl StateStore {
     /// Applies entries on a stopped node, without responses. Returns when they are readable.
     pub(crate) fn apply_offline(&self, entries: Vec<Entry>) -> Result<(), Error> {
         let entries = entries.into_iter().map(|entry| (entry, None)).collect();
-        apply_entries(self, entries).map_err(|error| Error::NewLife(error.to_string()))
+        apply_entries(self, entries, &mut None).map_err(|error| Error::NewLife(error.to_string()))
     }
 
     /// Applies a recovery step as the entry `id`.
@@ -172,13 +173,36 @@ impl StateStore {
     }
 }
 
-fn apply_entries(store: &StateStore, entries: Vec<ToApply>) -> Result<(), ApplyError> {
+/// Rows that one apply leaves for the next, to save their lookups.
+struct ApplyCache {
+    generation: u64,
+    /// RocksDB's sequence number after the apply.
+    sequence: u64,
+    last: Option<LogId>,
+    hot: HotRows,
+}
+
+impl ApplyCache {
+    /// False after a snapshot install or any other write.
+    fn is_current(&self, generation: &Generation) -> bool {
+        self.generation == generation.number() && self.sequence == generation.db.latest_sequence_number()
+    }
+}
+
+fn apply_entries(
+    store: &StateStore,
+    entries: Vec<ToApply>,
+    cache: &mut Option<ApplyCache>,
+) -> Result<(), ApplyError> {
     let started = Instant::now();
     let generation = store.generation();
     let tables = Tables::live(&generation.db);
-    let mut transaction = Transaction::new(&tables);
+    let (mut last, hot) = match cache.take() {
+        Some(cache) if cache.is_current(&generation) => (cache.last, cache.hot),
+        _ => (generation.last_applied()?, HotRows::default()),
+    };
+    let mut transaction = Transaction::with_hot_rows(&tables, hot);
     let mut pending = Pending::default();
-    let mut last = generation.last_applied()?;
     let mut commands = 0;
     for (entry, responder) in entries {
         let id = entry.log_id;
@@ -203,7 +227,14 @@ fn apply_entries(store: &StateStore, entries: Vec<ToApply>) -> Result<(), ApplyE
         }
     }
     commands += pending.commands;
+    let hot = transaction.take_hot_rows();
     perform(store, &generation, transaction, pending)?;
+    *cache = Some(ApplyCache {
+        generation: generation.number(),
+        sequence: generation.db.latest_sequence_number(),
+        last,
+        hot,
+    });
     store.metrics.apply_seconds.record(started.elapsed());
     store.metrics.applied_commands.increment(commands);
     store.metrics.commands_per_apply.record(commands as f64);

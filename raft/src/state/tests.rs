@@ -13,7 +13,7 @@ use raft_types::{FeatureLevel, Record, SessionId};
 use super::*;
 use crate::consensus::log_id;
 use crate::testing::history::{self, prelude};
-use crate::testing::{apply, blank, digest, entry, machine, member, open, options, rows};
+use crate::testing::{apply, blank, bucket, digest, entry, filled, machine, member, open, options, rows};
 
 fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_multi_thread()
@@ -415,4 +415,22 @@ async fn h11_a_view_says_when_its_own_settings_were_changed_however_late_it_is_a
         assert_eq!(view.settings_revision().await.unwrap(), revision);
         assert_eq!(view.clone().settings_revision().await.unwrap(), revision);
     }
+}
+
+#[tokio::test]
+async fn a_snapshot_install_invalidates_cached_rows() {
+    let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+    let ahead = filled(folders[0].path(), 2..6).await;
+    let behind = filled(folders[1].path(), 2..3).await;
+    let mut follower = machine(&behind);
+    apply(&mut follower, [bucket(3)]).await;
+    let snapshot = ahead.snapshots.build(&ahead.state).unwrap();
+    let snapshot = snapshot.into_snapshot().unwrap();
+    follower
+        .install_snapshot(&snapshot.meta, snapshot.snapshot)
+        .await
+        .unwrap();
+    apply(&mut follower, [bucket(6)]).await;
+    apply(&mut machine(&ahead), [bucket(6)]).await;
+    assert_eq!(rows(&behind.state.view()), rows(&ahead.state.view()));
 }

@@ -39,6 +39,14 @@ const HOT: [Table; 7] = [
     Table::Keys,
 ];
 
+/// Limit of rows carried to the next transaction. Beyond it the cache starts empty.
+const HOT_ROWS_KEPT: usize = 1024;
+
+/// Frequently read rows, carried from one transaction to the next.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct HotRows(HashMap<Bytes, Option<Bytes>>);
+
 /// A written row.
 #[derive(Clone, Debug)]
 struct Slot {
@@ -51,12 +59,18 @@ struct Slot {
 impl<'t, T: ReadTables> Transaction<'t, T> {
     /// No writes over `base`.
     pub fn new(base: &'t T) -> Self {
+        Self::with_hot_rows(base, HotRows::default())
+    }
+
+    /// Like [`Transaction::new`]. The last change to `base` must be the transaction that `hot` was taken from.
+    #[doc(hidden)]
+    pub fn with_hot_rows(base: &'t T, hot: HotRows) -> Self {
         Transaction {
             base,
             overlay: BTreeMap::new(),
             undo: Vec::new(),
             command: 0,
-            hot: RefCell::new(HashMap::new()),
+            hot: RefCell::new(hot.0),
         }
     }
 
@@ -73,6 +87,23 @@ impl<'t, T: ReadTables> Transaction<'t, T> {
     /// All writes in the order of their keys; `None` deletes. A deleted row need not have stood before.
     pub fn into_writes(self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
         self.overlay.into_iter().map(|(key, slot)| (key, slot.value))
+    }
+
+    /// Takes the cached rows, as they will be after this transaction's writes. Call it after the last command.
+    #[doc(hidden)]
+    pub fn take_hot_rows(&mut self) -> HotRows {
+        let mut hot = self.hot.take();
+        if hot.len() > HOT_ROWS_KEPT {
+            return HotRows::default();
+        }
+        for (key, slot) in &self.overlay {
+            if is_hot(key)
+                && let Some(value) = hot.get_mut(key)
+            {
+                value.clone_from(&slot.value);
+            }
+        }
+        HotRows(hot)
     }
 
     /// Begins a command.

@@ -117,3 +117,29 @@ fn a_row_that_one_command_writes_twice_counts_once() {
     transaction.undo();
     assert_eq!(transaction.get(&[1]).unwrap(), None);
 }
+
+#[test]
+fn carried_hot_rows_are_current_and_need_no_lookup() {
+    let keys = [0, 1, 2, 3].map(|row| Bytes::copy_from_slice(&[Table::Buckets.number(), row]));
+    let mut tables = MemoryTables::new();
+    tables.write(keys[..3].iter().map(|key| (key.clone(), Some(bytes(1)))));
+    let mut first = Transaction::new(&tables);
+    for key in &keys {
+        first.get(key).unwrap();
+    }
+    first.put(keys[1].clone(), bytes(2));
+    first.delete(keys[2].clone());
+    first.put(keys[3].clone(), bytes(3));
+    first.begin();
+    first.delete(keys[0].clone());
+    first.undo();
+    let hot = first.take_hot_rows();
+    let writes: Vec<_> = first.into_writes().collect();
+    tables.write(writes);
+
+    let counting = crate::counting::Counting::new(&tables);
+    let second = Transaction::with_hot_rows(&counting, hot);
+    let found = keys.map(|key| second.get(&key).unwrap());
+    assert_eq!(found, [Some(bytes(1)), Some(bytes(2)), None, Some(bytes(3))]);
+    assert!(counting.take_gets().is_empty());
+}
