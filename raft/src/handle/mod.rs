@@ -322,6 +322,13 @@ impl MetadataHandle {
         self.shared.state.effects()
     }
 
+    /// Like [`effects`](Self::effects) for one effect, so that the others do not wake the subscriber.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn watch_effect(&self, effect: Effect) -> watch::Receiver<()> {
+        self.shared.state.watch_effect(effect)
+    }
+
     /// Returns an unused boot: first the one from opening the directory, then new ones, each persisted before use.
     pub(crate) async fn next_boot(&self) -> Result<Boot, Error> {
         let shared = Arc::clone(&self.shared);

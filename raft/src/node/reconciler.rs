@@ -10,7 +10,7 @@ use raft_machine::{Effect, queries};
 use raft_types::commands::{MemberChange, RemoveNode};
 use raft_types::keys::Table;
 use raft_types::{Envelope, NodeId, Proposal, Record};
-use tokio::sync::{broadcast, watch};
+use tokio::sync::watch;
 
 use crate::consensus::{Peer, RaftId};
 use crate::handle::{MetadataHandle, SoleLeader, alone_in};
@@ -47,7 +47,7 @@ impl Reconciler {
     }
 
     async fn follow(&self) {
-        let mut effects = self.handle.effects();
+        let mut nodes = self.handle.watch_effect(Effect::Changed(Table::Nodes));
         let mut said = None;
         loop {
             match self.step().await {
@@ -64,8 +64,8 @@ impl Reconciler {
                 }
                 Err(error) => tracing::warn!(error = &*error, "membership change did not complete"),
             }
-            // Continue on a change or a timeout.
-            let _ = tokio::time::timeout(INTERVAL, changed(&mut effects)).await;
+            // Continue on a change or a timeout. The handle keeps the channel open.
+            let _ = tokio::time::timeout(INTERVAL, nodes.changed()).await;
         }
     }
 
@@ -202,17 +202,5 @@ impl Reconciler {
         let changed = raft.change_membership(change, true).await;
         changed.map_err(|error| error.to_string())?;
         Ok(())
-    }
-}
-
-/// Waits until the table of nodes changes, or may have.
-async fn changed(effects: &mut broadcast::Receiver<Effect>) {
-    loop {
-        match effects.recv().await {
-            Ok(Effect::Changed(Table::Nodes)) | Err(broadcast::error::RecvError::Lagged(_)) => return,
-            Ok(_) => {}
-            // The node is shutting down.
-            Err(broadcast::error::RecvError::Closed) => std::future::pending().await,
-        }
     }
 }

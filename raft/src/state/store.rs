@@ -1,5 +1,6 @@
 //! The live state: its current generation, applied index and views.
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -26,6 +27,8 @@ pub(crate) struct StateStore {
     newest_view: Mutex<Option<View>>,
     applied: watch::Sender<u64>,
     effects: broadcast::Sender<Effect>,
+    /// Channels for subscribers to a single effect.
+    watched_effects: Mutex<HashMap<Effect, watch::Sender<()>>>,
     pub(crate) metrics: StateMetrics,
     /// Let go of after the database is closed: fields are dropped in the order of declaration.
     _lock: Arc<DirectoryLock>,
@@ -61,6 +64,7 @@ impl StateStore {
             newest_view: Mutex::new(None),
             applied: watch::Sender::new(index),
             effects: broadcast::Sender::new(EFFECTS_KEPT),
+            watched_effects: Mutex::default(),
             metrics,
             _lock: lock,
         })
@@ -91,6 +95,15 @@ impl StateStore {
         self.effects.subscribe()
     }
 
+    /// Changes whenever an applied command emits `effect`.
+    pub(crate) fn watch_effect(&self, effect: Effect) -> watch::Receiver<()> {
+        let mut watched = self.watched_effects.lock();
+        watched
+            .entry(effect)
+            .or_insert_with(|| watch::Sender::new(()))
+            .subscribe()
+    }
+
     /// A view in which everything published so far is applied.
     pub(crate) fn view(&self) -> View {
         let mut newest = self.newest_view.lock();
@@ -115,10 +128,11 @@ impl StateStore {
 
     /// Broadcasts hints; there may be no subscribers.
     pub(super) fn emit(&self, effects: impl IntoIterator<Item = Effect>) {
-        if self.effects.receiver_count() == 0 {
-            return;
-        }
+        let watched = self.watched_effects.lock();
         for effect in effects {
+            if let Some(watchers) = watched.get(&effect) {
+                watchers.send_replace(());
+            }
             let _ = self.effects.send(effect);
         }
     }

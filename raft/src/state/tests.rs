@@ -434,3 +434,16 @@ async fn a_snapshot_install_invalidates_cached_rows() {
     apply(&mut machine(&ahead), [bucket(6)]).await;
     assert_eq!(rows(&behind.state.view()), rows(&ahead.state.view()));
 }
+
+#[tokio::test]
+async fn only_the_watched_effect_wakes_a_watcher() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = member(folder.path());
+    let opened = store
+        .state
+        .watch_effect(raft_machine::Effect::SessionOpened(SessionId(1)));
+    let recalled = store.state.watch_effect(raft_machine::Effect::Recall);
+    apply(&mut machine(&store), prelude_log()).await;
+    assert!(opened.has_changed().unwrap());
+    assert!(!recalled.has_changed().unwrap());
+}

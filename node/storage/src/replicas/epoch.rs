@@ -15,8 +15,7 @@ use raft_types::commands::{CloseEpoch, Command, OpenEpoch, SealEpoch};
 use raft_types::ids::{Attempt, BackendId, BlobId, ClusterId, EpochId, Incarnation, SessionId};
 use raft_types::records::BackendState;
 use raft_types::{Outcome, Rejection};
-use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::{Notify, broadcast, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 
 use super::claim::Claim;
 use super::quotas::Quotas;
@@ -103,7 +102,7 @@ pub struct Epochs {
     incarnation: Incarnation,
     limits: EpochLimits,
     quotas: Quotas,
-    effects: tokio::sync::Mutex<broadcast::Receiver<Effect>>,
+    recalls: tokio::sync::Mutex<watch::Receiver<()>>,
     current: ArcSwapOption<EpochInUse>,
     opening: tokio::sync::Mutex<()>,
     closing: Mutex<Vec<Arc<EpochInUse>>>,
@@ -239,7 +238,7 @@ impl Epochs {
         discards: mpsc::Sender<Discarded>,
     ) -> Self {
         Self {
-            effects: tokio::sync::Mutex::new(metadata.handle().effects()),
+            recalls: tokio::sync::Mutex::new(metadata.handle().watch_effect(Effect::Recall)),
             metadata,
             cluster,
             incarnation,
@@ -473,13 +472,9 @@ impl Epochs {
 
     /// Resolves on a quota recall. A write on another node is waiting for it, so it cannot wait for the next tick.
     async fn recalled(&self) {
-        let mut effects = self.effects.lock().await;
-        loop {
-            match effects.recv().await {
-                Ok(Effect::Recall) | Err(RecvError::Lagged(_)) => return,
-                Ok(_) => {}
-                Err(RecvError::Closed) => return std::future::pending().await,
-            }
+        let mut recalls = self.recalls.lock().await;
+        if recalls.changed().await.is_err() {
+            std::future::pending::<()>().await;
         }
     }
 
