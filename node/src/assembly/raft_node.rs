@@ -35,11 +35,13 @@ pub(super) async fn open_store(local: &NodeConfig, fatal: Fatal) -> Result<Store
         node_name: local.name.clone(),
         fatal,
     };
-    Ok(tokio::task::spawn_blocking(move || {
+    let store = tokio::task::spawn_blocking(move || {
         super::ballast::release_if_needed(&options.path);
         Store::open(options)
     })
-    .await??)
+    .await??;
+    store.set_block_cache_size(local.metadata.block_cache_size);
+    Ok(store)
 }
 
 /// Creates a cluster if there is none, and replays the log. With peers, waits until a majority is reachable.

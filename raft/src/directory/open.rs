@@ -149,6 +149,11 @@ impl Store {
         })
     }
 
+    /// Sets the size of the state's block cache in bytes. The default is 96 MiB.
+    pub fn set_block_cache_size(&self, bytes: usize) {
+        self.state.block_cache().set_capacity(bytes);
+    }
+
     /// How far the directory has come.
     #[must_use]
     pub fn condition(&self) -> Condition {

@@ -48,7 +48,7 @@ impl SnapshotStore {
         let path = Generation::path(store.folder(), number);
         durable::remove_directory(&path).map_err(Error::io("remove", &path))?;
         published.materialize(&path).map_err(Error::io("write", &path))?;
-        let next = Generation::open(store.folder(), number)?;
+        let next = Generation::open(store.folder(), number, &store.block_cache())?;
         let state = next.applied()?;
         expect_index(state.applied, last)?;
 

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use raft_machine::queries;
 use raft_types::records::Identity;
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, FlushOptions, WriteBatch};
+use rocksdb::{BottommostLevelCompaction, Cache, CompactOptions, DB, FlushOptions, WriteBatch};
 
 use super::meta::{self, AppliedState};
 use super::options;
@@ -73,7 +73,7 @@ impl Generation {
     }
 
     /// Opens generation `number`, unless it is of a release that this one does not know.
-    pub(crate) fn open(state: &Path, number: u64) -> Result<Self, Error> {
+    pub(crate) fn open(state: &Path, number: u64, cache: &Cache) -> Result<Self, Error> {
         let path = Self::path(state, number);
         let data = state.parent().unwrap_or(state);
         let damaged = |message| {
@@ -81,7 +81,8 @@ impl Generation {
             Error::damaged(data, Damage::Database { database, message })
         };
         torn_tail::mend(&path, Syncs::Needless).map_err(|error| damaged(error.to_string()))?;
-        let db = DB::open(&options::database(), &path).map_err(|error| damaged(error.into_string()))?;
+        let db =
+            DB::open(&options::database_with(cache), &path).map_err(|error| damaged(error.into_string()))?;
         let found = meta::format(&db).map_err(|damage| Error::damaged(data, damage))?;
         if found > meta::FORMAT {
             return Err(Error::NewerFormat {

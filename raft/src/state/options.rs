@@ -1,7 +1,7 @@
 //! RocksDB's settings for the state.
 //!
 //! Sized for a node in 512 MiB: two memtables of 16 MiB in the ordinary case,
-//! 96 MiB of block cache with the indexes and filters in it.
+//! by default 96 MiB of block cache with the indexes and filters in it.
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel,
@@ -12,7 +12,7 @@ use rocksdb::{
 /// [`super::generation::Generation::write`]. Bounds the replay at the next start, too.
 pub(crate) const WAL_BYTES: u64 = 16 << 20;
 
-/// Blocks, indexes and filters of the generation in use.
+/// Default size of the cache for blocks, indexes and filters.
 const BLOCK_CACHE_BYTES: usize = 96 << 20;
 /// A block that is larger than its shard is never cached, and the filter of a file that 0.1.0 wrote is one block of
 /// up to a few MiB.
@@ -41,8 +41,21 @@ const INFO_LOG_FILES: usize = 4;
 const DELETION_WINDOW: usize = 1024;
 const DELETION_TRIGGER: usize = 512;
 
+/// A block cache of the default size.
+pub(crate) fn block_cache() -> Cache {
+    let mut cache = LruCacheOptions::default();
+    cache.set_capacity(BLOCK_CACHE_BYTES);
+    cache.set_num_shard_bits(BLOCK_CACHE_SHARD_BITS);
+    Cache::new_lru_cache_opts(&cache)
+}
+
 /// Settings of the database, with a cache of its own.
 pub(crate) fn database() -> Options {
+    database_with(&block_cache())
+}
+
+/// Settings of the database, with a shared cache.
+pub(crate) fn database_with(cache: &Cache) -> Options {
     let mut options = crate::rocksdb_options::base();
     options.create_if_missing(false);
     options.set_paranoid_checks(true);
@@ -58,11 +71,8 @@ pub(crate) fn database() -> Options {
     options.set_keep_log_file_num(INFO_LOG_FILES);
     options.set_stats_dump_period_sec(0);
 
-    let mut cache = LruCacheOptions::default();
-    cache.set_capacity(BLOCK_CACHE_BYTES);
-    cache.set_num_shard_bits(BLOCK_CACHE_SHARD_BITS);
     let mut table = BlockBasedOptions::default();
-    table.set_block_cache(&Cache::new_lru_cache_opts(&cache));
+    table.set_block_cache(cache);
     // The filters of millions of objects outgrow the cache. Partitioned, a miss reads 4 KiB instead of a whole filter.
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use raft_machine::Effect;
+use rocksdb::Cache;
 use tokio::sync::{broadcast, watch};
 
 use super::generation::{self, FOLDER, Generation};
+use super::options;
 use super::view::View;
 use crate::directory::{DirectoryLock, files};
 use crate::error::{Damage, Error};
@@ -22,6 +24,8 @@ const EFFECTS_KEPT: usize = 1024;
 pub(crate) struct StateStore {
     folder: PathBuf,
     current: ArcSwap<Generation>,
+    /// Shared by all generations, so that its size also holds across a snapshot install.
+    block_cache: Cache,
     /// The newest view, shared by all readers until the next write: taking a snapshot locks the
     /// database.
     newest_view: Mutex<Option<View>>,
@@ -53,7 +57,8 @@ impl StateStore {
         if !Generation::path(&folder, number).is_dir() {
             return Err(damaged(Damage::GenerationMissing(number)));
         }
-        let current = Generation::open(&folder, number)?;
+        let block_cache = options::block_cache();
+        let current = Generation::open(&folder, number, &block_cache)?;
         remove_others(&folder, number)?;
         let index = current.applied().map_err(damaged)?.index();
         let metrics = StateMetrics::register();
@@ -61,6 +66,7 @@ impl StateStore {
         Ok(Self {
             folder,
             current: ArcSwap::from_pointee(current),
+            block_cache,
             newest_view: Mutex::new(None),
             applied: watch::Sender::new(index),
             effects: broadcast::Sender::new(EFFECTS_KEPT),
@@ -73,6 +79,11 @@ impl StateStore {
     /// The folder of the generations.
     pub(crate) fn folder(&self) -> &Path {
         &self.folder
+    }
+
+    /// A handle to the block cache.
+    pub(crate) fn block_cache(&self) -> Cache {
+        self.block_cache.clone()
     }
 
     /// The generation in use.

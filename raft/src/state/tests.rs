@@ -447,3 +447,26 @@ async fn only_the_watched_effect_wakes_a_watcher() {
     assert!(opened.has_changed().unwrap());
     assert!(!recalled.has_changed().unwrap());
 }
+
+#[tokio::test]
+async fn the_block_cache_size_survives_a_snapshot_install() {
+    let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+    let source = filled(folders[0].path(), 2..3).await;
+    let store = member(folders[1].path());
+    let capacity = || {
+        let generation = store.state.generation();
+        generation
+            .db
+            .property_int_value("rocksdb.block-cache-capacity")
+            .unwrap()
+    };
+    store.set_block_cache_size(1 << 30);
+    assert_eq!(capacity(), Some(1 << 30));
+    let snapshot = source.snapshots.build(&source.state).unwrap();
+    let snapshot = snapshot.into_snapshot().unwrap();
+    machine(&store)
+        .install_snapshot(&snapshot.meta, snapshot.snapshot)
+        .await
+        .unwrap();
+    assert_eq!(capacity(), Some(1 << 30));
+}

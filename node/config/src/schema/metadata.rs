@@ -1,4 +1,4 @@
-//! Schema of `metadata`: snapshot triggers and Raft log retention. Normally only tests change these.
+//! Schema of `metadata`: snapshot triggers, Raft log retention and the block cache.
 
 use std::time::Duration;
 
@@ -23,9 +23,11 @@ section! {
         pub log_size: u64 = key(BYTES).default("1GiB").local();
         /// How often these limits are checked.
         pub check_interval: Duration = key(Form::Time(millis(1), hours(1))).default("1s").local();
+        /// Memory for caching the metadata database's blocks, indexes and filters. Raise it above ten million objects.
+        pub block_cache_size: usize = key(Form::Size(32 << 20, 1 << 40)).default("96MiB").local();
     }
 
-    /// Metadata snapshots and Raft log retention.
+    /// Metadata snapshots, Raft log retention and the block cache.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct MetadataConfig {}
 }

@@ -359,7 +359,7 @@ section! {
         data_dir: PathBuf = key(Form::Path).default("/var/lib/holdfast").local();
         /// Name of this node. Can be changed in a single-node cluster.
         node_name: String = key(Form::Text).default("node-1").local();
-        /// Metadata snapshots and Raft log retention.
+        /// Metadata snapshots, Raft log retention and the block cache.
         metadata: MetadataKeys = key(Form::Section(MetadataKeys::KEYS));
         /// Buckets created at startup, each with its own credentials and configuration.
         buckets: List<BucketKeys> = key(Form::Sections(BucketKeys::KEYS)).live();

@@ -57,6 +57,7 @@ metadata:
   log_entries: 1000000
   log_size: 1GiB
   check_interval: 1s
+  block_cache_size: 96MiB
 buckets:
   - name: photos
     credentials:
