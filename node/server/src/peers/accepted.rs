@@ -4,8 +4,10 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::net::TcpStream;
+
+use super::socket::READ_BUFFER;
 
 /// An accepted connection.
 ///
@@ -14,28 +16,30 @@ use tokio::net::TcpStream;
 #[derive(Debug)]
 pub struct Accepted {
     /// `None` after a move that failed.
-    socket: Option<TcpStream>,
+    socket: Option<BufReader<TcpStream>>,
     handed_over: bool,
 }
 
 impl Accepted {
     pub(super) fn new(socket: TcpStream) -> Self {
         Self {
-            socket: Some(socket),
+            // Unbuffered until the hand-over, which therefore loses no bytes.
+            socket: Some(BufReader::with_capacity(0, socket)),
             handed_over: false,
         }
     }
 
-    /// Lets the runtime of whoever uses it next watch it from then on.
+    /// Lets the runtime of whoever uses it next watch it from then on, and buffers its reads. Call it only once.
     pub(super) fn hand_over(&mut self) {
         self.handed_over = true;
     }
 
-    fn socket(&mut self) -> io::Result<Pin<&mut TcpStream>> {
+    fn socket(&mut self) -> io::Result<Pin<&mut BufReader<TcpStream>>> {
         if std::mem::take(&mut self.handed_over)
             && let Some(socket) = self.socket.take()
         {
-            self.socket = Some(TcpStream::from_std(socket.into_std()?)?);
+            let moved = TcpStream::from_std(socket.into_inner().into_std()?)?;
+            self.socket = Some(BufReader::with_capacity(READ_BUFFER, moved));
         }
         let socket = self.socket.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         Ok(Pin::new(socket))
@@ -70,7 +74,7 @@ impl AsyncWrite for Accepted {
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.socket.as_ref().is_some_and(TcpStream::is_write_vectored)
+        self.socket.as_ref().is_some_and(AsyncWrite::is_write_vectored)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -79,5 +83,26 @@ impl AsyncWrite for Accepted {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.socket()?.poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn reads_ahead_only_after_the_hand_over() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut accepted = Accepted::new(listener.accept().await.unwrap().0);
+        peer.write_all(b"abcd").await.unwrap();
+        drop(peer);
+        assert_eq!(accepted.read_u8().await.unwrap(), b'a');
+        accepted.hand_over();
+        assert_eq!(accepted.read_u8().await.unwrap(), b'b');
+        assert_eq!(accepted.socket.unwrap().buffer(), b"cd");
     }
 }

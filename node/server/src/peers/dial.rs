@@ -12,6 +12,7 @@ use node_config::tls::identity::Identity;
 use raft::{Dial, PeerStream};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use tokio::io::BufReader;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -215,6 +216,7 @@ impl Dialling {
         if !self.client.alpn_protocols.is_empty() {
             socket::detect_silence(&stream)?;
         }
+        let stream = BufReader::with_capacity(socket::READ_BUFFER, stream);
         let connector = TlsConnector::from(Arc::clone(&self.client));
         let stream = timeout(handshake, connector.connect(self.host.clone(), stream))
             .await

@@ -13,6 +13,9 @@ const KEEPALIVE_AFTER: Duration = Duration::from_secs(15);
 /// Time between two such questions; the system asks a few times before it gives up.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(5);
 
+/// Read buffer below TLS, which by itself reads 4 to 16 KiB per system call. Holds a default chunk and its framing.
+pub(super) const READ_BUFFER: usize = 80 << 10;
+
 /// Sends small messages at once, and notices in the end when the other side is gone.
 pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
