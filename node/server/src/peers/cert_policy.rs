@@ -11,6 +11,7 @@ use rustls::ServerConfig;
 use tokio_rustls::server::TlsStream;
 
 use super::accepted::Accepted;
+use super::socket::WRITE_BUFFER;
 use crate::telemetry::names;
 
 /// Accepts client certificates of one role and rejects all others, even from the same CA.
@@ -80,7 +81,10 @@ impl CertPolicy for PeerPortPolicy {
         credentials.server()
     }
 
-    fn enter(stream: TlsStream<Accepted>) -> Result<PeerCall, IdentityError> {
+    fn enter(mut stream: TlsStream<Accepted>) -> Result<PeerCall, IdentityError> {
+        if stream.get_ref().1.alpn_protocol().is_some() {
+            stream.get_mut().1.set_buffer_limit(Some(WRITE_BUFFER));
+        }
         let session = stream.get_ref().1;
         Ok(PeerCall {
             protocol: session.alpn_protocol().map(<[u8]>::to_vec),

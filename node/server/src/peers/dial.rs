@@ -218,10 +218,12 @@ impl Dialling {
         }
         let stream = BufReader::with_capacity(socket::READ_BUFFER, stream);
         let connector = TlsConnector::from(Arc::clone(&self.client));
-        let stream = timeout(handshake, connector.connect(self.host.clone(), stream))
+        let mut stream = timeout(handshake, connector.connect(self.host.clone(), stream))
             .await
             .map_err(|_| timed_out("the TLS handshake", handshake))??;
-        if !self.client.alpn_protocols.is_empty() && stream.get_ref().1.alpn_protocol().is_none() {
+        if stream.get_ref().1.alpn_protocol().is_some() {
+            stream.get_mut().1.set_buffer_limit(Some(socket::WRITE_BUFFER));
+        } else if !self.client.alpn_protocols.is_empty() {
             return Err(io::Error::other("the node runs an earlier release"));
         }
         let shown = stream.get_ref().1.peer_certificates();

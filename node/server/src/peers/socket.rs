@@ -16,6 +16,10 @@ const KEEPALIVE_EVERY: Duration = Duration::from_secs(5);
 /// Read buffer below TLS, which by itself reads 4 to 16 KiB per system call. Holds a default chunk and its framing.
 pub(super) const READ_BUFFER: usize = 80 << 10;
 
+/// Encrypted bytes per write on a stream that carries blobs: four default chunks and their framing. rustls's own limit
+/// of 64 KiB splits a chunk into two writes. Raft keeps that limit, so that heartbeats wait behind fewer bytes.
+pub(super) const WRITE_BUFFER: usize = 272 << 10;
+
 /// Sends small messages at once, and notices in the end when the other side is gone.
 pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
