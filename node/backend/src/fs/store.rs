@@ -32,8 +32,8 @@ const SMALL_BATCH: u64 = 128 << 10;
 /// piece.
 pub(crate) const WRITE_BUFFERS: u64 = 2 * SMALL_BATCH;
 
-/// The batch size when spare memory is available. Large enough that the thread handoff is negligible compared with the
-/// copy.
+/// Spare memory by which a batch grows if it is available. Large enough that the thread handoff is negligible compared
+/// with the copy.
 const WRITE_BATCH: u64 = 1 << 20;
 
 /// How long to hold spare memory while waiting for a body to fill it. Slower bodies gain nothing from it.
@@ -182,7 +182,7 @@ impl Batch {
         };
         batch._spare = Some(spare);
         let mut starved = pin!(sleep(STARVED));
-        while batch.bytes < WRITE_BATCH {
+        while batch.bytes < SMALL_BATCH + WRITE_BATCH {
             let piece = tokio::select! {
                 biased;
                 piece = body.next() => piece,
@@ -464,6 +464,16 @@ mod tests {
         let got = backend.get(&key, GetOptions::default()).await.unwrap();
         let got = got.body.collect().await.unwrap();
         assert!((0..PIECES).all(|n| got[n * PIECE..(n + 1) * PIECE] == piece(n)));
+    }
+
+    #[tokio::test]
+    async fn a_sealed_mebibyte_is_one_batch() {
+        let framing = Bytes::from(vec![0; 700]);
+        let pieces = (0..16).map(piece).chain([framing]).map(Ok);
+        let mut body = Body::from_stream((1 << 20) + 700, futures_util::stream::iter(pieces));
+        let batch = Batch::gather(&mut body, &BodyMemory::unbounded()).await.unwrap();
+        assert_eq!(batch.bytes, body.length());
+        assert!(body.is_finished());
     }
 
     #[tokio::test]
