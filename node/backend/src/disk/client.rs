@@ -143,14 +143,18 @@ impl Backend for RemoteDisk {
             };
             let failure = Arc::new(Mutex::new(None));
             let failed = Arc::clone(&failure);
-            // The body is chunked, so the other node sees its end only if it has not failed.
-            let frames = body.map_ok(Frame::data).map_err(move |error| {
-                *failed.lock() = Some(error);
-                BoxError::from("the body has failed")
-            });
-            let stored = self
-                .call::<Stat>(Operation::Put, call, Some(StreamBody::new(frames).boxed_unsync()))
-                .await;
+            let bytes = match body.into_memory() {
+                Ok(bytes) => wire::whole(bytes),
+                // A stream is chunked, so the other node sees its end only if it has not failed.
+                Err(body) => {
+                    let frames = body.map_ok(Frame::data).map_err(move |error| {
+                        *failed.lock() = Some(error);
+                        BoxError::from("the body has failed")
+                    });
+                    StreamBody::new(frames).boxed_unsync()
+                }
+            };
+            let stored = self.call::<Stat>(Operation::Put, call, Some(bytes)).await;
             let stat = stored.map_err(|error| {
                 let own = failure
                     .lock()

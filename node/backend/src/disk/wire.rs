@@ -144,9 +144,12 @@ impl Failure {
 
 pub(super) fn to_body(message: &impl Serialize) -> WireBody {
     let json = serde_json::to_vec(message).unwrap_or_default();
-    Full::new(Bytes::from(json))
-        .map_err(|never| match never {})
-        .boxed_unsync()
+    whole(Bytes::from(json))
+}
+
+/// A body that is sent with a `Content-Length`.
+pub(super) fn whole(bytes: Bytes) -> WireBody {
+    Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 
 pub(super) async fn from_body<T: DeserializeOwned>(body: Incoming) -> Result<T, BoxError> {
