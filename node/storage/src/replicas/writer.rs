@@ -311,7 +311,10 @@ impl OneBlob<'_> {
                 .map_err(|error| internal(self.blob, &error))?
             {
                 match &mut self.whole {
-                    Some(whole) => whole.extend_from_slice(&sealed),
+                    Some(whole) => {
+                        whole.reserve(self.encoder.stored_len() as usize - whole.len());
+                        whole.extend_from_slice(&sealed);
+                    }
                     None => self.fanout.write(&sealed).await?,
                 }
             }
