@@ -10,6 +10,7 @@
 mod access_key;
 mod account;
 mod chain;
+mod chunked;
 mod client;
 mod clock;
 mod connector;

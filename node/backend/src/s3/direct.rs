@@ -1,17 +1,18 @@
-//! Fast path for latency-sensitive gets, heads and puts of whole bodies, bypassing the SDK's orchestrator (ADR 38).
+//! Fast path for gets, heads and puts, bypassing the SDK's orchestrator (ADR 38).
 //!
 //! Endpoint resolution and request signing still use the SDK.
 
 use std::fmt::Display;
 use std::time::SystemTime;
 
+use aws_credential_types::Credentials;
 use aws_sdk_s3::config::endpoint::{DefaultResolver, Params, ResolveEndpoint};
 use aws_sdk_s3::error::BoxError;
 use aws_sigv4::http_request::{
     PayloadChecksumKind, PercentEncodingMode, SignableBody, SignableRequest, SigningSettings,
     UriPathNormalizationMode, sign,
 };
-use aws_sigv4::sign::v4::SigningParams;
+use aws_sigv4::sign::v4::{SigningParams, generate_signing_key};
 use aws_smithy_types::body::SdkBody;
 use bytes::Bytes;
 use http::header::{AsHeaderName, CONTENT_LENGTH, USER_AGENT};
@@ -22,8 +23,11 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_e
 
 use super::S3Backend;
 use super::access_key::KeySource;
+use super::chunked::{self, ChunkSigner, Chunked};
 use super::failure::Refusal;
 use super::options::{Payload, S3Options};
+use super::store::CHECKSUM;
+use super::upload::Pieces;
 use crate::error::{Operation, Result};
 use crate::key::BackendKey;
 
@@ -47,6 +51,13 @@ pub(super) struct Call<'a> {
     /// Headers without a value are omitted.
     pub(super) headers: &'a [(&'static str, Option<&'a str>)],
     pub(super) body: Bytes,
+}
+
+/// A signed request that has no body yet.
+struct SignedHead {
+    request: Request<()>,
+    signature: String,
+    time: SystemTime,
 }
 
 /// Builds and signs the requests for one bucket.
@@ -104,36 +115,120 @@ impl Signer {
         headers: &[(&'static str, Option<&str>)],
         content: Bytes,
     ) -> Result<Request<SdkBody>, BoxError> {
-        let identity = self.keys.credentials().await?.into();
+        let credentials = self.keys.credentials().await?;
+        let is_put = method == Method::PUT;
+        let body = match self.payload {
+            Payload::Unsigned if is_put => SignableBody::UnsignedPayload,
+            _ => SignableBody::Bytes(&content),
+        };
+        let mut request = self
+            .sign_head(&credentials, method, target, headers, body)?
+            .request;
+        if is_put {
+            // hyper names no length for an empty body, and S3 answers that with 411.
+            request
+                .headers_mut()
+                .insert(CONTENT_LENGTH, HeaderValue::from(content.len()));
+        }
+        Ok(request.map(|()| SdkBody::from(content)))
+    }
+
+    /// A streamed put. Its payload is not signed, because the hash is not known in advance.
+    pub(super) async fn streamed_put(
+        &self,
+        key: &BackendKey,
+        headers: &[(&'static str, Option<&str>)],
+        pieces: Pieces,
+    ) -> Result<Request<SdkBody>, BoxError> {
+        let credentials = self.keys.credentials().await?;
+        let length = pieces.remaining().to_string();
+        let mut headers = headers.to_vec();
+        headers.push(("content-length", Some(length.as_str())));
+        let body = SignableBody::UnsignedPayload;
+        let head = self.sign_head(&credentials, Method::PUT, escaped(key), &headers, body)?;
+        Ok(head.request.map(|()| SdkBody::from_body_1_x(pieces)))
+    }
+
+    /// A streamed put with a checksum trailer.
+    pub(super) async fn chunked_put(
+        &self,
+        key: &BackendKey,
+        headers: &[(&'static str, Option<&str>)],
+        pieces: Pieces,
+    ) -> Result<Request<SdkBody>, BoxError> {
+        let credentials = self.keys.credentials().await?;
+        let decoded_length = pieces.remaining().to_string();
+        let length = chunked::encoded_length(pieces.remaining(), self.payload).to_string();
+        let mut headers = headers.to_vec();
+        headers.extend([
+            ("content-encoding", Some("aws-chunked")),
+            ("content-length", Some(length.as_str())),
+            ("x-amz-decoded-content-length", Some(decoded_length.as_str())),
+            ("x-amz-trailer", Some(CHECKSUM)),
+        ]);
+        let body = match self.payload {
+            Payload::Signed => SignableBody::StreamingSignedPayloadTrailer,
+            Payload::Unsigned => SignableBody::StreamingUnsignedPayloadTrailer,
+        };
+        let head = self.sign_head(&credentials, Method::PUT, escaped(key), &headers, body)?;
+        let signer = match self.payload {
+            Payload::Signed => Some(self.chunk_signer(&credentials, &head)?),
+            Payload::Unsigned => None,
+        };
+        let chunks = Chunked::new(pieces, signer);
+        Ok(head.request.map(|()| SdkBody::from_body_1_x(chunks)))
+    }
+
+    fn chunk_signer(&self, credentials: &Credentials, head: &SignedHead) -> Result<ChunkSigner, BoxError> {
+        let timestamp = header(head.request.headers(), "x-amz-date").unwrap_or_default();
+        let (date, _) = timestamp
+            .split_once('T')
+            .ok_or("the signed request has no date")?;
+        let secret = credentials.secret_access_key();
+        let key = generate_signing_key(secret, head.time, &self.region, &self.service);
+        Ok(ChunkSigner {
+            key: key.as_ref().to_vec(),
+            timestamp: timestamp.to_owned(),
+            scope: format!("{date}/{}/{}/aws4_request", self.region, self.service),
+            previous: head.signature.clone(),
+        })
+    }
+
+    fn sign_head(
+        &self,
+        credentials: &Credentials,
+        method: Method,
+        target: impl Display,
+        headers: &[(&'static str, Option<&str>)],
+        body: SignableBody<'_>,
+    ) -> Result<SignedHead, BoxError> {
+        let identity = credentials.clone().into();
+        let time = SystemTime::now();
         let url = format!("{}/{target}", self.bucket);
         let headers = || {
             headers
                 .iter()
                 .filter_map(|(name, value)| Some((*name, (*value)?)))
         };
-        let body = match self.payload {
-            Payload::Unsigned if method == Method::PUT => SignableBody::UnsignedPayload,
-            _ => SignableBody::Bytes(&content),
-        };
         let params = SigningParams::builder()
             .identity(&identity)
             .name(&self.service)
             .region(&self.region)
-            .time(SystemTime::now())
+            .time(time)
             .settings(settings())
             .build()?;
         let signable = SignableRequest::new(method.as_str(), url.as_str(), headers(), body)?;
-        let (signature, _) = sign(signable, &params.into())?.into_parts();
+        let (instructions, signature) = sign(signable, &params.into())?.into_parts();
 
-        let mut request = Request::builder().uri(&url).header(USER_AGENT, AGENT);
-        if method == Method::PUT {
-            // hyper names no length for an empty body, and S3 answers that with 411.
-            request = request.header(CONTENT_LENGTH, content.len());
-        }
+        let request = Request::builder().uri(&url).header(USER_AGENT, AGENT);
         let request = headers().fold(request, |request, (name, value)| request.header(name, value));
-        let mut request = request.method(method).body(SdkBody::from(content))?;
-        signature.apply_to_request_http1x(&mut request);
-        Ok(request)
+        let mut request = request.method(method).body(())?;
+        instructions.apply_to_request_http1x(&mut request);
+        Ok(SignedHead {
+            request,
+            signature,
+            time,
+        })
     }
 }
 
@@ -164,15 +259,33 @@ impl S3Backend {
     pub(super) async fn call_for_headers(&self, operation: Operation, call: Call<'_>) -> Result<HeaderMap> {
         let charged = (operation, Some(call.key), call.body.len() as u64);
         let answered = async {
-            let (head, body) = self.call(operation, call).await?.into_parts();
-            // S3 may fail after it has sent a 200.
-            let refusal = Refusal::read(&head, &self.words(operation, body).await?);
-            if refusal.code.is_empty() {
-                return Ok(head.headers);
-            }
-            Err(self.refused(operation, refusal))
+            let response = self.call(operation, call).await?;
+            self.success_headers(operation, response).await
         };
-        let answered = self.tab.send(charged, Box::pin(answered));
+        let answered = self.within_deadline(operation, Box::pin(answered));
+        self.tab.send(charged, answered).await
+    }
+
+    /// Reads a response to its end, because S3 may fail after it has sent a 200.
+    pub(super) async fn success_headers(
+        &self,
+        operation: Operation,
+        response: Response<Incoming>,
+    ) -> Result<HeaderMap> {
+        let (head, body) = response.into_parts();
+        let refusal = Refusal::read(&head, &self.words(operation, body).await?);
+        if refusal.code.is_empty() {
+            return Ok(head.headers);
+        }
+        Err(self.refused(operation, refusal))
+    }
+
+    /// Applies the timeout of a probe's requests.
+    pub(super) async fn within_deadline(
+        &self,
+        operation: Operation,
+        answered: impl Future<Output = Result<HeaderMap>>,
+    ) -> Result<HeaderMap> {
         let Some(deadline) = self.deadline else {
             return answered.await;
         };

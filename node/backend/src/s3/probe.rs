@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::timeout::TimeoutConfig;
+use aws_sdk_s3::primitives::ByteStream;
 use bytes::Bytes;
 use futures_util::stream;
 use http::header::{DATE, ETAG};
@@ -290,7 +291,7 @@ impl<'a> Probe<'a> {
             let request = backend
                 .put_request(&key)
                 .content_length(length.cast_signed())
-                .body(pieces);
+                .body(ByteStream::from_body_1_x(pieces));
             let request = request.customize().mutate_request(move |request| {
                 request.headers_mut().insert("expect", "100-continue");
                 request.add_extension(Arc::clone(&tapped));

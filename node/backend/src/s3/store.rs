@@ -3,7 +3,6 @@
 use std::sync::atomic::Ordering;
 
 use aws_sdk_s3::operation::put_object::builders::PutObjectFluentBuilder as PutRequest;
-use aws_sdk_s3::types::ChecksumAlgorithm;
 use bytes::Bytes;
 use http::header::ETAG;
 use http::{HeaderMap, Method};
@@ -12,8 +11,8 @@ use raft_types::checksum::Crc64;
 
 use super::direct::{Call, header};
 use super::failure::Refusal;
-use super::options::Payload;
-use super::upload::{Digests, Hasher, Upload};
+use super::options::{Payload, SdkHeaders};
+use super::upload::{Digests, Hasher, Pieces, Upload};
 use super::versions::VERSION_ID;
 use super::{MAX_PUT, REFUSALS, S3Backend};
 use crate::body::Body;
@@ -23,7 +22,7 @@ use crate::findings::{ChecksumSupport, Findings};
 use crate::key::{BackendKey, KeyKind};
 use crate::port::{Evidence, PutMode, PutOptions, Stored};
 
-const CHECKSUM: &str = "x-amz-checksum-crc64nvme";
+pub(super) const CHECKSUM: &str = "x-amz-checksum-crc64nvme";
 
 /// How a put is verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,13 +41,6 @@ pub(super) enum Proof {
 pub(super) enum Content {
     Whole(Bytes),
     Streamed(Body),
-}
-
-/// The checksums and version in a put response.
-struct Receipt {
-    etag: Option<String>,
-    checksum: Option<String>,
-    version: Option<String>,
 }
 
 impl S3Backend {
@@ -134,27 +126,14 @@ impl S3Backend {
                 hasher.update(&bytes);
                 let (size, sent) = (bytes.len() as u64, hasher.finish().map_err(failed)?);
                 let checksum = (proof == Proof::Header).then_some(sent.crc);
-                let answer = self.put_whole(key, bytes, options.mode, checksum).await?;
-                let [etag, checksum, version] = [ETAG.as_str(), CHECKSUM, VERSION_ID]
-                    .map(|name| header(&answer, name).map(str::to_owned));
-                (
-                    size,
-                    sent,
-                    Receipt {
-                        etag,
-                        checksum,
-                        version,
-                    },
-                )
+                let receipt = self.put_whole(key, bytes, options.mode, checksum).await?;
+                (size, sent, receipt)
             }
             Content::Streamed(mut body) => {
                 let (size, progress) = (body.length(), body.progress());
                 let (upload, pieces) = Upload::begin(body, hasher);
-                let request = self
-                    .put_request(key)
-                    .content_length(size.cast_signed())
-                    .body(pieces);
-                let put = Box::pin(self.put_streamed(request, proof, options));
+                let put = Box::pin(self.put_streamed(key, pieces, proof, options));
+                let put = self.within_deadline(Operation::Put, put);
                 let receipt = self.tab.put((key, size), progress, put).await;
                 // A body that fails breaks the connection, which is not the provider's fault.
                 let sent = upload.end().transpose().map_err(failed)?;
@@ -171,7 +150,7 @@ impl S3Backend {
         Ok(Stored {
             size,
             evidence: evidence(&receipt, sent).map_err(failed)?,
-            version: self.version(receipt.version.as_deref()),
+            version: self.version(header(&receipt, VERSION_ID)),
         })
     }
 
@@ -202,23 +181,32 @@ impl S3Backend {
         self.call_for_headers(Operation::Put, call).await
     }
 
-    async fn put_streamed(&self, request: PutRequest, proof: Proof, options: PutOptions) -> Result<Receipt> {
-        let request = request.set_if_none_match(condition(options.mode).map(str::to_owned));
-        let request = match proof {
-            Proof::Header => request.set_checksum_crc64_nvme(options.checksum.map(encoded)),
-            Proof::Trailer => request.checksum_algorithm(ChecksumAlgorithm::Crc64Nvme),
-            Proof::ETag | Proof::None => request,
+    async fn put_streamed(
+        &self,
+        key: &BackendKey,
+        pieces: Pieces,
+        proof: Proof,
+        options: PutOptions,
+    ) -> Result<HeaderMap> {
+        let checksum = options.checksum.filter(|_| proof == Proof::Header).map(encoded);
+        let names_algorithm = proof == Proof::Trailer && self.options.sdk_headers == SdkHeaders::Kept;
+        let headers = &[
+            ("content-type", Some("application/octet-stream")),
+            ("if-none-match", condition(options.mode)),
+            (CHECKSUM, checksum.as_deref()),
+            (
+                "x-amz-sdk-checksum-algorithm",
+                names_algorithm.then_some("CRC64NVME"),
+            ),
+        ];
+        let request = if proof == Proof::Trailer {
+            self.signer.chunked_put(key, headers, pieces).await
+        } else {
+            self.signer.streamed_put(key, headers, pieces).await
         };
-        let request = match self.options.payload {
-            Payload::Signed => request.customize(),
-            Payload::Unsigned => request.customize().disable_payload_signing(),
-        };
-        let answer = self.unmetered_answer(Operation::Put, request.send()).await?;
-        Ok(Receipt {
-            etag: answer.e_tag,
-            checksum: answer.checksum_crc64_nvme,
-            version: answer.version_id,
-        })
+        let request = request.map_err(|cause| self.unanswered(Operation::Put, cause).unsent())?;
+        let response = self.send_signed(Operation::Put, request).await?;
+        self.success_headers(Operation::Put, response).await
     }
 }
 
@@ -228,8 +216,8 @@ fn condition(mode: PutMode) -> Option<&'static str> {
 
 /// Compares the response with the digests of the sent data. If they match, the sent CRC is also the CRC of the stored
 /// data.
-fn evidence(receipt: &Receipt, sent: Digests) -> Result<Evidence, ErrorKind> {
-    let agrees = match (sent.md5, receipt.etag.as_deref(), receipt.checksum.as_deref()) {
+fn evidence(receipt: &HeaderMap, sent: Digests) -> Result<Evidence, ErrorKind> {
+    let agrees = match (sent.md5, header(receipt, ETAG), header(receipt, CHECKSUM)) {
         (Some(md5), Some(etag), _) => is_etag_of(etag, &md5),
         (_, _, Some(echoed)) => echoed == encoded(sent.crc),
         _ => return Ok(Evidence::None),
@@ -247,6 +235,6 @@ pub(super) fn is_etag_of(etag: &str, md5: &[u8]) -> bool {
     hex::decode_to_slice(etag.trim_matches('"'), &mut named).is_ok() && named == md5
 }
 
-fn encoded(checksum: Crc64) -> String {
+pub(super) fn encoded(checksum: Crc64) -> String {
     aws_smithy_types::base64::encode(checksum.0.to_be_bytes())
 }

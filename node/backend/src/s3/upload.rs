@@ -7,7 +7,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
-use aws_sdk_s3::primitives::ByteStream;
 use bytes::Bytes;
 use crc_fast::CrcAlgorithm;
 use futures_util::StreamExt;
@@ -78,15 +77,15 @@ struct State {
 }
 
 /// The connection's side of the upload.
-struct Pieces(Arc<Mutex<State>>);
+pub(super) struct Pieces(Arc<Mutex<State>>);
 
 #[derive(Debug, thiserror::Error)]
 #[error("the upload was aborted")]
-struct GivenUp;
+pub(super) struct GivenUp;
 
 impl Upload {
     /// `body` must not be empty.
-    pub(super) fn begin(body: Body, hasher: Hasher) -> (Self, ByteStream) {
+    pub(super) fn begin(body: Body, hasher: Hasher) -> (Self, Pieces) {
         let state = Arc::new(Mutex::new(State {
             remaining: body.length(),
             body: Some(body),
@@ -95,7 +94,7 @@ impl Upload {
             outcome: None,
             connection: Waker::noop().clone(),
         }));
-        (Self(Arc::clone(&state)), ByteStream::from_body_1_x(Pieces(state)))
+        (Self(Arc::clone(&state)), Pieces(state))
     }
 
     /// The body's digests or error; `None` if the connection did not read it to the end.
@@ -140,21 +139,42 @@ impl State {
     }
 }
 
+impl Pieces {
+    /// Bytes not yet passed to the connection.
+    pub(super) fn remaining(&self) -> u64 {
+        self.0.lock().remaining
+    }
+
+    /// The next piece. Fails if no bytes remain.
+    pub(super) fn poll_piece(&self, cx: &mut Context<'_>) -> Poll<Result<Bytes, GivenUp>> {
+        let mut state = self.0.lock();
+        let piece = ready!(state.poll_piece(cx))?;
+        state.remaining -= piece.len() as u64;
+        Poll::Ready(Ok(piece))
+    }
+
+    /// The body's CRC, from its last piece until the put ends.
+    pub(super) fn checksum(&self) -> Option<Crc64> {
+        match &self.0.lock().outcome {
+            Some(Ok(digests)) => Some(digests.crc),
+            _ => None,
+        }
+    }
+}
+
 impl http_body::Body for Pieces {
     type Data = Bytes;
     type Error = GivenUp;
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, GivenUp>>> {
-        let mut state = self.0.lock();
-        if state.remaining == 0 {
+        if self.remaining() == 0 {
             return Poll::Ready(None);
         }
-        let piece = ready!(state.poll_piece(cx))?;
-        state.remaining -= piece.len() as u64;
+        let piece = ready!(self.poll_piece(cx))?;
         Poll::Ready(Some(Ok(Frame::data(piece))))
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.0.lock().remaining)
+        SizeHint::with_exact(self.remaining())
     }
 }

@@ -64,6 +64,26 @@ async fn signatures_cover_bodies_unless_told_otherwise() {
     }
 }
 
+#[tokio::test]
+async fn chunks_are_independent_of_pieces() {
+    for payload in [Payload::Signed, Payload::Unsigned] {
+        let rig = Rig::with(|options| options.payload = payload).await;
+        assert_eq!(rig.probe().await.checksums, ChecksumSupport::Trailer);
+        for (length, piece) in [(1, 1), (65_536, 1000), (65_537, 65_537), (200_000, 65_552)] {
+            let bytes: Vec<u8> = (0..251).cycle().take(length).collect();
+            let pieces: Vec<_> = bytes.chunks(piece).map(Bytes::copy_from_slice).map(Ok).collect();
+            let body = Body::from_stream(length as u64, stream::iter(pieces));
+            let name = length.to_string();
+            let stored = rig.put(&name, body).await.unwrap();
+            assert_eq!(
+                stored.evidence,
+                Evidence::Crc64(Crc64(crc_fast::crc64_nvme(&bytes)))
+            );
+            assert!(rig.read(&name, GetOptions::default()).await.unwrap() == bytes);
+        }
+    }
+}
+
 /// The heads of the requests of a probe and of one call of each kind, as text.
 async fn all_requests(rig: Rig) -> String {
     assert_eq!(rig.put("a", whole()).await.unwrap().evidence, proved());
