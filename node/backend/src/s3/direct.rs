@@ -262,8 +262,8 @@ impl S3Backend {
             let response = self.call(operation, call).await?;
             self.success_headers(operation, response).await
         };
-        let answered = self.within_deadline(operation, Box::pin(answered));
-        self.tab.send(charged, answered).await
+        let answered = self.tab.send(charged, Box::pin(answered));
+        self.within_deadline(operation, answered).await
     }
 
     /// Reads a response to its end, because S3 may fail after it has sent a 200.
