@@ -11,12 +11,11 @@ use aws_sdk_s3::config::{
 use aws_sdk_s3::error::BoxError;
 use aws_sdk_s3::{Client, Config};
 use aws_smithy_runtime_api::client::http::{SharedHttpConnector, http_client_fn};
-use http::uri::Scheme;
 use raft_types::BackendName;
 
 use super::access_key::KeySource;
 use super::connector::Connector;
-use super::options::{Payload, S3Options, SdkHeaders};
+use super::options::{S3Options, SdkHeaders};
 
 const SDK_HEADERS: [&str; 4] = [
     "amz-sdk-invocation-id",
@@ -31,17 +30,11 @@ pub(super) fn build(
     keys: KeySource,
     connector: Connector,
 ) -> Client {
-    // The SDK signs the chunks of a stream if the scheme is http, and has no other switch for that. No signature
-    // covers the scheme, and the connector goes by that of the endpoint whatever it is handed.
-    let scheme = match options.payload {
-        Payload::Signed => Scheme::HTTP,
-        Payload::Unsigned => Scheme::HTTPS,
-    };
     let connector = SharedHttpConnector::new(connector);
     let mut config = Config::builder()
         .behavior_version(BehaviorVersion::v2026_12_14())
         .http_client(http_client_fn(move |_, _| connector.clone()))
-        .endpoint_url(options.endpoint.url(&scheme))
+        .endpoint_url(options.endpoint.url(options.endpoint.scheme()))
         .force_path_style(options.is_path_style())
         .region(Region::new(options.region.clone()))
         .credentials_provider(keys)

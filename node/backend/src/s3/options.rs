@@ -31,7 +31,7 @@ pub struct S3Options {
 
 impl S3Options {
     /// A bucket name with a dot needs path style, because no wildcard certificate covers its host name. The SDK handles
-    /// this only for `https`, and the scheme passed to it is not always the endpoint's.
+    /// this only for `https`.
     pub(super) fn is_path_style(&self) -> bool {
         self.addressing == Addressing::Path || self.bucket.contains('.')
     }
