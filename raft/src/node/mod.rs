@@ -52,8 +52,7 @@ const RUNTIME_LIMIT: Duration = Duration::from_secs(5);
 pub struct NodeOptions {
     /// The clock that stamps entries.
     pub clock: Arc<dyn Clock>,
-    /// Threads of the Raft runtime, at least 1. Keep the default of 1 in a cluster: only then is matching a
-    /// replication response to its request, which read barriers rely on, free of races.
+    /// Threads of the Raft runtime, at least 1. A node with peers always uses one.
     pub worker_threads: usize,
     /// How long reads wait for a leader, and commands of sessions with [`SessionOptions::of`](crate::SessionOptions::of).
     pub leader_wait: Duration,
@@ -210,7 +209,9 @@ impl Node {
     }
 
     async fn launch(store: Store, options: NodeOptions, peering: Option<Peering>) -> Result<Self, Error> {
-        let (runtime, spawner) = RaftRuntime::start(options.worker_threads)?;
+        // Read barriers rely on matching each replication response to its request, which a second thread would race with.
+        let threads = if peering.is_some() { 1 } else { options.worker_threads };
+        let (runtime, spawner) = RaftRuntime::start(threads)?;
         let launch = Launch {
             store,
             options,
