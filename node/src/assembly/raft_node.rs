@@ -29,7 +29,7 @@ const RECOVERY_LIMIT: Duration = Duration::from_secs(300);
 const NO_LIMIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Opens the data directory.
-pub(super) async fn open_store(local: &NodeConfig, fatal: Fatal) -> Result<Store, AssembleError> {
+pub(super) async fn open_store(config: &Config, fatal: Fatal) -> Result<Store, AssembleError> { let local = &config.node;
     let options = OpenOptions {
         path: local.data_dir.clone(),
         node_name: local.name.clone(),
@@ -40,7 +40,7 @@ pub(super) async fn open_store(local: &NodeConfig, fatal: Fatal) -> Result<Store
         Store::open(options)
     })
     .await??;
-    store.set_block_cache_size(local.metadata.block_cache_size);
+    if let Some(size) = config.cluster.file.block_cache_size { store.set_block_cache_size(size); }
     Ok(store)
 }
 

@@ -79,7 +79,7 @@ impl NodeAssembly {
             }
             None => (None, None),
         };
-        let store = open_store(local, fatal).await?;
+        let store = open_store(&config, fatal).await?;
         // This process now holds the lock on the data directory.
         admins.listen_locally(&local.data_dir);
         let backends = Arc::new(Backends::default());

@@ -24,10 +24,10 @@ section! {
         /// How often these limits are checked.
         pub check_interval: Duration = key(Form::Time(millis(1), hours(1))).default("1s").local();
         /// Memory for caching the metadata database's blocks, indexes and filters. Raise it above ten million objects.
-        pub block_cache_size: usize = key(Form::Size(32 << 20, 1 << 40)).default("96MiB").local();
+        block_cache_size: usize = key(Form::Size(32 << 20, 1 << 40)).default("96MiB").local();
     }
 
-    /// Metadata snapshots, Raft log retention and the block cache.
+    /// Metadata snapshots and Raft log retention.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct MetadataConfig {}
 }
