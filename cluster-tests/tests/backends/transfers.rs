@@ -379,8 +379,7 @@ async fn insist(s3: &Client, method: Method, key: &str, body: &str) -> cluster_t
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_migration_under_writes_deletes_and_a_leader_kill_matches_the_model() {
-    // Three pages of a listing: the leader dies after the first.
-    const OBJECTS: usize = 3_000;
+    const OBJECTS: usize = 10_000;
     let Some(server) = RealServer::start(ServerKind::Minio) else {
         return;
     };

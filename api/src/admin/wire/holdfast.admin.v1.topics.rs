@@ -4933,6 +4933,10 @@ pub struct VerifyTransferRequest {
     /// The `next` of the previous response, at most 16 KiB.
     #[prost(string, optional, tag = "4")]
     pub after: ::core::option::Option<::prost::alloc::string::String>,
+    /// Compare these objects instead of a page: at most 100, each as `BUCKET/KEY` at the source. Those outside the
+    /// transfer are ignored.
+    #[prost(string, repeated, tag = "5")]
+    pub hidden_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -4960,6 +4964,7 @@ pub struct TransferComparison {
     #[prost(string, optional, tag = "7")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
     /// Whether the source is MinIO, which does not list `a/b` while it has an object `a`. Set on the last page.
+    /// It is then needed until a search of its drives has supplied the `hidden_keys`.
     #[prost(bool, tag = "8")]
     pub may_hide_keys: bool,
 }
