@@ -100,13 +100,15 @@ impl SavedCluster {
 
 /// Completes `config` from `cluster.settings_file`, and records what its own file sets.
 pub(super) fn complete(config: &mut Config, tree: &Section) -> Result<(), Vec<Problem>> {
-    let root = RootKeys::from_section(tree); let key = &root.cluster.settings_file;
+    let root = RootKeys::from_section(tree);
+    let key = &root.cluster.settings_file;
     let mut file = FileSource {
         node_keys: given(tree, &|scope| scope == Scope::Node).into(),
         cluster_keys: given(tree, &|scope| scope != Scope::Node).into(),
         settings_file: key.value(),
         saved: SavedCluster::default(),
-        data_dir_warning: crate::build::data_dir_warning(tree), block_cache_size: Some(*root.metadata.block_cache_size),
+        data_dir_warning: crate::build::data_dir_warning(tree),
+        block_cache_size: Some(*root.metadata.block_cache_size),
     };
     if let Some(path) = &file.settings_file
         && let Some(cluster) = &mut config.node.cluster

@@ -29,7 +29,8 @@ const RECOVERY_LIMIT: Duration = Duration::from_secs(300);
 const NO_LIMIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Opens the data directory.
-pub(super) async fn open_store(config: &Config, fatal: Fatal) -> Result<Store, AssembleError> { let local = &config.node;
+pub(super) async fn open_store(config: &Config, fatal: Fatal) -> Result<Store, AssembleError> {
+    let local = &config.node;
     let options = OpenOptions {
         path: local.data_dir.clone(),
         node_name: local.name.clone(),
@@ -40,7 +41,9 @@ pub(super) async fn open_store(config: &Config, fatal: Fatal) -> Result<Store, A
         Store::open(options)
     })
     .await??;
-    if let Some(size) = config.cluster.file.block_cache_size { store.set_block_cache_size(size); }
+    if let Some(size) = config.cluster.file.block_cache_size {
+        store.set_block_cache_size(size);
+    }
     Ok(store)
 }
 

@@ -210,7 +210,11 @@ impl Node {
 
     async fn launch(store: Store, options: NodeOptions, peering: Option<Peering>) -> Result<Self, Error> {
         // Read barriers rely on matching each replication response to its request, which a second thread would race with.
-        let threads = if peering.is_some() { 1 } else { options.worker_threads };
+        let threads = if peering.is_some() {
+            1
+        } else {
+            options.worker_threads
+        };
         let (runtime, spawner) = RaftRuntime::start(threads)?;
         let launch = Launch {
             store,

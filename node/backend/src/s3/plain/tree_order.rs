@@ -64,7 +64,7 @@ impl S3Backend {
                     .max_by(|one, other| one.split('/').cmp(other.split('/')))
                 {
                     Some(last) if *last != request.after => {
-                        unread.extend(listed_after(&request.prefix, last))
+                        unread.extend(listed_after(&request.prefix, last));
                     }
                     _ if listing.token.is_empty() || listing.token == remainder.token => {
                         return Err(self.stuck());
