@@ -20,7 +20,10 @@ const TEMPORARY_PREFIX: &str = "tmp-";
 /// Publishes snapshots, one at a time, never an older one over a newer.
 pub(crate) struct SnapshotStore {
     folder: PathBuf,
+    /// The Raft thread reads this, so it is never held during file I/O.
     current: Mutex<Option<SnapshotHandle>>,
+    /// Held from comparing a snapshot with `current` until replacing that.
+    publishing: Mutex<()>,
 }
 
 impl SnapshotStore {
@@ -74,6 +77,7 @@ impl SnapshotStore {
         Ok(Self {
             folder,
             current: Mutex::new(current),
+            publishing: Mutex::new(()),
         })
     }
 
@@ -108,18 +112,18 @@ impl SnapshotStore {
         durable::replace_file(temporary, FILE, &manifest.encode_file())
             .map_err(Error::io("write", temporary))?;
 
-        let mut current = self.current.lock();
-        if let Some(current) = &*current
+        let publishing = self.publishing.lock();
+        if let Some(current) = self.current()
             && current.manifest().index() >= manifest.index()
         {
             durable::remove_directory(temporary).map_err(Error::io("remove", temporary))?;
-            return Ok(current.clone());
+            return Ok(current);
         }
         let path = self.folder.join(name_of(manifest.last()));
         durable::rename_directory(temporary, &path).map_err(Error::io("publish", &path))?;
         let published = SnapshotHandle::new(path, manifest);
-        let older = current.replace(published.clone());
-        drop(current);
+        let older = self.current.lock().replace(published.clone());
+        drop(publishing);
         if let Some(older) = older {
             older.supersede();
         }
