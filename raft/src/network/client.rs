@@ -27,7 +27,7 @@ use super::outgoing::Outgoing;
 use super::wire::{self, Header};
 use super::{append, snapshot_sender};
 use crate::consensus::{Peer, RaftId, Snapshot, TypeConfig, Vote};
-use crate::snapshot::SnapshotHandle;
+use crate::snapshot::{BackgroundRelease, SnapshotHandle};
 
 /// A heartbeat's interval is what openraft allows for one. A peer whose disk is busy answers later, and an
 /// answer that comes late still counts; only a vote must not be waited for much longer than an election.
@@ -212,6 +212,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let (link, header) = self
             .way()
             .map_err(|failed| StreamingError::Unreachable(failed.unreachable()))?;
+        // Outlives the sender's handle, even if the transfer is cancelled.
+        let _release = BackgroundRelease::new(snapshot.snapshot.clone());
         let sending = snapshot_sender::send(link, header, vote, snapshot.snapshot);
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),

@@ -117,6 +117,24 @@ impl SnapshotHandle {
     }
 }
 
+/// Keeps a snapshot alive, and releases it on the blocking pool: the last handle may delete gigabytes of files.
+pub(crate) struct BackgroundRelease(Option<SnapshotHandle>);
+
+impl BackgroundRelease {
+    pub(crate) fn new(snapshot: SnapshotHandle) -> Self {
+        Self(Some(snapshot))
+    }
+}
+
+impl Drop for BackgroundRelease {
+    fn drop(&mut self) {
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            let snapshot = self.0.take();
+            runtime.spawn_blocking(move || drop(snapshot));
+        }
+    }
+}
+
 impl Drop for Folder {
     fn drop(&mut self) {
         if !self.superseded.load(Ordering::Acquire) {

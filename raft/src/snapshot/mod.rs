@@ -34,7 +34,7 @@ mod manifest;
 mod store;
 
 pub(crate) use build::SnapshotBuilder;
-pub(crate) use handle::SnapshotHandle;
+pub(crate) use handle::{BackgroundRelease, SnapshotHandle};
 pub(crate) use incoming::{INCOMING, IncomingSnapshot, remove_outdated};
 pub(crate) use manifest::{MAXIMUM_LENGTH as MANIFEST_BYTES, Manifest};
 pub(crate) use store::{FOLDER, SnapshotStore};

@@ -362,3 +362,23 @@ async fn a_snapshot_that_cannot_be_written_ends_the_process() {
         .unwrap_err();
     assert!(store.fatal.is_triggered());
 }
+
+#[test]
+fn a_sent_snapshot_is_removed_on_the_blocking_pool() {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .max_blocking_threads(1)
+        .build()
+        .unwrap();
+    runtime.block_on(async {
+        let folder = tempfile::tempdir().unwrap();
+        let store = filled(folder.path(), 2..3).await;
+        let superseded = store.snapshots.copy(&store.state).unwrap();
+        let (resume, paused) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || paused.recv());
+        drop(BackgroundRelease::new(superseded));
+        assert_eq!(published(&store).len(), 1);
+        drop(resume);
+        tokio::task::spawn_blocking(|| ()).await.unwrap();
+        assert!(published(&store).is_empty());
+    });
+}
