@@ -8,6 +8,7 @@ mod propose;
 mod reads;
 mod reports;
 mod sole_leader;
+mod stall;
 mod transfer;
 
 use std::collections::BTreeSet;
@@ -292,8 +293,9 @@ impl MetadataHandle {
                 Some(wire::report_reply::Result::NotLeader(_)) | None => Err(ReportError::NoLeader),
             }
         });
-        told.await
-            .unwrap_or_else(|error| Err(ReportError::NotTaken(error.to_string())))
+        stall::join(REPORT_LIMIT, told)
+            .await
+            .map_err(ReportError::NotTaken)?
     }
 
     /// The latest report of each session that this node received as the leader.

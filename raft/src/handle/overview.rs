@@ -6,7 +6,7 @@ use openraft::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
 use raft_types::{NodeId, SessionId};
 
-use super::{MetadataHandle, Report, Role};
+use super::{MetadataHandle, Report, Role, stall};
 use crate::consensus::{Membership, RaftId};
 use crate::network::{wire, within};
 
@@ -127,13 +127,9 @@ impl MetadataHandle {
                 Some(wire::overview_reply::Result::NotLeader(_)) | None => Err(OverviewError::NoLeader),
             }
         });
-        // The task's own timeout cannot fire while a hung log write blocks the Raft runtime.
-        let why = match tokio::time::timeout(2 * ANSWER_LIMIT, asked).await {
-            Ok(Ok(result)) => return result,
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => "this node's Raft thread is blocked; check the disk of its data directory".to_owned(),
-        };
-        Err(OverviewError::NoAnswer { leader, why })
+        stall::join(ANSWER_LIMIT, asked)
+            .await
+            .map_err(|why| OverviewError::NoAnswer { leader, why })?
     }
 
     /// The local overview; `None` unless this node is the leader.

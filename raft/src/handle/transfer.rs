@@ -8,7 +8,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use raft_types::NodeId;
 use tokio::time::Instant;
 
-use super::{MetadataHandle, Role};
+use super::{MetadataHandle, Role, stall};
 use crate::network::{wire, within};
 
 /// Timeout for one target to win its election, which it starts immediately with a nearly complete log.
@@ -90,12 +90,9 @@ impl MetadataHandle {
             })?;
             read(answer, to)
         });
-        asked.await.unwrap_or_else(|error| {
-            Err(TransferError::NoAnswer {
-                leader,
-                why: error.to_string(),
-            })
-        })
+        stall::join(limit.saturating_add(ANSWER_MARGIN), asked)
+            .await
+            .map_err(|why| TransferError::NoAnswer { leader, why })?
     }
 
     /// Transfers leadership away from this node.
