@@ -64,3 +64,6 @@ impl Acks {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
