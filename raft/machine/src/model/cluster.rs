@@ -1,8 +1,8 @@
 //! The cluster, its nodes, its settings, its incidents.
 
 use raft_types::commands::{
-    BindCluster, DismissIncident, ProposeSettings, RaiseFeatureLevel, RegisterNode, RemoveNode,
-    SettingsProposal,
+    BindCluster, DeclaredBucket, DismissIncident, ProposeSettings, RaiseFeatureLevel, RegisterNode,
+    RemoveNode, SettingsProposal,
 };
 use raft_types::keys::Table;
 use raft_types::records::{
@@ -110,7 +110,11 @@ impl Model {
     }
 
     /// A configuration file may update the settings only if they still match its previous contents.
-    pub(super) fn propose_settings(&mut self, command: &ProposeSettings) -> Result<Outcome, No> {
+    pub(super) fn propose_settings(
+        &mut self,
+        command: &ProposeSettings,
+        buckets: &[DeclaredBucket],
+    ) -> Result<Outcome, No> {
         if command.content.len() > limits::SETTINGS_SIZE {
             return malformed("the settings are too long");
         }
@@ -140,7 +144,7 @@ impl Model {
         }
         if verdict == SettingsVerdict::Taken {
             self.settings = Some(SettingsRecord {
-                declarations: Vec::new(),
+                declarations: self.declare(buckets)?,
                 revision: self.moment.index,
                 content: command.content.clone(),
                 fingerprint: offered,

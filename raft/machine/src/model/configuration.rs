@@ -38,7 +38,7 @@ impl Model {
     }
 
     /// An empty text deletes a document. A bucket without documents has revision 0.
-    fn put_documents(&mut self, bucket: BucketId, documents: &[BucketDocument]) -> Result<(), No> {
+    pub(super) fn put_documents(&mut self, bucket: BucketId, documents: &[BucketDocument]) -> Result<(), No> {
         for document in documents {
             if document.text.len() > limits::BUCKET_DOCUMENT {
                 return Err(Rejection::RecordTooLarge.into());

@@ -25,6 +25,7 @@ mod bucket;
 mod cluster;
 mod configuration;
 mod death;
+mod declaration;
 mod drain;
 mod event;
 mod expiry;
@@ -415,9 +416,11 @@ impl Model {
     fn perform(&mut self, seq: u64, floor: u64, command: &Command) -> Result<Outcome, No> {
         match command {
             _ if self.waits_for_rebuild(command) => Err(Rejection::RebuildPending.into()),
+            _ if self.overrides_declaration(command) => Err(Rejection::Changed.into()),
             Command::RegisterNode(command) => self.register_node(command),
             Command::RemoveNode(command) => self.remove_node(command),
-            Command::ProposeSettings(command) => self.propose_settings(command),
+            Command::ProposeSettings(command) => self.propose_settings(command, &[]),
+            Command::ProposeDeclarations(command) => self.propose_declarations(command),
             Command::DismissIncident(command) => self.dismiss_incident(command),
             Command::SetNodeVote(command) => self.set_node_vote(command),
             Command::RetireNode(command) => self.retire_node(command),

@@ -188,7 +188,10 @@ impl Model {
         match self.backends.get(&backend) {
             Some(row) if bears_name(row) && row.nonce == attach.nonce => {}
             Some(_) => return Err(Rejection::BackendExists(backend).into()),
-            None => self.settings = None,
+            None => {
+                self.declare(&[])?;
+                self.settings = None;
+            }
         }
         let index = self.moment.index;
         let row = self.backends.entry(backend).or_insert(BackendRecord {
@@ -221,8 +224,9 @@ impl Model {
         if let Some(other) = self.buckets.values().find(|other| other.name == name) {
             return Err(Rejection::BucketExists(other.owner.clone()).into());
         }
+        let stays_enabled = self.declaration(bucket).versioning == Some(Versioning::Enabled);
         let record = match known {
-            Some(known) if versioning == Versioning::Off || known.lock.is_some() => {
+            Some(known) if versioning == Versioning::Off || known.lock.is_some() || stays_enabled => {
                 BucketRecord { name, owner, ..known }
             }
             Some(known) => BucketRecord {

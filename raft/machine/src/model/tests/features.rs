@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use raft_types::commands::{AdvanceLockClock, ChangeObject, ChangeTransfer, ObjectChange, TransferChange};
-use raft_types::{Command, DeleteResult, Outcome, Proposal};
+use raft_types::{Command, DeleteResult, Outcome, Proposal, SettingsVerdict};
 
 use super::coverage::variant;
 use super::{check, config};
@@ -39,8 +39,15 @@ const CASES: &[(&str, &[&str])] = &[
     ("ClearBucketKey", &["Done", "NoSuchBucket"]),
     (
         "ConfigureBucket",
-        &["Done", "BucketCreated", "BucketExists", "LockNeedsVersioning"],
+        &[
+            "Done",
+            "BucketCreated",
+            "BucketExists",
+            "Changed",
+            "LockNeedsVersioning",
+        ],
     ),
+    ("DeleteBucket", &["Changed"]),
     ("DeleteBypassingGovernance", &["Removed", "Locked"]),
     ("DeleteObjects", &["Removed", "Locked"]),
     (
@@ -54,6 +61,17 @@ const CASES: &[(&str, &[&str])] = &[
             "Malformed",
         ],
     ),
+    (
+        "ProposeDeclarations",
+        &[
+            "SettingsTaken",
+            "Changed",
+            "LockNeedsVersioning",
+            "Malformed",
+            "NoSuchBucket",
+            "RecordTooLarge",
+        ],
+    ),
     ("PutMasterKey", &["Done", "Changed"]),
     ("ReplaceBlobs", &["Changed", "Malformed"]),
     ("ReplaceBlobs External", &["Done"]),
@@ -61,10 +79,10 @@ const CASES: &[(&str, &[&str])] = &[
     ("ReplaceBlobs Whole", &["Done"]),
     ("RewrapBucketKeys", &["Done", "Changed"]),
     ("RewrapDataKeys", &["Done", "Malformed"]),
-    ("SetVersioning", &["LockNeedsVersioning"]),
+    ("SetVersioning", &["Changed", "LockNeedsVersioning"]),
 ];
 
-/// Commands that need feature level 5.
+/// Commands that need feature level 5 or later.
 const GATED: &[&str] = &[
     "AdvanceEvents",
     "AdvanceLockClock",
@@ -74,6 +92,7 @@ const GATED: &[&str] = &[
     "ConfigureBucket",
     "DeleteBypassingGovernance",
     "ExpireObjects",
+    "ProposeDeclarations",
     "PutMasterKey",
     "ReplaceBlobs",
     "RewrapBucketKeys",
@@ -81,8 +100,13 @@ const GATED: &[&str] = &[
 ];
 
 impl History {
-    /// Ends all legal holds, retentions and transfers, so that everything can be deleted.
+    /// Ends all declarations, legal holds, retentions and transfers, so that everything can be deleted.
     fn unlock(&mut self) {
+        let undeclare = Command::ProposeSettings(self.next_settings(u8::MAX));
+        assert_eq!(
+            self.send_first(undeclare),
+            Outcome::SettingsTaken(SettingsVerdict::Taken)
+        );
         self.advance(TEN_YEARS_MILLIS);
         let mut commands = vec![Command::AdvanceLockClock(AdvanceLockClock { to: self.at.now })];
         for (bucket, key, object) in self.model.objects() {

@@ -2,6 +2,7 @@
 //! own weights, so a new action here does not change the seeded histories of the core commands.
 
 mod buckets;
+mod declarations;
 mod keys;
 mod transfers;
 mod versions;
@@ -31,6 +32,7 @@ pub(crate) enum FeatureAction {
     RotateMaster,
     RewrapDataKeys,
     ClearKey,
+    Declare,
 }
 
 /// The actions and their weights.
@@ -65,6 +67,8 @@ const ACTIONS: &[(u32, FeatureAction)] = &[
     (4, FeatureAction::RotateMaster),
     (4, FeatureAction::RewrapDataKeys),
     (4, FeatureAction::ClearKey),
+    (6, FeatureAction::Declare),
+    (2, FeatureAction::Core(Action::ProposeSettings)),
 ];
 
 /// An action, the random input for its arguments, and the random input for the queries that follow it.
@@ -112,6 +116,7 @@ impl History {
             FeatureAction::RotateMaster => Some(self.some_master_rotation(dice)),
             FeatureAction::RewrapDataKeys => Some(self.some_data_keys(dice)),
             FeatureAction::ClearKey => Some(self.some_key_clearing(dice)),
+            FeatureAction::Declare => Some(self.some_declarations(dice)),
         };
         if let Some(command) = command {
             self.deliver(place, command, dice, asking);

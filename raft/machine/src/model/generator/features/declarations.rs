@@ -1,0 +1,66 @@
+//! Settings that declare the configuration of buckets.
+
+use bytes::Bytes;
+use raft_types::commands::{DeclaredBucket, ProposeDeclarations, ProposeSettings, SettingsProposal};
+use raft_types::records::{BucketDocument, DocumentKind, Versioning};
+use raft_types::{Command, Digest, limits};
+
+use crate::model::generator::action::BUCKETS;
+use crate::model::generator::dice::Dice;
+use crate::model::generator::history::History;
+
+impl History {
+    /// Settings that replace the current ones, unless those have the same `content`.
+    pub(crate) fn next_settings(&self, content: u8) -> ProposeSettings {
+        let proposal = match self.model.settings() {
+            Some(current) => SettingsProposal::Replace(current.fingerprint),
+            None => SettingsProposal::Offer,
+        };
+        ProposeSettings {
+            node: self.model.nodes()[0].0,
+            content: Bytes::from(vec![content]),
+            fingerprint: Digest([content; 32]),
+            proposal,
+        }
+    }
+
+    pub(super) fn some_declarations(&self, dice: &mut Dice) -> Command {
+        let mut settings = self.next_settings(dice.below(4) as u8);
+        if dice.once_in(4) {
+            settings.proposal = dice.one(&[
+                SettingsProposal::Offer,
+                SettingsProposal::Replace(Digest([1; 32])),
+            ]);
+        }
+        let mut buckets = Vec::new();
+        for name in BUCKETS {
+            let declared = some_declaration(name, dice);
+            let exists = self.model.bucket_by_name(&declared.name).is_some();
+            if dice.once_in(if exists { 2 } else { 12 }) {
+                buckets.push(declared);
+            }
+        }
+        Command::ProposeDeclarations(Box::new(ProposeDeclarations::new(settings, buckets)))
+    }
+}
+
+fn some_declaration(name: &str, dice: &mut Dice) -> DeclaredBucket {
+    let versioning = if dice.once_in(12) {
+        Some(Versioning::Off)
+    } else {
+        dice.one(&[None, Some(Versioning::Enabled), Some(Versioning::Suspended)])
+    };
+    let mut documents = Vec::new();
+    for kind in [DocumentKind::Lifecycle, DocumentKind::Policy] {
+        if dice.once_in(2) {
+            let length = if dice.once_in(10) {
+                limits::BUCKET_DOCUMENT + 1
+            } else {
+                1 + dice.below(2)
+            };
+            let text = "x".repeat(length);
+            documents.push(BucketDocument { kind, text });
+        }
+    }
+    DeclaredBucket::new(name.parse().unwrap(), versioning, documents)
+}
