@@ -27,10 +27,10 @@ impl History {
     pub(super) fn some_declarations(&self, dice: &mut Dice) -> Command {
         let mut settings = self.next_settings(dice.below(4) as u8);
         if dice.once_in(4) {
-            settings.proposal = dice.one(&[
-                SettingsProposal::Offer,
-                SettingsProposal::Replace(Digest([1; 32])),
-            ]);
+            settings.proposal = match dice.below(2) {
+                0 => SettingsProposal::Offer,
+                _ => SettingsProposal::Replace(Digest([1; 32])),
+            };
         }
         let mut buckets = Vec::new();
         for name in BUCKETS {
