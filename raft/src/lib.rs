@@ -76,4 +76,4 @@ pub use incarnation::{
 pub use network::{Admission, Dial, PeerIo, PeerStream, Peering};
 pub use node::{Join, Node, NodeOptions, Witness};
 pub use session::{ExecuteError, OpenSessionError, Session, SessionOptions};
-pub use state::{NotInMemory, View};
+pub use state::{NotInMemory, RowWatch, View};

@@ -116,6 +116,7 @@ pub const USAGE_REJECTIONS: &str = "s3o_usage_limit_rejections_total";
 pub const LIFECYCLE_DELETED: &str = "s3o_lifecycle_deleted_total";
 pub const LIFECYCLE_FAILED: &str = "s3o_lifecycle_failed_total";
 pub const LIFECYCLE_RUNS: &str = "s3o_lifecycle_runs_total";
+pub const JOB_SCANNED_ROWS: &str = "s3o_job_scanned_rows_total";
 pub const NOTIFICATIONS_SENT: &str = "s3o_notification_sent_total";
 pub const NOTIFICATIONS_FAILED: &str = "s3o_notification_failed_total";
 pub const NOTIFICATIONS_DROPPED: &str = "s3o_notification_dropped_total";
@@ -742,6 +743,11 @@ pub const CATALOGUE: &[Metric] = &[
         "s3o_job_failures_total",
         &["job"],
         "Failed background job runs; the next run retries.",
+    ),
+    counter(
+        JOB_SCANNED_ROWS,
+        &["job"],
+        "Versions, uploads and blobs that lifecycle, replicate and rewrap have checked for work. Replicate omits the last, partial page of the table.",
     ),
     gauge(
         CLOCK_AHEAD,

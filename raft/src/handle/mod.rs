@@ -46,7 +46,7 @@ use crate::directory::Identity;
 use crate::error::Error;
 use crate::network::{PeerResolver, wire, within};
 use crate::snapshot::SnapshotStore;
-use crate::state::{StateMachine, StateStore, View};
+use crate::state::{RowWatch, StateMachine, StateStore, View};
 
 pub(crate) type RaftCore = openraft::Raft<TypeConfig, StateMachine>;
 
@@ -329,6 +329,12 @@ impl MetadataHandle {
     #[must_use]
     pub fn watch_effect(&self, effect: Effect) -> watch::Receiver<()> {
         self.shared.state.watch_effect(effect)
+    }
+
+    /// A watch on the rows that this node applies. It starts without prefixes.
+    #[must_use]
+    pub fn watch_rows(&self) -> RowWatch {
+        self.shared.state.watches.add()
     }
 
     /// Returns an unused boot: first the one from opening the directory, then new ones, each persisted before use.

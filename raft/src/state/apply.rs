@@ -290,11 +290,13 @@ fn perform(
         return Ok(());
     };
     let mut batch = WriteBatch::default();
+    let mut written = Vec::with_capacity(transaction.len());
     for (key, value) in transaction.into_writes() {
         match value {
-            Some(value) => batch.put(key, value),
-            None => batch.delete(key),
+            Some(value) => batch.put(&key, value),
+            None => batch.delete(&key),
         }
+        written.push(key);
     }
     meta::put_applied(&mut batch, applied);
     if let Some(membership) = &pending.membership {
@@ -304,6 +306,7 @@ fn perform(
         .write(batch)
         .map_err(|error| ApplyError::Write(error.into_string()))?;
     store.publish(applied.index());
+    store.watches.record(&written);
     store.emit(pending.effects);
     for (responder, answers) in pending.answers {
         responder.send(answers);

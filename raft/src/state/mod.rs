@@ -27,9 +27,11 @@ mod options;
 mod store;
 mod tables;
 mod view;
+mod watch;
 
 pub use tables::NotInMemory;
 pub use view::View;
+pub use watch::RowWatch;
 
 pub(crate) use apply::Answers;
 pub(crate) use generation::{FIRST, FOLDER, Generation, write_pointer};

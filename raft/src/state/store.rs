@@ -13,6 +13,7 @@ use tokio::sync::{broadcast, watch};
 use super::generation::{self, FOLDER, Generation};
 use super::options;
 use super::view::View;
+use super::watch::Watches;
 use crate::directory::{DirectoryLock, files};
 use crate::error::{Damage, Error};
 use crate::telemetry::StateMetrics;
@@ -33,6 +34,7 @@ pub(crate) struct StateStore {
     effects: broadcast::Sender<Effect>,
     /// Channels for subscribers to a single effect.
     watched_effects: Mutex<HashMap<Effect, watch::Sender<()>>>,
+    pub(crate) watches: Watches,
     pub(crate) metrics: StateMetrics,
     /// Let go of after the database is closed: fields are dropped in the order of declaration.
     _lock: Arc<DirectoryLock>,
@@ -71,6 +73,7 @@ impl StateStore {
             applied: watch::Sender::new(index),
             effects: broadcast::Sender::new(EFFECTS_KEPT),
             watched_effects: Mutex::default(),
+            watches: Watches::default(),
             metrics,
             _lock: lock,
         })
@@ -158,6 +161,7 @@ impl StateStore {
             previous
         };
         self.metrics.applied_index.set(index as f64);
+        self.watches.invalidate();
         previous.retire();
     }
 }

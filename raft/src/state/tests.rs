@@ -93,7 +93,10 @@ proptest! {
 
             let mut into = machine(&rest);
             let snapshot = snapshot.into_snapshot().unwrap();
+            let watch = rest.state.watches.add();
+            watch.take(&Bytes::new());
             into.install_snapshot(&snapshot.meta, snapshot.snapshot).await.unwrap();
+            prop_assert!(watch.take(&Bytes::new()).is_none());
             apply(&mut into, log[cut..].to_vec()).await;
             prop_assert_eq!(
                 into.applied_state().await.unwrap(),

@@ -26,6 +26,10 @@ const ALL_JOBS: &str = "backup: {enabled: true}\nintegrity: {enabled: true}\nreb
     lifecycle: {rules: [{prefix: bench/tmp/, expiration_days: 1}]}\n\
     notifications: {endpoints: [{url: 'http://127.0.0.1:9/', events: [lifecycle.delete]}]}\n";
 
+/// A rule that covers every object and expires none, and intervals that fit into [`IDLE`].
+const FREQUENT_JOBS: &str = "replication: {worker_interval: 5s}\n\
+    lifecycle: {interval: 5s, rules: [{prefix: bench/, expiration_days: 365}]}\n";
+
 fn start(plan: &Plan, name: &str, extra: &str) -> Result<Holdfast, SuiteError> {
     let storage = directory(&plan.memory.join(name))?;
     Ok(Holdfast::start(&HoldfastSetup {
@@ -58,7 +62,9 @@ pub(super) fn idle(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
 }
 
 pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
-    let (node, signer) = (start(plan, "scale", "")?, signer());
+    let node = start(plan, "scale", FREQUENT_JOBS)?;
+    let signer = signer();
+    let mut earlier_idle: Option<f64> = None;
     let (mut written, mut earlier) = (0, None);
     for objects in [plan.objects / 10, plan.objects] {
         // Most objects are empty, and their files are removed again to fit in memory. The others are read.
@@ -76,7 +82,20 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
             remove_empty_blobs(&plan.memory.join("scale"), false)?;
         }
         written = objects;
-        report.add(idle_cpu(&format!("{objects} objects"), vec![node.pid()]));
+        let idle = idle_cpu(&format!("{objects} objects"), vec![node.pid()]);
+        let growth = earlier_idle
+            .replace(idle.value)
+            .map(|earlier| idle.value / earlier);
+        report.add(idle);
+        if let Some(value) = growth {
+            report.add(Figure {
+                name: format!("idle CPU with {objects} objects, against a tenth of them"),
+                value,
+                unit: "times",
+                goal: Goal::Under(1.5),
+                detail: json!(null),
+            });
+        }
         let p50 = |request: &dyn Fn(String) -> Vec<u8>, size| -> Result<f64, SuiteError> {
             let heads = sampled.iter().map(|n| request(million_key(*n))).collect();
             let outcome = load(vec![node.address], 1, Until::AllSent, heads, noise(size)).run()?;

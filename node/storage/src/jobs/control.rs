@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node_common::names;
 use raft_machine::queries;
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::records::{BackendRecord, BlobRecord, Counts, JobRecord};
@@ -80,6 +81,10 @@ impl JobId {
             Self::Lifecycle => "lifecycle",
             Self::Notify => "notify",
         }
+    }
+
+    pub(super) fn count_scanned(self, rows: usize) {
+        metrics::counter!(names::JOB_SCANNED_ROWS, "job" => self.name()).increment(rows as u64);
     }
 
     /// The command that changes its row.

@@ -311,9 +311,7 @@ impl Jobs {
             clients_flushed: Instant::now(),
             reached: Default::default(),
         });
-        jobs.add(|_| rewrap::Rewrap {
-            checked: Instant::now(),
-        });
+        jobs.add(|_| rewrap::Rewrap::new());
         jobs.add(|_| scrub::Scrub);
         jobs.add(|with| sweep::Sweep::new(&with.shared));
         jobs.add(|_| transfer::Transfers::default());

@@ -1,13 +1,14 @@
 //! The `rewrap` job: rotates bucket keys that are due, then walks the blob table and moves data keys to the active key
 //! of their bucket. It changes metadata only.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use node_common::chain;
 use raft_machine::queries;
 use raft_types::commands::RewrapDataKeys;
 use raft_types::limits::REWRAPPED_KEYS;
-use raft_types::{Command, Feature, Outcome};
+use raft_types::{BlobId, Command, Feature, Outcome};
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Progress, Shared, millis, now};
@@ -15,11 +16,44 @@ use crate::jobs::next_tick;
 use crate::keys::{BucketKeyState, count_rewrapped};
 
 /// How often the buckets are checked, which finds writes that were in flight during the last run.
-const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 const SAVE_INTERVAL: Duration = Duration::from_secs(2);
+/// With more data keys that cannot be unwrapped, every check walks the table.
+const FAILED_LIMIT: usize = 1_000;
 
 pub(super) struct Rewrap {
     pub(super) checked: Instant,
+    /// The blobs that the last walk could not rewrap. While they are the only stale ones, another walk is useless.
+    failed: BTreeSet<BlobId>,
+}
+
+impl Rewrap {
+    pub(super) fn new() -> Self {
+        Self {
+            checked: Instant::now(),
+            failed: BTreeSet::new(),
+        }
+    }
+
+    /// How many of the failed blobs are still stale and still fail.
+    async fn count_failing(&self, shared: &Shared) -> Result<u64, JobError> {
+        let table = shared.keys.refresh()?;
+        let mut failing = 0_usize;
+        for &blob in &self.failed {
+            let view = shared.metadata.local();
+            let record = view.query(move |view| queries::blob(view, blob)).await?;
+            if let Some(content) = record.and_then(|record| record.content)
+                && table.opener().rewrap(blob, &content).is_err()
+            {
+                failing += 1;
+            }
+        }
+        JobId::Rewrap.count_scanned(self.failed.len());
+        if failing > 0 {
+            count_rewrapped("error", failing);
+        }
+        Ok(failing as u64)
+    }
 }
 
 impl Job for Rewrap {
@@ -27,6 +61,11 @@ impl Job for Rewrap {
 
     async fn wait(&mut self, shared: &Shared) {
         next_tick(shared.times.repair_tick).await;
+    }
+
+    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+        self.failed.clear();
+        Ok(())
     }
 
     async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
@@ -41,7 +80,8 @@ impl Job for Rewrap {
                 .map_or(CHECK_INTERVAL, |age| age.min(CHECK_INTERVAL))
         {
             self.checked = Instant::now();
-            has_stale = check_buckets(shared).await?;
+            let stale = check_buckets(shared).await?;
+            has_stale = stale > 0 && stale != self.count_failing(shared).await?;
         }
         let Some(mut progress) = Progress::due(
             &shared.job_record(JobId::Rewrap)?,
@@ -49,6 +89,7 @@ impl Job for Rewrap {
         ) else {
             return Ok(());
         };
+        self.failed.clear();
         let (pass, mut saved) = (shared.begin_pass(JobId::Rewrap, None), None::<Instant>);
         if !std::mem::replace(&mut progress.running, true) {
             tracing::info!("rewrapping of data keys started");
@@ -59,6 +100,7 @@ impl Job for Rewrap {
                 saved = Some(Instant::now());
             }
             let blobs = shared.blobs_after(progress.after(), REWRAPPED_KEYS).await?;
+            JobId::Rewrap.count_scanned(blobs.len());
             let (table, mut keys) = (shared.keys.refresh()?, Vec::new());
             for (blob, content) in blobs
                 .iter()
@@ -68,6 +110,9 @@ impl Job for Rewrap {
                     Ok(key) => keys.extend(key),
                     Err(error) => {
                         count_rewrapped("error", 1);
+                        if self.failed.len() < FAILED_LIMIT {
+                            self.failed.insert(blob);
+                        }
                         tracing::warn!(%blob, error = chain(&error), "cannot rewrap a data key");
                         pass.hold(
                             "skipped: the data key cannot be unwrapped; see the leader's log",
@@ -104,9 +149,11 @@ impl Job for Rewrap {
     }
 }
 
-/// Rotates the keys that have reached `rotate_every`. Returns whether some data keys are under an earlier version.
-async fn check_buckets(shared: &Shared) -> Result<bool, JobError> {
-    let (mut after, mut has_stale, mut failure) = (None, false, None);
+/// Rotates the keys that have reached `rotate_every`. Returns how many data keys are under an earlier version.
+async fn check_buckets(shared: &Shared) -> Result<u64, JobError> {
+    let mut after = None;
+    let mut stale = 0;
+    let mut failure = None;
     while shared.may_run(JobId::Rewrap) {
         let page = queries::buckets_after(&shared.metadata.local(), after.as_ref(), 100)?;
         let Some((_, last)) = page.last() else { break };
@@ -119,10 +166,12 @@ async fn check_buckets(shared: &Shared) -> Result<bool, JobError> {
                 .times
                 .rotate_every
                 .is_some_and(|age| now().0.saturating_sub(key.created.0) >= millis(age));
-            has_stale |= key.stale > 0;
+            stale += key.stale;
             if is_due && key.current > 0 && failure.is_none() {
                 failure = shared.keys.rotate(bucket).await.err();
-                has_stale |= failure.is_none();
+                if failure.is_none() {
+                    stale += key.current;
+                }
             }
         }
         tokio::task::yield_now().await;
@@ -130,5 +179,5 @@ async fn check_buckets(shared: &Shared) -> Result<bool, JobError> {
     if let Some(error) = failure {
         JobError::from(error).report(JobId::Rewrap.name());
     }
-    Ok(has_stale)
+    Ok(stale)
 }

@@ -79,7 +79,7 @@ pub(super) struct Turn {
 }
 
 impl Turn {
-    fn new(shared: Shared, stopped: watch::Receiver<bool>) -> Self {
+    pub(super) fn new(shared: Shared, stopped: watch::Receiver<bool>) -> Self {
         Self {
             shared,
             stopped,

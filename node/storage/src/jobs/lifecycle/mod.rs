@@ -1,5 +1,6 @@
 //! The `lifecycle` job: deletes what the rules of buckets and of the configuration expire.
 
+mod baselines;
 mod scan;
 
 use std::time::{Duration, Instant};
@@ -11,6 +12,7 @@ use raft_types::commands::{AbortUpload, ExpireObjects, UploadTarget};
 use raft_types::limits::DELETE_KEYS;
 use raft_types::{BucketName, Command, DeleteResult, Feature, Outcome, Rejection};
 
+pub(super) use baselines::Baselines;
 pub use scan::{Expired, ExpiredItem, ExpiryScan};
 
 use super::runner::{Job, Scope, Turn};
@@ -24,6 +26,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(30);
 pub(super) struct Lifecycle {
     /// When a run last found no rules. Such a run is not recorded, so that an idle cluster writes nothing.
     idle_since: Option<Instant>,
+    baselines: Option<Baselines>,
 }
 
 impl Job for Lifecycle {
@@ -32,6 +35,11 @@ impl Job for Lifecycle {
 
     async fn wait(&mut self, shared: &Shared) {
         next_tick(shared.times.repair_tick).await;
+    }
+
+    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+        self.baselines = None;
+        Ok(())
     }
 
     async fn step(
@@ -68,6 +76,12 @@ impl Job for Lifecycle {
             tokio::task::spawn_blocking(move || queries::buckets_after(&view, first.as_ref(), usize::MAX))
                 .await??;
         let (mut pass, mut saved) = (None, Instant::now());
+        // Only a run that reaches its end puts them back.
+        let baselines = self
+            .baselines
+            .take()
+            .filter(|_| !progress.requested && !progress.running);
+        let mut baselines = baselines.unwrap_or_else(|| Baselines::new(&shared.metadata));
         for (id, bucket) in buckets {
             let after = if progress.walk.bucket == id.0 {
                 progress.walk.after_key.clone()
@@ -81,6 +95,9 @@ impl Job for Lifecycle {
                 after,
                 now().0,
             )?;
+            if let Some(scan) = &mut next {
+                baselines.begin_scan(scan);
+            }
             while let Some(mut scan) = next.take() {
                 if *stopped.borrow()
                     || !shared.may_run(JobId::Lifecycle)
@@ -94,7 +111,12 @@ impl Job for Lifecycle {
                 );
                 let (expired, scan) =
                     tokio::task::spawn_blocking(move || (scan.next_page(&view), scan)).await?;
-                let Some(expired) = expired? else { break };
+                let Some(expired) = expired? else {
+                    baselines.end_scan(scan);
+                    break;
+                };
+                JobId::Lifecycle.count_scanned(scan.page_rows);
+                baselines.recheck(&scan, &expired);
                 delete(shared, &scan, expired, pass).await?;
                 if saved.elapsed() > SAVE_EVERY {
                     (progress.running, progress.walk.bucket, progress.walk.after_key) =
@@ -106,6 +128,8 @@ impl Job for Lifecycle {
             }
             progress.walk.after_bucket = bucket.name.to_string();
         }
+        baselines.end_run();
+        self.baselines = Some(baselines);
         self.idle_since = (pass.is_none() && !progress.running && !progress.requested).then(Instant::now);
         if self.idle_since.is_some() {
             return Ok(());
@@ -164,7 +188,7 @@ async fn delete(
             .metadata
             .execute(Command::ExpireObjects(ExpireObjects {
                 bucket,
-                documents_revision: scan.revision,
+                documents_revision: scan.sources.documents_revision,
                 targets,
             }))
             .await?

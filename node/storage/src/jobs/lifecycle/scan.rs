@@ -1,5 +1,8 @@
 //! Finds what lifecycle rules expire in a bucket, for the job and for the dry run.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use api::documents::{BucketDocuments, DAY_MILLIS, Rule};
 use bytes::Bytes;
 use node_common::AutomationSettings;
@@ -12,6 +15,8 @@ use raft_types::records::{BucketRecord, DocumentKind, VersionEntry, VersionName}
 use raft_types::{BucketId, ObjectKey, UploadId};
 
 const PAGE: usize = 1000;
+/// The page size for a single key. It is small because the listing runs on into longer keys.
+const KEY_PAGE: usize = 16;
 
 /// Something that a rule expires.
 #[derive(Debug)]
@@ -30,16 +35,26 @@ pub enum ExpiredItem {
     Upload(UploadId),
 }
 
+/// Everything that determines a bucket's rules.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct RuleSources {
+    pub(super) documents_revision: u64,
+    configured: Vec<(String, u32)>,
+    day: Option<Duration>,
+}
+
 /// A walk over one bucket: its versions, then its uploads.
 #[derive(Debug)]
 pub struct ExpiryScan {
     pub(super) bucket: BucketId,
-    pub(super) revision: u64,
+    pub(super) sources: RuleSources,
     rules: Vec<Rule>,
     day: u64,
-    now: u64,
+    pub(super) now: u64,
     /// What the prefixes of all rules start with.
-    prefix: Bytes,
+    pub(super) prefix: Bytes,
+    /// The keys that a narrowed scan has yet to finish. `versions` is then the position within the first.
+    keys: BTreeSet<ObjectKey>,
     versions: Option<VersionStart>,
     uploads: Option<UploadStart>,
     /// When the previous entry of the current key was written, and how many of its entries were noncurrent.
@@ -49,6 +64,11 @@ pub struct ExpiryScan {
     /// All keys up to this one have been scanned.
     pub(super) done: Bytes,
     last: Bytes,
+    pub(super) is_resumed: bool,
+    /// The earliest expiry among the versions that are not expired yet.
+    pub(super) next_due: u64,
+    /// The rows read for the latest page.
+    pub(super) page_rows: usize,
 }
 
 impl ExpiryScan {
@@ -91,7 +111,12 @@ impl ExpiryScan {
             .map(Bytes::copy_from_slice);
         Ok(prefix.map(|prefix| Self {
             bucket,
-            revision: record.documents_revision,
+            sources: RuleSources {
+                documents_revision: record.documents_revision,
+                configured: settings.rules.clone(),
+                day: settings.day,
+            },
+            keys: BTreeSet::new(),
             prefix,
             rules,
             day: settings.day.map_or(DAY_MILLIS, crate::jobs::millis),
@@ -104,13 +129,26 @@ impl ExpiryScan {
             uploads: Some(UploadStart::Beginning),
             newer: (0, 0),
             marker: None,
+            is_resumed: !after.is_empty(),
+            next_due: u64::MAX,
+            page_rows: 0,
             done: after.clone(),
             last: after,
         }))
     }
 
+    /// Limits the scan to uploads and the versions of `keys`. No other version may expire before `next_due`.
+    pub(super) fn narrow(&mut self, keys: BTreeSet<ObjectKey>, next_due: u64) {
+        self.keys = keys;
+        self.versions = None;
+        self.next_due = next_due;
+    }
+
     /// What is expired among the next entries; `None` at the end.
     pub fn next_page(&mut self, tables: &impl ReadTables) -> Result<Option<Vec<Expired>>, Fault> {
+        if !self.keys.is_empty() {
+            return self.next_keys(tables).map(Some);
+        }
         let (bucket, prefix, delimiter, mut expired) =
             (self.bucket, self.prefix.clone(), Bytes::new(), Vec::new());
         if let Some(start) = self.versions.take() {
@@ -124,6 +162,7 @@ impl ExpiryScan {
                     limit: PAGE,
                 },
             )?;
+            self.page_rows = page.entries.len();
             for entry in page.entries {
                 if let VersionListEntry::Version {
                     key,
@@ -147,6 +186,7 @@ impl ExpiryScan {
                     limit: PAGE,
                 },
             )?;
+            self.page_rows = page.entries.len();
             for entry in page.entries {
                 if let UploadEntry::Upload(key, upload, record) = entry
                     && let Some(rule) = self.due(|rule| {
@@ -167,6 +207,44 @@ impl ExpiryScan {
             return Ok(None);
         }
         Ok(Some(expired))
+    }
+
+    /// The next page of a narrowed scan.
+    fn next_keys(&mut self, tables: &impl ReadTables) -> Result<Vec<Expired>, Fault> {
+        let mut expired = Vec::new();
+        self.page_rows = 0;
+        while self.page_rows < PAGE
+            && let Some(wanted) = self.keys.first().cloned()
+        {
+            let query = VersionsQuery {
+                bucket: self.bucket,
+                prefix: Bytes::copy_from_slice(wanted.as_bytes()),
+                delimiter: Bytes::new(),
+                start: self.versions.take().unwrap_or(VersionStart::Beginning),
+                limit: KEY_PAGE,
+            };
+            let page = queries::list_versions(tables, &query)?;
+            // A deleted key costs a lookup too.
+            self.page_rows += page.entries.len().max(1);
+            self.versions = page.next;
+            for entry in page.entries {
+                match entry {
+                    VersionListEntry::Version {
+                        key,
+                        entry,
+                        is_latest,
+                    } if key == wanted => {
+                        self.visit(key, &entry, is_latest, &mut expired);
+                    }
+                    _ => self.versions = None,
+                }
+            }
+            if self.versions.is_none() {
+                self.keys.pop_first();
+                expired.extend(self.marker.take());
+            }
+        }
+        Ok(expired)
     }
 
     /// A rule that is already due for a version under `prefix` from the time `modified`, ignoring tags and sizes.
@@ -205,12 +283,18 @@ impl ExpiryScan {
             if is_new_key { (self.now, 0) } else { self.newer },
         );
         self.newer = (modified, if is_latest { 0 } else { newer + 1 });
-        let Some(rule) = self.due(|rule| match size {
+        let expiry = |rule: &Rule| match size {
             _ if !rule.matches(key.as_str(), size, tags) => None,
             _ if !is_latest => rule.noncurrent_due(since, newer, self.day),
             Some(_) => rule.current_due(modified, self.day),
             None => rule.marker_due(modified, self.day),
-        }) else {
+        };
+        let earliest = self.rules.iter().filter_map(expiry).min().unwrap_or(u64::MAX);
+        if earliest > self.now {
+            self.next_due = self.next_due.min(earliest);
+            return;
+        }
+        let Some(rule) = self.due(expiry) else {
             return;
         };
         let name = VersionName::of(entry.version(), entry.is_null());

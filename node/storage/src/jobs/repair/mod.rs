@@ -6,6 +6,7 @@
 //! its node's leadership at worst creates a surplus replica.
 
 mod backoff;
+mod baseline;
 mod claims;
 mod forecast;
 mod rebalance;

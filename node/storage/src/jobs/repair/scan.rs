@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use node_planner::repair::{Lane, Page, plan_page_by_bucket};
+use node_planner::repair::{Lane, Page, Policies, plan_page_by_bucket};
 use raft_types::BlobId;
 
 use super::worker_pool::Context;
-use crate::jobs::{JobError, Pass};
+use crate::jobs::{JobError, JobId, Pass};
 
 /// A scan pauses after so much reading, for as long as that took.
 const BURST: Duration = Duration::from_millis(2);
@@ -26,6 +26,8 @@ pub(super) struct Scan {
     has_ended: bool,
     /// Work rows so far.
     pub(super) rows: u64,
+    /// The policies under which the latest page was planned.
+    pub(super) policies: Option<Policies>,
     reading: Duration,
     burst: Duration,
 }
@@ -38,6 +40,7 @@ impl Scan {
             after,
             has_ended: false,
             rows: 0,
+            policies: None,
             reading: Duration::ZERO,
             burst: Duration::ZERO,
         }
@@ -52,14 +55,19 @@ impl Scan {
             tokio::time::sleep(std::mem::take(&mut self.burst)).await;
         }
         let (context, lane, after) = (Arc::clone(&self.context), self.lane, self.after);
+        let limit = context.settings().batch_size.max(1);
         let read = tokio::task::spawn_blocking(move || {
             let began = Instant::now();
             let view = context.shared.metadata.local();
-            let limit = context.settings().batch_size.max(1);
-            plan_page_by_bucket(&view, &context.policies(&view)?, lane, after, limit)
-                .map(|page| (page, began.elapsed()))
+            let policies = context.policies(&view)?;
+            plan_page_by_bucket(&view, &policies, lane, after, limit)
+                .map(|page| (page, policies, began.elapsed()))
         });
-        let (page, took) = read.await??;
+        let (page, policies, took) = read.await??;
+        if lane == Lane::Walk && page.next.is_some() {
+            JobId::Replicate.count_scanned(limit);
+        }
+        self.policies = Some(policies);
         self.reading += took;
         self.burst += took;
         self.rows += page.work.len() as u64;

@@ -4,6 +4,8 @@
 //! The scan wraps around and plans each page under the current policy. A change during a pass therefore needs one
 //! more pass but no restart, and a flapping backend cannot keep the scan from reaching the end of the table.
 //!
+//! After a pass without work, a [`Baseline`] replaces further passes until it finds a reason for one.
+//!
 //! Non-urgent work is paced (ADR 39). Under-replicated blobs do not queue behind it.
 
 use std::sync::Arc;
@@ -11,10 +13,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use node_common::names;
-use node_planner::repair::{Lane, Policies};
+use node_planner::repair::{Lane, Obstacle, Policies};
 use raft_types::BlobId;
 use tokio::sync::watch;
 
+use super::baseline::Baseline;
 use super::claims::Claims;
 use super::forecast::Forecast;
 use super::safety_stop;
@@ -43,6 +46,7 @@ pub(in crate::jobs) struct Walk {
     due: Instant,
     /// The policy under which all blobs at risk were last taken in hand, and when those that failed get another turn.
     rescued: Option<(Policies, Instant)>,
+    baseline: Option<Baseline>,
 }
 
 impl Job for Walk {
@@ -77,6 +81,7 @@ impl Walk {
             pause: Duration::ZERO,
             due: Instant::now(),
             rescued: None,
+            baseline: None,
         }
     }
 
@@ -84,6 +89,7 @@ impl Walk {
     pub(in crate::jobs) async fn turn(&mut self, requested: bool) -> Result<(), JobError> {
         if !self.pool.context.may_run() {
             self.pool.stand_by();
+            self.baseline = None;
             metrics::gauge!(names::BLOBS_HELD, "job" => JobId::Replicate.name()).set(0.0);
             if self.shared.may_run(JobId::Replicate)
                 && safety_stop::has_paused(&self.shared.metadata.local())?
@@ -96,12 +102,30 @@ impl Walk {
         }
         if self.pool.take_news(requested)? {
             (self.pause, self.due, self.rescued) = (Duration::ZERO, Instant::now(), None);
+            self.baseline = None;
         }
         if self.due <= Instant::now() {
-            let rest = self.pass().await?;
+            let rest = self.round().await?;
             self.due = Instant::now() + rest.max(self.pool.end_pass());
         }
         Ok(())
+    }
+
+    /// Confirms the baseline, or else makes a full pass. Returns how long to rest.
+    pub(in crate::jobs) async fn round(&mut self) -> Result<Duration, JobError> {
+        if let Some(mut baseline) = self.baseline.take()
+            && let Some(confirmed) = baseline.confirm(&self.pool.context).await?
+        {
+            self.baseline = Some(baseline);
+            let held = confirmed.awaiting_repair;
+            let pass = self.shared.begin_pass(JobId::Replicate, None);
+            pass.set_remaining(held);
+            if held > 0 {
+                pass.hold(Obstacle::AwaitsRepair, held);
+            }
+            return Ok(self.end_round(0, held, confirmed.rest));
+        }
+        self.pass().await
     }
 
     /// Walks from the replicated cursor to the end of the table. Returns how long to rest.
@@ -111,6 +135,7 @@ impl Walk {
         let resumed = cursor.as_ref().try_into().ok().map(BlobId);
         let mut scan = Scan::new(&self.pool.context, Lane::Walk, resumed);
         let (mut due, mut held) = (0, 0);
+        let mut baseline = Some(Baseline::begin(&self.pool.context));
         let mut forecast = Forecast::new(resumed);
         let mut saved = Instant::now();
         while let Some(mut page) = scan.next().await? {
@@ -118,6 +143,7 @@ impl Walk {
                 self.pool.stand_by();
                 return Ok(Duration::ZERO);
             }
+            baseline.take_if(|baseline| !baseline.accepts(&mut scan, &page));
             let found = page.due.len() as u64 + page.held.values().sum::<u64>();
             pass.set_remaining(forecast.after_page(found, page.next).saturating_add(held + found));
             if page.due.len() > page.at_risk.len() {
@@ -135,6 +161,12 @@ impl Walk {
             // Nothing is known of what lies before the cursor.
             return Ok(Duration::ZERO);
         }
+        self.baseline = baseline;
+        Ok(self.end_round(due, held, scan.rest()))
+    }
+
+    /// Returns how long to rest.
+    fn end_round(&mut self, due: usize, held: u64, scan_rest: Duration) -> Duration {
         metrics::gauge!(names::BLOBS_HELD, "job" => JobId::Replicate.name()).set(held as f64);
         self.pause = if due > 0 {
             Duration::ZERO
@@ -142,7 +174,7 @@ impl Walk {
             self.longer_pause()
         };
         let is_idle = due == 0 && held == 0 && !self.pool.sees_drain();
-        Ok(self.pause.max(scan.rest() * if is_idle { IDLE_REST } else { 1 }))
+        self.pause.max(scan_rest * if is_idle { IDLE_REST } else { 1 })
     }
 
     /// Begins the visits of all blobs at risk, wherever the cursor stands: under each new policy, and at intervals.

@@ -29,7 +29,7 @@ async fn run(world: &World) {
 }
 
 /// The current versions, then the other versions and markers, then the uploads.
-fn contents(world: &World) -> Vec<String> {
+pub(super) fn contents(world: &World) -> Vec<String> {
     let rows = world.rows();
     let current = rows
         .current
@@ -43,7 +43,7 @@ fn contents(world: &World) -> Vec<String> {
     current.chain(versions).chain(uploads).collect()
 }
 
-fn retained(mode: RetentionMode, day: u64) -> ObjectAttributes {
+pub(super) fn retained(mode: RetentionMode, day: u64) -> ObjectAttributes {
     ObjectAttributes {
         retention: Some(Retention {
             mode,

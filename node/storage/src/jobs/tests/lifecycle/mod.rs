@@ -1,6 +1,7 @@
 //! Lifecycle rules. Days count from 1 January 2024, and all writes happen at noon. Versions are named `key:size`.
 
 mod deleting;
+mod idling;
 mod scanning;
 
 use std::time::Duration;

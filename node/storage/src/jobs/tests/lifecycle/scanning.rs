@@ -13,9 +13,9 @@ use crate::jobs::{Expired, ExpiredItem, ExpiryScan};
 use crate::testing::World;
 
 const LOGS: &str = "<Prefix>logs/</Prefix>";
-const TEMPORARY: &str = "<Tag><Key>kind</Key><Value>tmp</Value></Tag>";
+pub(super) const TEMPORARY: &str = "<Tag><Key>kind</Key><Value>tmp</Value></Tag>";
 
-fn describe(Expired { key, size, what, .. }: &Expired) -> String {
+pub(super) fn describe(Expired { key, size, what, .. }: &Expired) -> String {
     match what {
         ExpiredItem::Current(..) => format!("{key}:{size}"),
         ExpiredItem::Noncurrent(..) => format!("noncurrent {key}:{size}"),
@@ -45,7 +45,7 @@ fn pages(world: &World, after: &'static str, now: u64) -> Vec<Vec<String>> {
     pages
 }
 
-fn expired(world: &World, now: u64) -> String {
+pub(super) fn expired(world: &World, now: u64) -> String {
     pages(world, "", now).concat().join(", ")
 }
 
@@ -57,7 +57,7 @@ async fn check(world: &World, cases: &[(&str, &str, u64, &str)]) {
     }
 }
 
-fn tagged(tags: &[(&str, &str)]) -> ObjectAttributes {
+pub(super) fn tagged(tags: &[(&str, &str)]) -> ObjectAttributes {
     let tags = tags.iter().map(|&(name, value)| MetadataPair {
         name: name.to_owned(),
         value: value.to_owned(),

@@ -1,5 +1,6 @@
 //! Tests of `repair` and `replicate`. `World::finish` verifies every replica against its blob's checksum.
 
+mod idling;
 mod maintenance;
 mod missing;
 mod suspects;
