@@ -5,7 +5,11 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use bytes::Bytes;
 use cluster_tests_kit::process::Process;
+use http_body_util::{BodyExt, Empty};
+use hyper_util::client::legacy::Client as HttpClient;
+use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -123,6 +127,18 @@ impl Machine {
     /// An S3 client of its node.
     pub fn client(&self, [id, secret]: &[String; 2]) -> Client {
         Client::new(self.ports[0].address(), id, secret)
+    }
+
+    /// The sum of the series of a metric, or 0 if it has none.
+    pub async fn metric(&self, name: &str) -> f64 {
+        let http = HttpClient::builder(TokioExecutor::new()).build_http::<Empty<Bytes>>();
+        let url = format!("http://{}/metrics", self.ports[0].address());
+        let response = wait::within("the metrics", PATIENCE, http.get(url.parse().unwrap()))
+            .await
+            .unwrap();
+        assert_eq!(response.status(), 200);
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        node::sum_series(&String::from_utf8_lossy(&body), name).unwrap_or(0.0)
     }
 
     /// Repeats an admin command until it succeeds, and returns its output.

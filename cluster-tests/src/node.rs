@@ -413,15 +413,7 @@ impl Node {
     /// The value of a metric that has one series, or the sum of its series.
     pub async fn metric(&self, name: &str) -> Option<f64> {
         let (_, text) = self.unsigned("/metrics").await?;
-        let values: Vec<f64> = text
-            .lines()
-            .filter(|line| {
-                line.strip_prefix(name)
-                    .is_some_and(|rest| rest.starts_with('{') || rest.starts_with(' '))
-            })
-            .filter_map(|line| line.rsplit(' ').next()?.parse().ok())
-            .collect();
-        (!values.is_empty()).then(|| values.iter().sum())
+        sum_series(&text, name)
     }
 
     async fn unsigned(&self, path: &str) -> Option<(u16, String)> {
@@ -531,4 +523,17 @@ fn write_private(path: &Path, content: &[u8]) {
         .open(path)
         .expect("a private file");
     file.write_all(content).expect("its content");
+}
+
+/// The sum of the series of a metric in Prometheus text.
+pub(crate) fn sum_series(text: &str, name: &str) -> Option<f64> {
+    let values: Vec<f64> = text
+        .lines()
+        .filter(|line| {
+            line.strip_prefix(name)
+                .is_some_and(|rest| rest.starts_with('{') || rest.starts_with(' '))
+        })
+        .filter_map(|line| line.rsplit(' ').next()?.parse().ok())
+        .collect();
+    (!values.is_empty()).then(|| values.iter().sum())
 }

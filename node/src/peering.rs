@@ -14,7 +14,7 @@ use crate::http::bind;
 use crate::lifecycle::AssembleError;
 use crate::peers::{Dialer, ExpiryWatch, ListenerLimits, PeerCall, PeerPortPolicy, PeerTls, ProvenListener};
 use crate::renewal::Renewal;
-use crate::tls::DISK_PROTOCOL;
+use crate::tls::{DISK_PROTOCOL, WORK_PROTOCOL};
 
 /// Streams that may wait for Raft to take them: several for each node of the largest cluster.
 const WAITING_STREAMS: usize = 1024;
@@ -108,6 +108,14 @@ async fn route(mut calls: mpsc::Receiver<PeerCall>, of_raft: mpsc::Sender<PeerSt
             Some(DISK_PROTOCOL) if !members.is_empty() && !members.contains(&call.stream.name) => {}
             Some(DISK_PROTOCOL) => {
                 drop(serving.spawn(Arc::clone(&renewal.access.disks).serve(call.stream.io)));
+            }
+            // If the stream is dropped, the leader does the work itself.
+            Some(WORK_PROTOCOL) => {
+                if members.contains(&call.stream.name)
+                    && let Some(queue) = renewal.access.work_queue.get()
+                {
+                    drop(queue.try_send(call.stream));
+                }
             }
             Some(_) => drop(serving.spawn(renewal.clone().serve(call))),
             // Raft takes no streams while the data directory is opened, and their peers dial again.

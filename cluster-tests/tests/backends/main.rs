@@ -34,6 +34,7 @@ mod provider_faults;
 mod quota;
 mod real_servers;
 mod rebuild;
+mod remote_work;
 mod repair;
 mod request_costs;
 mod status;

@@ -144,6 +144,7 @@ pub const BLOBS_HELD: &str = "s3o_replication_held";
 pub const MASS_SUSPICION: &str = "s3o_mass_suspicion";
 pub const COPIES_CREATED: &str = "s3o_replication_copies_created_total";
 pub const COPIED_BYTES: &str = "s3o_replication_bytes_total";
+pub const DELEGATED_WORK: &str = "holdfast_delegated_work_total";
 pub const COPY_ERRORS: &str = "s3o_replication_errors_total";
 pub const COPIES_REMOVED: &str = "s3o_over_replication_removed_total";
 pub const COPIES_DRAINED: &str = "s3o_drain_objects_moved_total";
@@ -722,6 +723,11 @@ pub const CATALOGUE: &[Metric] = &[
         COPIED_BYTES,
         &[],
         "Stored bytes of the replicas created by background jobs.",
+    ),
+    counter(
+        DELEGATED_WORK,
+        &["outcome"],
+        "Replica copies and verifications sent to the node that owns the disk; outcome is done, or fallback to the leader.",
     ),
     counter(
         COPY_ERRORS,

@@ -10,6 +10,7 @@ use raft_machine::queries;
 use raft_types::Incarnation;
 
 use super::context::Context;
+use crate::attachment::access::BackendAccess;
 use crate::attachment::stores::ConfiguredStores;
 use crate::config::{CacheConfig, ClusterSettings, EncryptionMode, NodeConfig};
 use crate::identity_access::Grants;
@@ -62,8 +63,9 @@ impl Context<'_> {
     pub(super) async fn data_path(
         &self,
         keys: Arc<BucketKeys>,
-        reserve: &Reserve,
+        backend_access: &BackendAccess,
     ) -> Result<(DataPath, JobParts), AssembleError> {
+        let reserve = backend_access.disks.reserve();
         let mut discards = Discards::new();
         let discarded = discards
             .take_receiver()
@@ -122,6 +124,7 @@ impl Context<'_> {
             incarnation: self.identity.incarnation,
             discards: discarded,
             suspicions,
+            workers: Arc::new(backend_access.remote_workers()),
             times: job_times(self.settings, self.local),
         };
         let data = DataPath {

@@ -175,7 +175,7 @@ impl Startup<'_> {
         raft::failpoint::reach(&["cp_k4"]).await;
         let keys = context.load_keys().await?;
         buckets::ensure(&context.metadata, context.settings).await?;
-        let (data, job_parts) = context.data_path(keys, attach.access.disks.reserve()).await?;
+        let (data, job_parts) = context.data_path(keys, &attach.access).await?;
         let adopted = Arc::new(Adopted::new(
             Arc::clone(&context.agreement),
             Arc::clone(&data.access),
@@ -193,6 +193,7 @@ impl Startup<'_> {
             shipper.clone().map(|shipper| shipper as _),
             self.schedule,
         );
+        attach.access.work_queue.get_or_init(|| jobs.work_queue());
         let s3 = context.s3_service(&data, observer);
         context.wait_until_active().await?;
 

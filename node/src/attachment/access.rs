@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use node_backend::disk::{DiskServer, RemoteDisk};
 use parking_lot::Mutex;
 use raft::PeerStream;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::{BackendName, NodeName};
+use tokio::sync::mpsc;
 
 use crate::config::{BackendKind, BackendSecrets, Config, NO_NODE};
+use crate::jobs::RemoteWorkers;
 use crate::peers::{Dialer, PeerTls};
-use crate::tls::{DISK_PROTOCOL, TlsError};
+use crate::tls::{DISK_PROTOCOL, TlsError, WORK_PROTOCOL};
 
 /// Cheap to clone; clones share everything.
 #[derive(Clone, Debug)]
@@ -20,6 +22,8 @@ pub(crate) struct BackendAccess {
     pub(crate) secrets: BackendSecrets,
     pub(crate) own: NodeName,
     pub(crate) disks: Arc<DiskServer>,
+    /// Accepts the leader's streams for replica copies, once the jobs have started.
+    pub(crate) work_queue: Arc<OnceLock<mpsc::Sender<PeerStream>>>,
     /// `None` without a `cluster` section.
     pub(crate) tls: Option<Arc<PeerTls>>,
     /// Peer addresses from the file, and then from the metadata.
@@ -54,6 +58,7 @@ impl BackendAccess {
             secrets: local.backend_secrets.clone(),
             own: local.name.clone(),
             disks,
+            work_queue: Arc::default(),
             tls: section
                 .map(|section| PeerTls::load(section.tls.clone()))
                 .transpose()?
@@ -116,6 +121,14 @@ impl BackendAccess {
             }
         }
         Err(failure)
+    }
+
+    pub(crate) fn remote_workers(&self) -> RemoteWorkers {
+        let access = self.clone();
+        RemoteWorkers::new(Box::new(move |node: NodeName| {
+            let access = access.clone();
+            Box::pin(async move { access.dial(WORK_PROTOCOL, &node).await })
+        }))
     }
 
     pub(crate) fn remote_disk(&self, name: &BackendName, node: &NodeName) -> RemoteDisk {

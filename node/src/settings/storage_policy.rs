@@ -11,6 +11,7 @@ pub(crate) fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeN
             .clone()
             .or(backend.node().map(|node| format!("node {node}"))),
         is_local: backend.node() == Some(own),
+        node: backend.node().cloned(),
         is_provider: matches!(backend.kind, BackendKind::S3(_)),
         host: match &backend.kind {
             BackendKind::S3(options) => Some(options.endpoint.host().to_owned()),

@@ -110,7 +110,11 @@ impl Credentials {
         };
         let wrong = |error: Error| own(error.to_string());
         let mut of_peers = server(&trust.clients, chain.clone(), key.clone_key()).map_err(wrong)?;
-        of_peers.alpn_protocols = vec![super::DISK_PROTOCOL.to_vec(), super::RENEWAL_PROTOCOL.to_vec()];
+        of_peers.alpn_protocols = vec![
+            super::DISK_PROTOCOL.to_vec(),
+            super::RENEWAL_PROTOCOL.to_vec(),
+            super::WORK_PROTOCOL.to_vec(),
+        ];
         Ok(Self {
             server: Arc::new(of_peers),
             server_of_admins: Arc::new(server(&trust.admins, chain.clone(), key.clone_key()).map_err(wrong)?),

@@ -23,3 +23,7 @@ pub const DISK_PROTOCOL: &[u8] = b"holdfast-disk/1";
 
 /// The ALPN name under which it renews the caller's certificate.
 pub const RENEWAL_PROTOCOL: &[u8] = b"holdfast-renew/1";
+
+/// The ALPN name under which it copies and verifies replicas for the leader.
+#[doc(hidden)]
+pub const WORK_PROTOCOL: &[u8] = b"holdfast-work/1";

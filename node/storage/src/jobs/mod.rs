@@ -57,7 +57,7 @@ pub use control::JobId;
 pub use lifecycle::{Expired, ExpiredItem, ExpiryScan};
 pub use local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
 pub use progress::Progress;
-pub use repair::RebalancePlan;
+pub use repair::{DialWorker, RebalancePlan, RemoteWorkers};
 pub use schedule::{Schedule, SteppedJob};
 pub(crate) use status_registry::JobStatusRegistry;
 #[cfg(any(test, feature = "testing"))]
@@ -67,7 +67,7 @@ pub use tick::next_tick;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raft::{Clock, SystemClock};
+use raft::{Clock, PeerStream, SystemClock};
 use raft_types::{ClusterId, Incarnation, MillisUtc};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -85,6 +85,9 @@ use crate::replicas::{Backends, BlobReader, Discarded, Epochs, Suspicion};
 /// Shutdown timeout for a job's current step. A job that hangs, or waits for a majority that is also stopping, is
 /// aborted; its work is repeated after the next start.
 const STOP_LIMIT: Duration = Duration::from_secs(2);
+
+/// Capacity of the [work queue](Jobs::work_queue). The leader does the work of a stream that is dropped.
+const WAITING_STREAMS: usize = 256;
 
 /// Bounds of jobs in time, from the settings; tests shrink them.
 #[derive(Debug, Clone, Copy)]
@@ -142,6 +145,7 @@ pub struct JobParts {
     pub epochs: Arc<Epochs>,
     pub keys: Arc<BucketKeys>,
     pub reader: Arc<BlobReader>,
+    pub workers: Arc<RemoteWorkers>,
     pub local_status: Arc<LocalNodeStatus>,
     pub cluster: ClusterId,
     pub incarnation: Incarnation,
@@ -155,6 +159,7 @@ pub struct JobParts {
 pub struct Jobs {
     tasks: JoinSet<()>,
     stepped: Vec<SteppedJob>,
+    work_queue: mpsc::Sender<PeerStream>,
     stop: watch::Sender<bool>,
     session_lost: watch::Receiver<Option<Failure>>,
 }
@@ -168,6 +173,12 @@ enum JobError {
     /// A command did not get through.
     #[error(transparent)]
     Execute(#[from] raft::ExecuteError),
+    /// A read barrier failed.
+    #[error(transparent)]
+    Barrier(#[from] raft::BarrierError),
+    /// A worker has lost its connection to the leader, or received an invalid request.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
     /// An epoch did not move on.
     #[error(transparent)]
     Epoch(#[from] crate::replicas::AdvanceError),
@@ -209,6 +220,11 @@ enum JobError {
 }
 
 impl JobError {
+    /// Whether a read found the replica missing or corrupt.
+    fn suggests_damage(&self) -> bool {
+        matches!(self, Self::Backend(error) if error.class() == node_backend::Class::Suspect)
+    }
+
     fn report(&self, job: &'static str) {
         metrics::counter!("s3o_job_failures_total", "job" => job).increment(1);
         tracing::warn!(
@@ -228,6 +244,7 @@ struct Shared {
     epochs: Arc<Epochs>,
     keys: Arc<BucketKeys>,
     reader: Arc<BlobReader>,
+    workers: Arc<RemoteWorkers>,
     local_status: Arc<LocalNodeStatus>,
     cluster: ClusterId,
     incarnation: Incarnation,
@@ -248,6 +265,7 @@ impl Shared {
             epochs: parts.epochs,
             keys: parts.keys,
             reader: parts.reader,
+            workers: parts.workers,
             local_status: parts.local_status,
             cluster: parts.cluster,
             incarnation: parts.incarnation,
@@ -271,7 +289,10 @@ impl Jobs {
         shared.backups = backups;
         let (lost, session_lost) = watch::channel(None);
         let (stop, stopped) = watch::channel(false);
+        let (work_queue, incoming) = mpsc::channel(WAITING_STREAMS);
+        let worker = repair::serve_leaders(shared.clone(), incoming, stopped.clone());
         let mut jobs = schedule::Registry::new(shared, stopped, schedule);
+        jobs.tasks.spawn(worker);
 
         // Requests depend on these, so they run under every schedule.
         jobs.spawn(activate::ActivateBackends);
@@ -318,9 +339,15 @@ impl Jobs {
         Self {
             tasks: jobs.tasks,
             stepped: jobs.stepped,
+            work_queue,
             stop,
             session_lost,
         }
+    }
+
+    /// Accepts the streams on which a leader requests copies and verifications. They must come from cluster members.
+    pub fn work_queue(&self) -> mpsc::Sender<PeerStream> {
+        self.work_queue.clone()
     }
 
     /// The jobs that wait for the caller under [`Schedule::Stepped`].

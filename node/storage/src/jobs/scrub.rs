@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use node_backend::Operation;
 use node_backend::meter::cost;
-use node_common::ScrubMode;
+use node_common::{ScrubMode, names};
 use raft_types::records::{BlobRecord, ReplicaState, Resource};
 use raft_types::{BackendId, BlobId};
 
+use super::repair::verify_on_owner;
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Pass, Progress, Shared, now};
 use crate::jobs::next_tick;
@@ -113,6 +114,9 @@ async fn verify(shared: &Shared, pass: &Pass, blob: BlobId, record: &BlobRecord)
                 "skipped: the backend's housekeeping.share is used up for this month",
                 1,
             );
+        } else if depth == Depth::Full && verify_on_owner(shared, blob, content, replica.address()).await {
+            metrics::counter!(names::INTEGRITY_CHECKS, "operation" => "scrub").increment(1);
+            pass.advance(1, bytes);
         } else {
             let worker = shared.backends.pace().worker();
             worker.admit(bytes).await;

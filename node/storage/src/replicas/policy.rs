@@ -7,7 +7,7 @@ use node_common::{
     AutomationSettings, BucketOverrides, BudgetSettings, MaintenanceSettings, ReplicationSettings,
 };
 use node_planner::{Domain, RoutingStrategy};
-use raft_types::{BackendName, BucketName};
+use raft_types::{BackendName, BucketName, NodeName};
 
 /// The policy for using the backends. Replaced as a whole at run time.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -36,6 +36,8 @@ pub struct ListedBackend {
     pub is_provider: bool,
     /// Whether it is a disk of this node.
     pub is_local: bool,
+    /// The owner, if it is a node disk.
+    pub node: Option<NodeName>,
 }
 
 impl StoragePolicy {

@@ -33,7 +33,7 @@ pub(crate) use requests::key_of;
 pub use requests::{collect, conditions};
 pub use wire::Fate;
 pub(crate) use wire::Wire;
-pub(crate) use world::{CHUNK, caller_named};
+pub(crate) use world::{CHUNK, TestBackend, caller_named};
 pub use world::{Options, World, bodies, open as open_store};
 
 use std::future::Future;

@@ -23,7 +23,7 @@ use raft_types::{BackendId, BackendName, Command, Incarnation, IncarnationCounte
 use tempfile::TempDir;
 
 use super::{Wire, until};
-use crate::jobs::{JobParts, JobTimes, Steps};
+use crate::jobs::{JobParts, JobTimes, RemoteWorkers, Steps};
 use crate::jobs::{LocalNodeStatus, SharedSettingsStatus};
 use crate::keys::{BucketKeys, Master, Sealing};
 use crate::metadata::Reads;
@@ -249,6 +249,7 @@ impl World {
         attached.usage().connect(&metadata);
         let listed = backends.iter().map(|memory| ListedBackend {
             is_local: false,
+            node: None,
             name: BackendName::clone(memory.name()),
             domain: None,
             host: Some(memory.name().to_string()),
@@ -336,6 +337,9 @@ impl World {
             cluster: identity.cluster,
             incarnation: identity.incarnation,
             reader,
+            workers: Arc::new(RemoteWorkers::new(Box::new(|_| {
+                Box::pin(async { Err(std::io::Error::other("the test node has no peers")) })
+            }))),
             discards: discarded,
             suspicions,
             times: options.times,
@@ -356,6 +360,16 @@ impl World {
             master,
             _folder: folder,
         }
+    }
+
+    /// The same backends as another node sees them: with separate fault scripts and circuit breakers.
+    pub(crate) async fn attach_again(&self) -> (Arc<Backends>, Vec<TestBackend>) {
+        let attached = Arc::new(Backends::default());
+        attached.usage().connect(&self.metadata);
+        attached.set_policy(self.attached.policy().as_ref().clone());
+        let memories = Vec::from_iter(self.backends.iter().map(|backend| backend.memory.clone()));
+        let backends = attach(memories, &self.metadata, &self.identity, &attached).await;
+        (attached, backends)
     }
 
     /// What is applied, after a barrier.

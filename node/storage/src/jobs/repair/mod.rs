@@ -9,7 +9,9 @@ mod backoff;
 mod baseline;
 mod claims;
 mod forecast;
+mod pacer;
 mod rebalance;
+mod remote;
 mod safety_stop;
 mod scan;
 mod task;
@@ -23,5 +25,7 @@ pub(super) use claims::Claims;
 
 pub(super) use rebalance::Rebalance;
 pub use rebalance::RebalancePlan;
+pub use remote::{DialWorker, RemoteWorkers};
+pub(super) use remote::{serve_leaders, verify_on_owner};
 pub(super) use walk::Walk;
 pub(super) use work::Repair;

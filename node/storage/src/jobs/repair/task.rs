@@ -4,15 +4,15 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Instant;
 
-use node_backend::Class;
 use node_common::names;
 use node_planner::repair::{Finding, Findings, Lane, Move, Obstacle, Step, next_step, pending_backends};
 use raft_machine::queries;
 use raft_types::commands::{ClearSuspect, EndShortage, RemoveReplica};
 use raft_types::records::{BackendState, Replica};
-use raft_types::{AttemptAddress, BackendId, BlobId, Command, Feature, Outcome, limits};
+use raft_types::{AttemptAddress, BackendId, BlobId, Command, Feature, NodeName, Outcome, limits};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::pacer::Pacer;
 use super::transfer::{CopyError, Transfer};
 use super::urgent::UrgentWorkGuard;
 use super::worker_pool::Context;
@@ -41,6 +41,8 @@ pub(super) struct RepairTask {
     pub(super) permit: Option<OwnedSemaphorePermit>,
     /// Held while the blob is at risk.
     pub(super) urgent: Option<UrgentWorkGuard>,
+    /// Cleared once a copy on another node has not succeeded.
+    pub(super) may_delegate: bool,
 }
 
 impl RepairTask {
@@ -85,10 +87,10 @@ impl RepairTask {
         self.take(
             step,
             &Transfer {
-                context: &context,
+                shared: &context.shared,
                 blob,
                 content,
-                worker: context.shared.backends.pace().worker(),
+                pacer: Pacer::local(&context.shared, Some(&context.urgent)),
             },
         )
         .await
@@ -102,13 +104,7 @@ impl RepairTask {
                 self.permit = Arc::clone(&self.transfers).acquire_owned().await.ok();
                 Ok(Flow::Continue(()))
             }
-            Step::Verify(address) => match transfer.verify(address).await {
-                Ok(()) => {
-                    self.findings.note(address, Finding::Sound);
-                    Ok(Flow::Continue(()))
-                }
-                Err(error) => self.unread(address, &error).await,
-            },
+            Step::Verify(address) => self.verify(transfer, address).await,
             Step::Copy { sources, target } => self.copy(transfer, sources, target).await,
             Step::Clear(address) => {
                 self.execute(Command::ClearSuspect(ClearSuspect { blob, address }))
@@ -126,6 +122,16 @@ impl RepairTask {
                     .await
             }
         }
+    }
+
+    async fn verify(&mut self, transfer: &Transfer<'_>, address: AttemptAddress) -> Result<Flow, JobError> {
+        if !transfer.verify_on_owner(address).await
+            && let Err(error) = transfer.verify(address).await
+        {
+            return self.unread(address, &error).await;
+        }
+        self.findings.note(address, Finding::Sound);
+        Ok(Flow::Continue(()))
     }
 
     async fn copy(
@@ -146,6 +152,14 @@ impl RepairTask {
         let Some(source) = sources.first().map(Replica::address) else {
             return Ok(Flow::Break(Some(Obstacle::NoSource)));
         };
+        if self.may_delegate
+            && let Some(node) = transfer
+                .shared
+                .workers
+                .select(backends, &[target, source.backend])
+        {
+            return self.copy_on(&node, transfer, source, target).await;
+        }
         let copy = match transfer.copy(source, target).await {
             Ok(copy) => copy,
             Err(CopyError::Source(error)) => return self.unread(source, &error).await,
@@ -168,16 +182,47 @@ impl RepairTask {
             }
         };
         self.permit = None;
-        self.context.targets.lock().succeed(target);
-        self.findings.note(source, Finding::Sound);
-        self.findings.note(copy.replica.address(), Finding::Written);
+        self.note_written(source, copy.replica.address());
         let flow = self.answered("AddReplica", copy.add(&self.context.shared.metadata).await?)?;
         if flow.is_continue() {
-            self.pass.advance(1, transfer.content.stored);
-            metrics::counter!(names::COPIES_CREATED).increment(1);
-            metrics::counter!(names::COPIED_BYTES).increment(transfer.content.stored);
+            self.count_copy(transfer.content.stored);
         }
         Ok(flow)
+    }
+
+    /// Copies on another node. If that does not succeed, the step is planned again and runs on this one.
+    async fn copy_on(
+        &mut self,
+        node: &NodeName,
+        transfer: &Transfer<'_>,
+        source: AttemptAddress,
+        target: BackendId,
+    ) -> Result<Flow, JobError> {
+        let added = transfer
+            .delegate(node, source, Some(target), &mut self.permit)
+            .await;
+        match added {
+            Some(replica) => {
+                self.note_written(source, replica);
+                self.count_copy(transfer.content.stored);
+            }
+            None => self.may_delegate = false,
+        }
+        // The next plan must see the worker's commit.
+        transfer.shared.metadata.handle().read().await?;
+        Ok(Flow::Continue(()))
+    }
+
+    fn note_written(&mut self, source: AttemptAddress, replica: AttemptAddress) {
+        self.context.targets.lock().succeed(replica.backend);
+        self.findings.note(source, Finding::Sound);
+        self.findings.note(replica, Finding::Written);
+    }
+
+    fn count_copy(&self, stored: u64) {
+        self.pass.advance(1, stored);
+        metrics::counter!(names::COPIES_CREATED).increment(1);
+        metrics::counter!(names::COPIED_BYTES).increment(stored);
     }
 
     /// Whether `target` has refused the blob for its length. Then the blob rests, and not the backend.
@@ -212,9 +257,8 @@ impl RepairTask {
     /// Handles a replica that could not be read. Evidence of loss or corruption is reported as for a client read.
     async fn unread(&mut self, address: AttemptAddress, error: &JobError) -> Result<Flow, JobError> {
         let blob = self.blob;
-        let is_in_doubt = matches!(error, JobError::Backend(error) if error.class() == Class::Suspect);
         // A place without our identity may be a folder that is not mounted.
-        if !is_in_doubt || self.context.shared.backends.is_read_only(address.backend) {
+        if !error.suggests_damage() || self.context.shared.backends.is_read_only(address.backend) {
             self.fail(error);
             self.findings.note(address, Finding::Unreadable);
             return Ok(Flow::Continue(()));

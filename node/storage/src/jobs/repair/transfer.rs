@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use node_backend::capabilities::EvidenceSupport;
 use node_backend::{BackendKey, Body, BodyWriter, Error, ErrorKind, Operation};
 use raft_machine::queries;
 use raft_types::records::BlobContent;
 use raft_types::{AttemptAddress, BackendId, BlobId, Incarnation, PhysicalKey};
 
-use super::worker_pool::Context;
-use crate::jobs::JobError;
-use crate::pace::Worker;
+use super::pacer::Pacer;
+use crate::jobs::{JobError, Shared};
 use crate::replicas::{AttachedBackend, BeginError, CheckedBody, Destination, VerifiedReplica};
 
 /// A blob up to this many bytes is verified before its put begins, and put in one piece. A streamed one holds more
@@ -20,7 +20,7 @@ const IN_MEMORY: u64 = 1 << 20;
 /// Why no copy was made.
 #[derive(Debug)]
 pub(super) enum CopyError {
-    /// The source failed, or is damaged.
+    /// The source failed or is damaged, or a worker has lost its leader.
     Source(JobError),
     /// No attempt could be begun on the target.
     Begin(BeginError),
@@ -29,12 +29,11 @@ pub(super) enum CopyError {
 }
 
 /// Reads and writes of one blob.
-#[derive(Debug)]
 pub(super) struct Transfer<'a> {
-    pub(super) context: &'a Context,
+    pub(super) shared: &'a Shared,
     pub(super) blob: BlobId,
     pub(super) content: &'a BlobContent,
-    pub(super) worker: Worker,
+    pub(super) pacer: Pacer<'a>,
 }
 
 impl Transfer<'_> {
@@ -42,9 +41,9 @@ impl Transfer<'_> {
     pub(super) async fn verify(&self, address: AttemptAddress) -> Result<(), JobError> {
         let mut body = self.open(address).await?;
         while let Some(piece) = body.next().await? {
-            self.admit(piece.len()).await;
+            self.pacer.admit(piece.len() as u64).await?;
         }
-        self.finish().await;
+        self.pacer.finish().await;
         Ok(())
     }
 
@@ -55,7 +54,6 @@ impl Transfer<'_> {
         target: BackendId,
     ) -> Result<VerifiedReplica, CopyError> {
         let BlobContent { stored, crc, .. } = *self.content;
-        let of_source = |error: Error| CopyError::Source(error.into());
         // Reserve capacity first, so a full target costs no read. A source that fails before the put costs no
         // deletion.
         let destination = self.begin(target).await?;
@@ -67,44 +65,44 @@ impl Transfer<'_> {
             }
         };
         let put = if stored <= IN_MEMORY {
-            let bytes = match source.collect().await {
+            let bytes = match self.collect(source).await {
                 Ok(bytes) => bytes,
                 Err(error) => {
                     destination.withdraw();
-                    return Err(of_source(error));
+                    return Err(CopyError::Source(error));
                 }
             };
-            self.admit(bytes.len()).await;
             destination.put(Body::from_bytes(bytes), crc).await
         } else {
             let (writer, body) = Body::channel(stored);
             let (fed, put) = tokio::join!(self.feed(source, writer), destination.put(body, crc));
-            fed.map_err(of_source)?;
+            fed.map_err(CopyError::Source)?;
             put
         };
         let copy = put.map_err(|failed| CopyError::Target(failed.cause.into()))?;
         self.confirm(copy.replica.address())
             .await
             .map_err(CopyError::Target)?;
-        self.finish().await;
+        self.pacer.finish().await;
         Ok(copy)
     }
 
     async fn begin(&self, target: BackendId) -> Result<Destination, CopyError> {
         let attached = self.attached(target).map_err(CopyError::Target)?;
-        let begun = Destination::begin(
-            &self.context.shared.epochs,
-            attached,
-            self.blob,
-            self.content.stored,
-        );
+        let begun = Destination::begin(&self.shared.epochs, attached, self.blob, self.content.stored);
         begun.await.map_err(CopyError::Begin)
     }
 
-    /// Fails only for the source. Where the put takes no more, it says why itself.
-    async fn feed(&self, mut source: CheckedBody, mut writer: BodyWriter) -> Result<(), Error> {
+    async fn collect(&self, source: CheckedBody) -> Result<Bytes, JobError> {
+        let bytes = source.collect().await?;
+        self.pacer.admit(bytes.len() as u64).await?;
+        Ok(bytes)
+    }
+
+    /// Fails only for the source or the pacer. A put that stops reading returns its own error.
+    async fn feed(&self, mut source: CheckedBody, mut writer: BodyWriter) -> Result<(), JobError> {
         while let Some(piece) = source.next().await? {
-            self.admit(piece.len()).await;
+            self.pacer.admit(piece.len() as u64).await?;
             if writer.write(piece).await.is_err() {
                 break;
             }
@@ -135,7 +133,7 @@ impl Transfer<'_> {
     }
 
     fn locate(&self, address: AttemptAddress) -> Result<(Arc<AttachedBackend>, BackendKey), JobError> {
-        let shared = &self.context.shared;
+        let shared = self.shared;
         let counter = address.incarnation;
         let incarnation = queries::incarnation(&shared.metadata.local(), counter)?;
         let tag = incarnation.ok_or(JobError::UnknownIncarnation(counter))?.tag;
@@ -151,22 +149,9 @@ impl Transfer<'_> {
     }
 
     fn attached(&self, backend: BackendId) -> Result<Arc<AttachedBackend>, JobError> {
-        self.context
-            .shared
+        self.shared
             .backends
             .get(backend)
             .ok_or(JobError::NotAttached(backend))
-    }
-
-    async fn admit(&self, bytes: usize) {
-        if !self.context.urgent.exists() {
-            self.worker.admit(bytes as u64).await;
-        }
-    }
-
-    async fn finish(&self) {
-        if !self.context.urgent.exists() {
-            self.worker.finish().await;
-        }
     }
 }

@@ -276,6 +276,7 @@ impl WorkerPool {
             findings: Findings::default(),
             permit: None,
             urgent: None,
+            may_delegate: true,
         };
         let span = raft_trace::span!("repair", s3o.blob = %blob);
         self.tasks.spawn(async move {

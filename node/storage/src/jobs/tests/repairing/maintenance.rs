@@ -14,7 +14,7 @@ fn set_bucket(world: &World, own: BucketOverrides) {
 }
 
 /// Requests a run and waits for its end.
-async fn run(world: &World, job: JobId) -> Progress {
+pub(super) async fn run(world: &World, job: JobId) -> Progress {
     execute(world, job.control(JobChange::Run)).await;
     until("the run", || async {
         let record = job_record(world, job);

@@ -3,6 +3,7 @@
 mod idling;
 mod maintenance;
 mod missing;
+mod remote;
 mod suspects;
 mod walking;
 

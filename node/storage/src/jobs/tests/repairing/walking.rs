@@ -5,7 +5,7 @@ use raft_types::records::BackendState::{self, Active, Draining};
 
 use super::*;
 
-async fn set_state(world: &World, backend: usize, from: BackendState, to: BackendState) {
+pub(super) async fn set_state(world: &World, backend: usize, from: BackendState, to: BackendState) {
     let backend = world.backends[backend].id;
     execute(
         world,

@@ -1,0 +1,221 @@
+//! Tests of copies and verifications on the node that owns the disk.
+
+use std::io;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use node_common::{ScrubMode, ScrubSettings};
+use raft::PeerStream;
+use raft_types::NodeName;
+use raft_types::records::BackendState::{Active, Draining};
+use tokio::sync::{mpsc, watch};
+
+use super::maintenance::run;
+use super::walking::set_state;
+use super::*;
+use crate::jobs::repair::serve_leaders;
+use crate::jobs::{RemoteWorkers, Shared};
+use crate::testing::TestBackend;
+
+const UNREACHABLE: Fault = Fault::FailBefore(|| ErrorKind::Unavailable);
+
+/// Stands in for the owners of all disks. It has its own links to the backends, and shares the leader's session.
+struct Worker {
+    links: Vec<TestBackend>,
+    stop: watch::Sender<bool>,
+}
+
+impl Worker {
+    async fn start(world: &mut World) -> Self {
+        assign_owners(world);
+        let (backends, links) = world.attach_again().await;
+        let shared = Shared {
+            backends,
+            ..world.jobs.shared.clone()
+        };
+        let (queue, incoming) = mpsc::channel(64);
+        let (stop, stopped) = watch::channel(false);
+        tokio::spawn(serve_leaders(shared, incoming, stopped));
+        let dial = move |node: NodeName| {
+            let (near, far) = tokio::io::duplex(64 << 10);
+            let dialed = match queue.try_send(PeerStream::new(node.clone(), far)) {
+                Ok(()) => Ok(PeerStream::new(node, near)),
+                Err(_) => Err(io::Error::other("connection refused")),
+            };
+            std::future::ready(dialed).boxed()
+        };
+        world.jobs.shared.workers = Arc::new(RemoteWorkers::new(Box::new(dial)));
+        Self { links, stop }
+    }
+
+    fn kill(&self) {
+        self.stop.send_replace(true);
+    }
+}
+
+fn assign_owners(world: &World) {
+    world.change_policy(|policy| {
+        for (index, listed) in policy.backends.iter_mut().enumerate() {
+            listed.node = Some(NodeName::new(format!("owner-{index}")).unwrap());
+        }
+    });
+}
+
+/// The worker for a copy from the first backend to the second.
+fn selected(world: &World) -> Option<String> {
+    let involved = [world.backends[1].id, world.backends[0].id];
+    let node = world.jobs.shared.workers.select(&world.attached, &involved);
+    node.map(|node| node.to_string())
+}
+
+/// A blob that must move from the first backend to the second.
+async fn draining(length: usize) -> (World, Worker, BlobId) {
+    let mut world = world(2, 1).await;
+    let worker = Worker::start(&mut world).await;
+    let blob = put(&world, "k", length).await;
+    set_state(&world, 0, Active, Draining).await;
+    (world, worker, blob)
+}
+
+#[tokio::test]
+async fn selects_the_target_owner_then_the_source_owner() {
+    let world = world(2, 1).await;
+    assert_eq!(selected(&world), None);
+    assign_owners(&world);
+    assert_eq!(selected(&world).unwrap(), "owner-1");
+    world.change_policy(|policy| policy.backends[1].node = None);
+    assert_eq!(selected(&world).unwrap(), "owner-0");
+    assign_owners(&world);
+    world.change_policy(|policy| policy.backends[0].is_local = true);
+    assert_eq!(selected(&world), None);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_drain_bypasses_the_leader() {
+    for length in [SMALL, STREAMED] {
+        let (world, _worker, blob) = draining(length).await;
+        let reads = on_reads(&world, blob, 0, UNREACHABLE);
+        world.jobs.replicate().await;
+        assert_eq!(present(&world, blob), [1]);
+        assert_eq!(world.backends[0].script.fired(reads), 0);
+        world.finish().await;
+    }
+}
+
+#[tokio::test]
+async fn verification_and_scrubbing_bypass_the_leader() {
+    let mut world = world(2, 2).await;
+    let _worker = Worker::start(&mut world).await;
+    let blob = put(&world, "k", STREAMED).await;
+    let reads = on_reads(&world, blob, 0, UNREACHABLE);
+    set_factor(&world, 1);
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, blob), [0]);
+    world.change_policy(|policy| {
+        policy.maintenance.scrub = ScrubSettings {
+            interval: None,
+            batch_size: 10,
+            mode: ScrubMode::Full,
+        };
+    });
+    let jobs = Jobs::start(world.take_jobs());
+    run(&world, JobId::Scrub).await;
+    jobs.stop().await;
+    assert_eq!(world.jobs.shown(JobId::Scrub).items, 1);
+    assert_eq!(world.backends[0].script.fired(reads), 0);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn damage_is_found_without_blaming_the_worker() {
+    let mut world = world(2, 2).await;
+    let _worker = Worker::start(&mut world).await;
+    let blob = put(&world, "k", SMALL).await;
+    flip(&world, blob, 0);
+    set_factor(&world, 1);
+    world.jobs.replicate().await;
+    world.jobs.repair().await;
+    assert_eq!(present(&world, blob), [1]);
+    world.change_policy(|policy| policy.backends[1].node = None);
+    assert_eq!(selected(&world).unwrap(), "owner-0");
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn an_unreachable_worker_is_backed_off() {
+    let world = world(2, 1).await;
+    assign_owners(&world);
+    let blob = put(&world, "k", SMALL).await;
+    set_factor(&world, 2);
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, blob), [0, 1]);
+    assert_eq!(selected(&world), None);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn the_leader_copies_when_the_worker_dies() {
+    let (world, worker, blob) = draining(STREAMED).await;
+    let link = &worker.links[1].script;
+    let stall = link.on(Operation::Put, When::Always, Fault::Stall);
+    let kill = async {
+        link.until_fired(stall, 1).await;
+        worker.kill();
+    };
+    tokio::join!(world.jobs.replicate(), kill);
+    assert_eq!(present(&world, blob), [1]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn an_unreported_replica_is_read_before_a_removal() {
+    let (world, worker, blob) = draining(SMALL).await;
+    world.wire.next("AddReplica", Fate::AnswerHeld);
+    let kill = async {
+        world.wire.until_met(1).await;
+        until_present(&world, &[blob], &[0, 1]).await;
+        flip(&world, blob, 1);
+        worker.kill();
+    };
+    tokio::join!(world.jobs.replicate(), kill);
+    assert_eq!(present(&world, blob), [0]);
+    flip(&world, blob, 1);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_timed_out_worker_discards_its_replica() {
+    let (mut world, worker, blob) = draining(SMALL).await;
+    Arc::get_mut(&mut world.jobs.shared.workers).unwrap().timeout = Duration::from_millis(1);
+    let link = &worker.links[1].script;
+    let stall = link.on(Operation::Put, When::Always, Fault::Stall);
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, blob), [1]);
+    link.until_fired(stall, 1).await;
+    link.release().await;
+    world.assert_handed_over().await;
+    assert_eq!(world.attempts_on(1).len(), 2);
+    assert_eq!(holders(&world, blob, ReplicaState::Removing), [0, 1]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_broken_link_does_not_count_against_a_backend() {
+    let faults = [
+        (0, Operation::Get, UNREACHABLE),
+        (0, Operation::Get, Fault::FlipBit { at: 100 }),
+        (1, Operation::Put, UNREACHABLE),
+        (1, Operation::Put, Fault::Lie),
+    ];
+    for (backend, operation, fault) in faults {
+        let (world, worker, blob) = draining(SMALL).await;
+        let link = &worker.links[backend].script;
+        let rule = link.on(operation, When::Always, fault);
+        // A suspect source or a refusing target would end the move, because there is no other.
+        world.jobs.replicate().await;
+        assert!(link.fired(rule) > 0);
+        assert_eq!(present(&world, blob), [1]);
+        world.finish().await;
+    }
+}
