@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::cpu::CpuClock;
 use crate::wire::{Connection, WireError};
@@ -53,7 +53,7 @@ pub(crate) struct Requests {
 }
 
 /// What a measurement found.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Outcome {
     /// Answers with a status below 300.
     pub(crate) ok: u64,

@@ -19,7 +19,7 @@ mod wire;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::suite::{Part, Plan};
 
@@ -34,45 +34,64 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Run the single-node and three-node benchmarks, measuring nginx in the same run.
-    Suite {
-        /// The holdfast binary to test. The slow-disk benchmark needs holdfast-powercut in the same directory.
-        #[arg(long)]
-        holdfast: PathBuf,
-        /// An earlier holdfast binary, which the minio benchmark measures too.
-        #[arg(long)]
-        baseline: Option<PathBuf>,
-        /// The binary that measures metadata size, from the same build.
-        #[arg(long)]
-        state_size: PathBuf,
-        /// Output directory for the report.
-        #[arg(long)]
-        out: PathBuf,
-        /// Directory on a real disk for logs and metadata. A subdirectory is created and removed afterwards.
-        #[arg(long, default_value = "/var/tmp")]
-        disk: PathBuf,
-        /// Directory on a tmpfs for object data. A subdirectory is created and removed afterwards.
-        #[arg(long, default_value = "/dev/shm")]
-        memory: PathBuf,
-        /// Duration of each round, in seconds.
-        #[arg(long, default_value_t = 5)]
-        seconds: u64,
-        /// Number of rounds for each side of a comparison.
-        #[arg(long, default_value_t = 3)]
-        rounds: usize,
-        /// Number of objects in the large bucket.
-        #[arg(long, default_value_t = 1_000_000)]
-        objects: usize,
-        /// Size in MiB of a large body sent to a provider, and of the total data moved by repair, drain and migration.
-        #[arg(long, default_value_t = 1_024)]
-        mebibytes: usize,
-        /// Run only these benchmarks (comma-separated).
-        #[arg(long, value_enum, value_delimiter = ',', default_values_t = Part::value_variants().to_vec())]
-        only: Vec<Part>,
-    },
+    Suite(Box<SuiteArguments>),
+    /// One round of distributed MinIO, which the suite runs in a network namespace.
+    #[command(hide = true)]
+    MinioRound { folder: PathBuf, seconds: u64 },
+}
+
+#[derive(Args)]
+struct SuiteArguments {
+    /// The holdfast binary to test. The slow-disk benchmark needs holdfast-powercut in the same directory.
+    #[arg(long)]
+    holdfast: PathBuf,
+    /// An earlier holdfast binary, which minio, minio-cluster and counts measure too.
+    #[arg(long)]
+    baseline: Option<PathBuf>,
+    /// The binary that measures metadata size, from the same build.
+    #[arg(long)]
+    state_size: PathBuf,
+    /// Output directory for the report.
+    #[arg(long)]
+    out: PathBuf,
+    /// Directory on a real disk for logs and metadata. A subdirectory is created and removed afterwards.
+    #[arg(long, default_value = "/var/tmp")]
+    disk: PathBuf,
+    /// Directory on a tmpfs for object data. A subdirectory is created and removed afterwards.
+    #[arg(long, default_value = "/dev/shm")]
+    memory: PathBuf,
+    /// Duration of each round, in seconds.
+    #[arg(long, default_value_t = 5)]
+    seconds: u64,
+    /// Number of rounds for each side of a comparison.
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    /// Number of objects in the large bucket.
+    #[arg(long, default_value_t = 1_000_000)]
+    objects: usize,
+    /// Size in MiB of a large body sent to a provider, and of the total data moved by repair, drain and migration.
+    #[arg(long, default_value_t = 1_024)]
+    mebibytes: usize,
+    /// Run only these benchmarks (comma-separated).
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = Part::value_variants().to_vec())]
+    only: Vec<Part>,
 }
 
 fn main() -> ExitCode {
-    let Command::Suite {
+    match Arguments::parse().command {
+        Command::Suite(arguments) => run_suite(*arguments),
+        Command::MinioRound { folder, seconds } => match cluster::minio_round(&folder, seconds) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => {
+                eprintln!("{error}");
+                ExitCode::FAILURE
+            }
+        },
+    }
+}
+
+fn run_suite(arguments: SuiteArguments) -> ExitCode {
+    let SuiteArguments {
         holdfast,
         baseline,
         state_size,
@@ -84,7 +103,7 @@ fn main() -> ExitCode {
         objects,
         mebibytes,
         only,
-    } = Arguments::parse().command;
+    } = arguments;
     let own = format!("holdfast-bench-{}", std::process::id());
     let plan = Plan {
         parts: only,
@@ -122,6 +141,9 @@ fn keep_logs(plan: &Plan, out: &std::path::Path) {
         ("cluster/node-1", "node-1.log"),
         ("cluster/node-2", "node-2.log"),
         ("cluster/node-3", "node-3.log"),
+        ("init/node-1", "init-node-1.log"),
+        ("init/node-2", "init-node-2.log"),
+        ("init/node-3", "init-node-3.log"),
     ] {
         let _ = std::fs::copy(plan.disk.join(folder).join("holdfast.log"), out.join(name));
     }

@@ -74,6 +74,7 @@ impl Report {
             let _ = writeln!(table, "{}", line(figure));
         }
         for Table { rows, .. } in &self.tables {
+            table.push('\n');
             for (number, row) in rows.iter().enumerate() {
                 let _ = writeln!(table, "| {} |", row.join(" | "));
                 if number == 0 {

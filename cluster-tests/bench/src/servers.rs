@@ -169,11 +169,20 @@ impl Holdfast {
     ) -> Result<Holdfast, ServerError> {
         let file = folder.join("holdfast.yaml");
         write_private(&file, configuration.as_bytes())?;
-        let mut command = Command::new(binary);
-        command.arg("serve").arg("--config").arg(&file);
+        Self::serve(Command::new(binary), &file, folder, address)
+    }
+
+    /// Runs `command serve` on a configuration file that listens on `address`, and logs to `folder`.
+    pub(crate) fn serve(
+        mut command: Command,
+        config: &Path,
+        folder: &Path,
+        address: SocketAddr,
+    ) -> Result<Holdfast, ServerError> {
+        command.arg("serve").arg("--config").arg(config);
         let begun = Instant::now();
         let process = Process::spawn(&mut command, &folder.join("holdfast.log"))
-            .map_err(io(format!("start {}", binary.display())))?;
+            .map_err(io(format!("start {}", command.get_program().display())))?;
         Ok(Holdfast {
             process,
             address,
@@ -300,7 +309,7 @@ fn start_nginx(folder: &Path, server: &str) -> Result<Process, ServerError> {
 }
 
 /// Asks for a page over a connection of its own; the status, or `None` where nobody answers.
-fn status_of(address: SocketAddr, path: &str) -> Option<u16> {
+pub(crate) fn status_of(address: SocketAddr, path: &str) -> Option<u16> {
     let mut line = String::new();
     ask(address, path)?.read_line(&mut line).ok()?;
     line.split(' ').nth(1)?.parse().ok()

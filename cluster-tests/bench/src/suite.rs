@@ -49,6 +49,8 @@ pub(crate) enum Part {
     Console,
     /// One and three nodes over MinIO: throughput and CPU per request, compared with direct access.
     Minio,
+    /// The cluster that `holdfast init` sets up, compared with three MinIO nodes. Needs user namespaces.
+    MinioCluster,
     /// Migrations from MinIO compared with rclone, an unchanged repeat, and a folder with a fifth of --objects.
     Migration,
     /// CPU of idle nodes with every job enabled.
@@ -141,6 +143,12 @@ pub(crate) enum SuiteError {
     /// MinIO is not installed.
     #[error("minio or curl is not on PATH; `make bench` installs MinIO if micromamba is available")]
     NoMinio,
+    /// Distributed MinIO did not become healthy.
+    #[error("the MinIO cluster did not start: {0}")]
+    MinioCluster(String),
+    /// A cluster could not be set up.
+    #[error("`holdfast init` or `holdfast join` failed: {0}")]
+    Init(String),
     /// No certificates.
     #[error("no certificates were made: {0}")]
     Pki(String),

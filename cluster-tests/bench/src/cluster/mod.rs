@@ -2,13 +2,16 @@
 //! recovery from a node failure.
 
 mod faults;
+mod init_cluster;
 mod migration;
 mod minio;
+mod minio_cluster;
 mod nodes;
 mod providers;
 mod restore_drill;
 mod scale;
 mod slow_disk;
+mod workloads;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -23,6 +26,7 @@ use crate::suite::{
     ACCESS_KEY, BUCKET, CLIENTS, KIB_4, MIB, Part, Plan, SECRET_KEY, SMALL_OBJECTS, SuiteError, checked,
     noise, object, write_files,
 };
+pub(crate) use minio_cluster::minio_round;
 use nodes::Nodes;
 
 /// The name that clients call every node by: a signature holds it, and so one request fits all of them.
@@ -37,6 +41,9 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     let wanted = |part| plan.parts.contains(&part);
     if wanted(Part::Minio) {
         minio::measure(plan, report)?;
+    }
+    if wanted(Part::MinioCluster) {
+        minio_cluster::measure(plan, report)?;
     }
     if wanted(Part::Policy) {
         crate::policy::measure(report)?;

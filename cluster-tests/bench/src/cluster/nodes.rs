@@ -62,7 +62,7 @@ impl<'a> Nodes<'a> {
         storage: String,
         data: [PathBuf; 3],
     ) -> Result<Self, SuiteError> {
-        let [a, b, c, d, e, f] = free_addresses()?;
+        let [a, b, c, d, e, f] = free_addresses::<6>()?;
         let mut nodes = Self {
             plan,
             running: [const { None }; 3],
@@ -235,17 +235,19 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// Six different ones: a port that was looked at may be given again.
-fn free_addresses() -> Result<[SocketAddr; 6], ServerError> {
+/// Distinct free addresses. The kernel may return the same port twice.
+pub(super) fn free_addresses<const N: usize>() -> Result<[SocketAddr; N], ServerError> {
     loop {
         let mut addresses = Vec::new();
-        for _ in 0..6 {
+        for _ in 0..N {
             addresses.push(free_address()?);
         }
         let mut ports: Vec<_> = addresses.iter().map(SocketAddr::port).collect();
         ports.sort_unstable();
         ports.dedup();
-        if let (6, Ok(addresses)) = (ports.len(), addresses.try_into()) {
+        if ports.len() == N
+            && let Ok(addresses) = addresses.try_into()
+        {
             return Ok(addresses);
         }
     }
@@ -261,6 +263,6 @@ pub(super) fn data_in(folder: &Path) -> [PathBuf; 3] {
     [0, 1, 2].map(|number| folder.join(format!("data-{}", name(number))))
 }
 
-fn name(number: usize) -> String {
+pub(super) fn name(number: usize) -> String {
     format!("node-{}", number + 1)
 }
