@@ -1,9 +1,11 @@
 //! A consistent view of the state: one RocksDB snapshot.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 use prost::Message;
 use raft_machine::queries::{self, StateDigest};
 use raft_machine::{Fault, ReadTables, StorageFault};
@@ -15,6 +17,11 @@ use super::generation::Generation;
 use super::meta::APPLIED_KEY;
 use super::tables::{Tables, TablesCursor, Tier};
 use crate::consensus::StoredLogId;
+
+/// Tables whose rows most requests read, some of them twice. A view caches the rows that it finds in them.
+const CACHED_TABLES: [Table; 3] = [Table::BucketNames, Table::Buckets, Table::BackendCounters];
+/// Limit of cached rows per snapshot. Further rows are read from RocksDB each time.
+const MAX_CACHED_ROWS: usize = 1024;
 
 self_cell!(
     /// A snapshot together with the database it belongs to.
@@ -31,6 +38,7 @@ struct Shared {
     /// Cached on first use.
     settings_revision: OnceLock<u64>,
     users_revision: OnceLock<u64>,
+    rows: RwLock<BTreeMap<Vec<u8>, Bytes>>,
 }
 
 /// All tables as they were at one moment.
@@ -65,6 +73,7 @@ impl View {
                 pinned: Pinned::new(generation, |generation| generation.db.snapshot()),
                 settings_revision: OnceLock::new(),
                 users_revision: OnceLock::new(),
+                rows: RwLock::default(),
             }),
             applied,
             reach: ReadScope::Disk,
@@ -166,7 +175,23 @@ impl ReadTables for View {
     type Cursor<'a> = TablesCursor<'a>;
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageFault> {
-        self.tables().get(key)
+        if !CACHED_TABLES
+            .iter()
+            .any(|table| key.starts_with(&[table.number()]))
+        {
+            return self.tables().get(key);
+        }
+        if let Some(row) = self.shared.rows.read().get(key) {
+            return Ok(Some(row.clone()));
+        }
+        let Some(row) = self.tables().get(key)? else {
+            return Ok(None);
+        };
+        let mut rows = self.shared.rows.write();
+        if rows.len() < MAX_CACHED_ROWS {
+            rows.insert(key.to_vec(), row.clone());
+        }
+        Ok(Some(row))
     }
 
     fn cursor(&self, lower: &[u8], upper: &[u8]) -> Result<TablesCursor<'_>, StorageFault> {
@@ -179,5 +204,28 @@ impl std::fmt::Debug for View {
         f.debug_struct("View")
             .field("applied", &self.applied)
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::history::prelude;
+    use crate::testing::{apply, blank, entry, machine, member};
+
+    #[tokio::test]
+    async fn each_snapshot_has_its_own_cache() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = member(folder.path());
+        let mut machine = machine(&store);
+        let old = store.state.view();
+        apply(&mut machine, [blank(1, 0), entry(1, 1, 1000, prelude())]).await;
+        let name = raft_types::BucketName::new("first").unwrap();
+        let read = |view: &View| queries::bucket_by_name(view, &name).unwrap();
+        let found = read(&store.state.view());
+        assert!(found.is_some());
+        assert!(store.state.view().shared.rows.read().len() >= 2);
+        assert_eq!(read(&store.state.view()), found);
+        assert_eq!(read(&old), None);
     }
 }
