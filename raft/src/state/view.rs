@@ -9,7 +9,9 @@ use parking_lot::RwLock;
 use prost::Message;
 use raft_machine::queries::{self, StateDigest};
 use raft_machine::{Fault, ReadTables, StorageFault};
+use raft_types::BackendId;
 use raft_types::keys::Table;
+use raft_types::records::BackendRecord;
 use rocksdb::Snapshot;
 use self_cell::self_cell;
 
@@ -38,6 +40,7 @@ struct Shared {
     /// Cached on first use.
     settings_revision: OnceLock<u64>,
     users_revision: OnceLock<u64>,
+    backends: OnceLock<Vec<(BackendId, BackendRecord)>>,
     rows: RwLock<BTreeMap<Vec<u8>, Bytes>>,
 }
 
@@ -73,6 +76,7 @@ impl View {
                 pinned: Pinned::new(generation, |generation| generation.db.snapshot()),
                 settings_revision: OnceLock::new(),
                 users_revision: OnceLock::new(),
+                backends: OnceLock::new(),
                 rows: RwLock::default(),
             }),
             applied,
@@ -144,6 +148,19 @@ impl View {
         }
         let revision = self.query(move |view| queries::revision(view, table)).await?;
         Ok(*cached.get_or_init(|| revision))
+    }
+
+    /// [`queries::backends`], read once for all clones of a view. Every PUT needs them.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    #[doc(hidden)]
+    pub fn backends(&self) -> Result<&[(BackendId, BackendRecord)], Fault> {
+        if let Some(known) = self.shared.backends.get() {
+            return Ok(known.as_slice());
+        }
+        let backends = queries::backends(self)?;
+        Ok(self.shared.backends.get_or_init(|| backends).as_slice())
     }
 
     /// The last entry in this view and the digest of everything in it. Nodes that have applied the same
@@ -227,5 +244,7 @@ mod tests {
         assert!(store.state.view().shared.rows.read().len() >= 2);
         assert_eq!(read(&store.state.view()), found);
         assert_eq!(read(&old), None);
+        assert!(old.backends().unwrap().is_empty());
+        assert_eq!(store.state.view().backends().unwrap().len(), 1);
     }
 }

@@ -7,7 +7,7 @@ use api::port::{
     UnixMillis, VerifiedBody, WriteConditions,
 };
 use node_crypto::footer::{FooterFacts, Order, Place, UploadPart};
-use raft::{Clock, SystemClock};
+use raft::{Clock, SystemClock, View};
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{CommitObject, NewObject, OrderStamp};
 use raft_types::records::{BucketRecord, ObjectAttributes};
@@ -258,12 +258,7 @@ impl Gateway {
     }
 
     /// Where a new body of `length` bytes goes.
-    pub(super) fn place(
-        &self,
-        tables: &impl ReadTables,
-        bucket: &UsableBucket,
-        length: u64,
-    ) -> Result<Route, Error> {
+    pub(super) fn place(&self, tables: &View, bucket: &UsableBucket, length: u64) -> Result<Route, Error> {
         Route::plan(&self.parts.backends, tables, &bucket.record.name, length).map_err(place_failed)
     }
 

@@ -10,7 +10,8 @@ use node_backend::capabilities::EvidenceSupport;
 use node_backend::identity::Verdict;
 use node_backend::meter::cost;
 use node_planner::{Availability, Candidate, Domain, Health};
-use raft_machine::{Fault, ReadTables, queries};
+use raft::View;
+use raft_machine::{Fault, queries};
 use raft_types::BackendId;
 use raft_types::records::{BackendRecord, BackendState, Counts, Replica};
 
@@ -133,7 +134,7 @@ impl Backends {
     ///
     /// # Errors
     /// The state could not be read.
-    pub fn candidates(&self, tables: &impl ReadTables) -> Result<Vec<Candidate>, Fault> {
+    pub fn candidates(&self, tables: &View) -> Result<Vec<Candidate>, Fault> {
         Ok(self
             .survey(tables)?
             .into_iter()
@@ -142,20 +143,17 @@ impl Backends {
     }
 
     /// The [`candidates`](Self::candidates) with their records.
-    pub(crate) fn survey(&self, tables: &impl ReadTables) -> Result<Vec<(Candidate, BackendRecord)>, Fault> {
+    pub(crate) fn survey(&self, tables: &View) -> Result<Vec<(Candidate, BackendRecord)>, Fault> {
         let mut survey = self.survey_by_quota(tables)?;
         self.capacity.load().limit(&mut survey);
         Ok(survey)
     }
 
     /// Like [`survey`](Self::survey), but ignores the free space of disks, which changes all the time.
-    pub(crate) fn survey_by_quota(
-        &self,
-        tables: &impl ReadTables,
-    ) -> Result<Vec<(Candidate, BackendRecord)>, Fault> {
+    pub(crate) fn survey_by_quota(&self, tables: &View) -> Result<Vec<(Candidate, BackendRecord)>, Fault> {
         let policy = self.policy();
         let mut candidates = Vec::new();
-        for (backend, row) in queries::backends(tables)? {
+        for (backend, row) in tables.backends()?.iter().cloned() {
             if row.state == BackendState::Removed {
                 continue;
             }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use node_backend::backoff;
 use node_common::{ReplicationSettings, Shortage, names};
 use node_planner::{Availability, Candidate, Placement, Precedence, RoutingStrategy};
-use raft_machine::{Fault, ReadTables};
+use raft::View;
+use raft_machine::Fault;
 use raft_types::records::BackendState;
 use raft_types::{BackendId, BlobId, BucketName};
 
@@ -74,7 +75,7 @@ impl Route {
     /// Too few backends can store the body.
     pub(crate) fn plan(
         backends: &Arc<Backends>,
-        tables: &impl ReadTables,
+        tables: &View,
         bucket: &BucketName,
         bytes: u64,
     ) -> Result<Self, PlaceError> {

@@ -11,7 +11,8 @@ use node_backend::meter::cost;
 use node_common::{MaintenanceSettings, names};
 use node_planner::repair::{Balance, Lane, Load, Move};
 use node_planner::{Availability, RoutingStrategy};
-use raft_machine::{Fault, ReadTables, queries};
+use raft::View;
+use raft_machine::{Fault, queries};
 use raft_types::BackendId;
 use raft_types::records::{BackendState, Counts};
 use tokio::sync::watch;
@@ -39,7 +40,7 @@ pub struct RebalancePlan {
 
 impl RebalancePlan {
     /// Backends that are cordoned, draining or down neither give nor take.
-    pub fn new(backends: &Backends, tables: &impl ReadTables) -> Result<Self, Fault> {
+    pub fn new(backends: &Backends, tables: &View) -> Result<Self, Fault> {
         let (policy, mut survey) = (backends.policy(), backends.survey(tables)?);
         survey.sort_by_key(|(candidate, _)| candidate.rank);
         let (mut loads, mut bytes, mut replicas) = (Vec::new(), 0, 0);
