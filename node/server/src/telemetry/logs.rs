@@ -19,6 +19,7 @@ use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt};
 
+use super::access_json;
 use super::current::current_request;
 use super::lines::{LineWriter, Lines};
 use super::requests::ACCESS;
@@ -219,7 +220,10 @@ where
         let names_it = event.metadata().target() == ACCESS;
         let (request, span) = (current_request().filter(|_| !names_it), raft_trace::ids());
         if request.is_none() && span.is_none() {
-            return self.inner.format_event(context, writer, event);
+            return match self.format {
+                LogFormat::Json if names_it => access_json::format(writer, event),
+                LogFormat::Json | LogFormat::Text => self.inner.format_event(context, writer, event),
+            };
         }
         let ids = request
             .map(|id| ("request_id", id.to_string()))
@@ -336,6 +340,34 @@ mod tests {
 
         let text = written(LogFormat::Json, LogLevel::Info, || tracing::info!("nobody asked"));
         assert!(!text.contains("request_id"), "{text}");
+    }
+
+    #[test]
+    fn access_lines_have_the_format_of_other_lines() {
+        macro_rules! emit {
+            ($target:expr) => {
+                tracing::warn!(
+                    target: $target,
+                    key = "\"é\"\n\\",
+                    shown = %"a\"\u{1}",
+                    absent = None::<u64>,
+                    status = 200_u16,
+                    offset = -1_i64,
+                    duration_ms = 2.0_f64,
+                    aborted = false,
+                    "request"
+                )
+            };
+        }
+        let text = written(LogFormat::Json, LogLevel::Info, || {
+            emit!(ACCESS);
+            emit!("node");
+        });
+        let text = text.replace(ACCESS, "node");
+        let lines: Vec<_> = text.lines().map(|line| line.split_once('Z').unwrap()).collect();
+        let without_digits = |timestamp: &str| timestamp.replace(char::is_numeric, "0");
+        assert_eq!(without_digits(lines[0].0), without_digits(lines[1].0));
+        assert_eq!(lines[0].1, lines[1].1);
     }
 
     #[test]
