@@ -33,9 +33,9 @@ impl ETag {
 impl fmt::Display for ETag {
     /// Without quotes: 32 hexadecimal digits, then `-` and the number of parts.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for byte in self.md5 {
-            write!(formatter, "{byte:02x}")?;
-        }
+        let mut digits = [0; 32];
+        hex::encode_to_slice(self.md5, &mut digits).map_err(|_| fmt::Error)?;
+        formatter.write_str(std::str::from_utf8(&digits).map_err(|_| fmt::Error)?)?;
         match self.parts {
             Some(parts) => write!(formatter, "-{parts}"),
             None => Ok(()),
