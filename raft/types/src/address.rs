@@ -1,6 +1,6 @@
 //! Attempt addresses in the state, and the physical keys derived from them.
 
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::str::FromStr;
 
 use crate::codec::record;
@@ -13,6 +13,9 @@ pub const FOLDER: &str = ".holdfast";
 
 /// Key of a backend's identity object below its prefix.
 pub const IDENTITY_KEY: &str = ".holdfast/identity";
+
+/// Length of a [`PhysicalKey`] as text.
+const KEY_BYTES: usize = 126;
 
 record! {
     /// Where one attempt of a blob lies. With the blob's id it names bytes, once and for ever.
@@ -91,11 +94,14 @@ impl PhysicalKey {
 
     /// The whole key on a backend with this prefix, which neither begins nor ends with a slash.
     pub fn under(&self, prefix: &str) -> String {
-        if prefix.is_empty() {
-            self.to_string()
-        } else {
-            format!("{prefix}/{self}")
+        let mut key = String::with_capacity(prefix.len() + 1 + KEY_BYTES);
+        if !prefix.is_empty() {
+            key.push_str(prefix);
+            key.push('/');
         }
+        // Writing to a string cannot fail.
+        let _ = write!(key, "{self}");
+        key
     }
 }
 
