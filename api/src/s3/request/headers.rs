@@ -1,6 +1,6 @@
 //! Access to a request's headers, including those carried in its query.
 
-use http::{HeaderMap, HeaderName};
+use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::query::{Query, is_amz};
 use crate::s3::code::ErrorCode;
@@ -11,6 +11,8 @@ use crate::s3::error::S3Error;
 #[derive(Debug)]
 pub(crate) struct Headers<'r> {
     map: &'r HeaderMap,
+    /// The `x-amz-` headers of `map`. A request has few, and dozens of absent ones are looked up.
+    sent: Vec<(&'r HeaderName, &'r HeaderValue)>,
     /// Names in lower case.
     hoisted: Vec<(HeaderName, &'r str)>,
 }
@@ -38,7 +40,8 @@ impl<'r> Headers<'r> {
             }
             hoisted.push((header, value));
         }
-        Ok(Self { map, hoisted })
+        let sent = map.iter().filter(|(name, _)| is_amz(name.as_str())).collect();
+        Ok(Self { map, sent, hoisted })
     }
 
     /// The value of a header, which must be text.
@@ -60,9 +63,14 @@ impl<'r> Headers<'r> {
         Ok((!lines.is_empty()).then(|| lines.join(",")))
     }
 
-    /// The value of the header with this lower-case name.
+    /// The value of the `x-amz-` header with this lower-case name.
     pub(crate) fn amz(&self, name: &'static str) -> Result<Option<&'r str>, S3Error> {
-        self.get(&HeaderName::from_static(name))
+        debug_assert!(is_amz(name), "{name}");
+        if let Some(&(known, value)) = self.sent.iter().find(|(known, _)| known.as_str() == name) {
+            return text(known, value).map(Some);
+        }
+        let hoisted = self.hoisted.iter().find(|(known, _)| known.as_str() == name);
+        Ok(hoisted.map(|(_, value)| *value))
     }
 
     /// All `x-amz-` headers. One that is there several times comes several times.
@@ -76,7 +84,7 @@ impl<'r> Headers<'r> {
 
 /// A value as text. HTTP lets any byte above 0x7f into a value; what is not UTF-8 could not be stored
 /// and given back.
-fn text<'v>(name: &HeaderName, value: &'v http::HeaderValue) -> Result<&'v str, S3Error> {
+fn text<'v>(name: &HeaderName, value: &'v HeaderValue) -> Result<&'v str, S3Error> {
     std::str::from_utf8(value.as_bytes()).map_err(|_| {
         S3Error::with_message(ErrorCode::InvalidArgument, "The value of a header is not UTF-8.")
             .detail("ArgumentName", name.as_str())
