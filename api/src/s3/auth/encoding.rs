@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use crate::s3::percent::{self, Plus};
+
 /// What a byte `/` or `+` means in the text at hand.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Component {
@@ -49,8 +51,8 @@ pub(super) fn decode<'a>(normal: &Cow<'a, str>) -> Option<Cow<'a, str>> {
     if !normal.contains('%') {
         return Some(normal.clone());
     }
-    let bytes: Vec<u8> = percent_encoding::percent_decode_str(normal).collect();
-    String::from_utf8(bytes).ok().map(Cow::Owned)
+    let decoded = percent::decode(normal, Plus::Literal).ok()?;
+    Some(Cow::Owned(decoded.into_owned()))
 }
 
 fn is_normal(text: &[u8], component: Component) -> bool {

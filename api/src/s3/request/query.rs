@@ -82,7 +82,9 @@ impl<'r> Query<'r> {
     }
 
     fn read(query: Option<&'r str>, may_skip: impl Fn(&str) -> bool) -> Result<Self, S3Error> {
-        let mut parameters: Vec<Parameter<'r>> = Vec::new();
+        // Enough for a presigned request.
+        let capacity = query.map_or(0, |_| SIGNATURE.len() + 1);
+        let mut parameters: Vec<Parameter<'r>> = Vec::with_capacity(capacity);
         let raw = query.unwrap_or_default();
         for (index, parameter) in raw
             .split('&')
