@@ -63,7 +63,7 @@ pub(crate) struct Call<'r, G: ObjectGateway> {
     pub(crate) documents: &'r BucketDocuments,
 }
 
-/// Carries out `operation`.
+/// Carries out `operation`. Writes are boxed, because every request allocates and copies the largest inline future.
 pub(crate) async fn dispatch<G, B>(
     operation: Operation,
     call: Call<'_, G>,
@@ -76,13 +76,13 @@ where
 {
     use Operation as Op;
     match operation {
-        Op::PutObject => return put::put_object(call, payload).await,
-        Op::UploadPart => return put::upload_part(call, payload).await,
-        Op::CreateBucket => return bucket::create_bucket(call, payload).await,
-        Op::DeleteObjects => return delete::delete_objects(call, payload).await,
-        Op::CreateMultipartUpload => return multipart::create_upload(call, payload).await,
-        Op::CompleteMultipartUpload => return complete::complete_upload(call, payload).await,
-        Op::PutBucketVersioning => return versions::put_versioning(call, payload).await,
+        Op::PutObject => return Box::pin(put::put_object(call, payload)).await,
+        Op::UploadPart => return Box::pin(put::upload_part(call, payload)).await,
+        Op::CreateBucket => return Box::pin(bucket::create_bucket(call, payload)).await,
+        Op::DeleteObjects => return Box::pin(delete::delete_objects(call, payload)).await,
+        Op::CreateMultipartUpload => return Box::pin(multipart::create_upload(call, payload)).await,
+        Op::CompleteMultipartUpload => return Box::pin(complete::complete_upload(call, payload)).await,
+        Op::PutBucketVersioning => return Box::pin(versions::put_versioning(call, payload)).await,
         // Some SDKs frame the empty body of a copy in chunks.
         Op::CopyObject | Op::UploadPartCopy => {
             document::read_empty(call.service, call.parts, payload).await?;
@@ -102,19 +102,19 @@ where
     }
     match operation {
         Op::ListBuckets => bucket::list_buckets(call).await,
-        Op::DeleteBucket => bucket::delete_bucket(call).await,
+        Op::DeleteBucket => Box::pin(bucket::delete_bucket(call)).await,
         Op::HeadBucket => bucket::head_bucket(call).await,
         Op::GetBucketLocation => bucket::bucket_location(call).await,
         Op::ListObjects => list::list_objects(call).await,
         Op::ListObjectsV2 => list::list_objects_v2(call).await,
         Op::GetObject => read::get_object(call).await,
         Op::HeadObject => read::head_object(call).await,
-        Op::DeleteObject => delete::delete_object(call).await,
+        Op::DeleteObject => Box::pin(delete::delete_object(call)).await,
         Op::ListParts => multipart::list_parts(call).await,
         Op::ListMultipartUploads => multipart::list_uploads(call).await,
-        Op::AbortMultipartUpload => multipart::abort_upload(call).await,
-        Op::CopyObject => copy::copy_object(call).await,
-        Op::UploadPartCopy => copy::copy_part(call).await,
+        Op::AbortMultipartUpload => Box::pin(multipart::abort_upload(call)).await,
+        Op::CopyObject => Box::pin(copy::copy_object(call)).await,
+        Op::UploadPartCopy => Box::pin(copy::copy_part(call)).await,
         Op::ListObjectVersions => versions::list_versions(call).await,
         Op::DeleteObjectTagging => Box::pin(attributes::change(operation, call, "")).await,
         _ if call.target.key().is_some() => Box::pin(attributes::get(operation, call)).await,
