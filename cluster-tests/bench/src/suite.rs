@@ -51,6 +51,8 @@ pub(crate) enum Part {
     Minio,
     /// The cluster that `holdfast init` sets up, compared with three MinIO nodes. Needs user namespaces.
     MinioCluster,
+    /// The same cluster: instructions, allocations, system calls and other counts per request.
+    Counts,
     /// Migrations from MinIO compared with rclone, an unchanged repeat, and a folder with a fifth of --objects.
     Migration,
     /// CPU of idle nodes with every job enabled.
@@ -149,6 +151,9 @@ pub(crate) enum SuiteError {
     /// A cluster could not be set up.
     #[error("`holdfast init` or `holdfast join` failed: {0}")]
     Init(String),
+    /// A probe gave no counts.
+    #[error("cannot count: {0}")]
+    Count(String),
     /// No certificates.
     #[error("no certificates were made: {0}")]
     Pki(String),

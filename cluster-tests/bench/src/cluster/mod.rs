@@ -1,6 +1,7 @@
 //! Benchmarks of three nodes on one machine: requests to the leader, to a follower and spread over all nodes, and
 //! recovery from a node failure.
 
+mod counts;
 mod faults;
 mod init_cluster;
 mod migration;
@@ -44,6 +45,9 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     }
     if wanted(Part::MinioCluster) {
         minio_cluster::measure(plan, report)?;
+    }
+    if wanted(Part::Counts) {
+        counts::measure(plan, report)?;
     }
     if wanted(Part::Policy) {
         crate::policy::measure(report)?;

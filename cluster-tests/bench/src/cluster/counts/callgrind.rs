@@ -1,0 +1,170 @@
+//! Counts instructions, and calls of the allocators and of RocksDB, with Callgrind.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use cluster_tests_kit::process::Process;
+use cluster_tests_kit::wait;
+
+use super::{Counts, InitCluster, Probe};
+use crate::suite::SuiteError;
+
+const LIMIT: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(5);
+
+const INSTRUCTIONS: &str = "Instructions";
+const ALLOCATIONS: &str = "Allocations";
+const ROCKSDB_READS: &str = "RocksDB gets and seeks";
+const ROCKSDB_WRITES: &str = "RocksDB writes";
+
+/// Turns off `rep movsb` and `rep stosb`, for which Callgrind counts an instruction per byte.
+const TUNABLES: &str =
+    "glibc.cpu.x86_rep_movsb_threshold=0x40000000:glibc.cpu.x86_rep_stosb_threshold=0x40000000";
+
+/// The command that runs a node under Callgrind, at first without instrumentation.
+pub(super) fn launcher(binary: &Path, folder: &Path) -> Command {
+    let mut command = Command::new("valgrind");
+    command.env("GLIBC_TUNABLES", TUNABLES);
+    command.args(["--tool=callgrind", "--instr-atstart=no", "--compress-strings=no"]);
+    // Valgrind runs one thread at a time. Requests must not starve the Raft heartbeats.
+    command.arg("--fair-sched=yes");
+    command.arg(format!("--callgrind-out-file={}/profile", folder.display()));
+    command.arg(vgdb_prefix(folder)).arg(binary);
+    command
+}
+
+fn vgdb_prefix(folder: &Path) -> String {
+    format!("--vgdb-prefix={}/vgdb", folder.display())
+}
+
+pub(super) struct Callgrind {
+    /// Callgrind numbers its files from 1.
+    dumps: usize,
+}
+
+impl Callgrind {
+    /// Turns instrumentation on in nodes that were started by [`launcher`].
+    pub(super) fn enable(cluster: &InitCluster) -> Result<Self, SuiteError> {
+        control(cluster, &["instrumentation", "on"])?;
+        Ok(Self { dumps: 0 })
+    }
+}
+
+impl Probe for Callgrind {
+    const WINDOW: Duration = Duration::from_secs(4);
+
+    fn start(&mut self, cluster: &InitCluster) -> Result<(), SuiteError> {
+        control(cluster, &["zero"])
+    }
+
+    fn stop(&mut self, cluster: &InitCluster) -> Result<Counts, SuiteError> {
+        control(cluster, &["dump"])?;
+        self.dumps += 1;
+        let mut sum = Counts::new();
+        for machine in &cluster.machines {
+            let file = machine.folder.join(format!("profile.{}", self.dumps));
+            let counts = parse(&fs::read_to_string(&file)?).ok_or_else(|| {
+                SuiteError::Count(format!(
+                    "{} is incomplete, or the binary has no symbols",
+                    file.display()
+                ))
+            })?;
+            for (row, count) in counts {
+                *sum.entry(row).or_default() += count;
+            }
+        }
+        Ok(sum)
+    }
+}
+
+/// Sends a monitor command to all nodes at once, and waits until they have executed it.
+fn control(cluster: &InitCluster, arguments: &[&str]) -> Result<(), SuiteError> {
+    let log = cluster.machines[0].folder.join("control.log");
+    fs::write(&log, "")?;
+    let mut processes = Vec::new();
+    for (machine, pid) in cluster.machines.iter().zip(cluster.pids()) {
+        let mut command = Command::new("vgdb");
+        command
+            .arg(vgdb_prefix(&machine.folder))
+            .arg(format!("--pid={pid}"));
+        // No ptrace is needed: even an idle node runs often enough to poll for the command.
+        command.arg("--max-invoke-ms=0").args(arguments);
+        processes.push(Process::spawn(&mut command, &log)?);
+    }
+    for mut process in processes {
+        let status = wait::blocking(LIMIT, POLL, || process.0.try_wait().transpose());
+        if !status.transpose()?.is_some_and(|status| status.success()) {
+            let printed = fs::read_to_string(&log)?;
+            return Err(SuiteError::Count(format!("vgdb failed: {printed}")));
+        }
+    }
+    Ok(())
+}
+
+/// `None` if the profile is truncated or lacks the binary's symbols.
+fn parse(profile: &str) -> Option<Counts> {
+    let mut counts = Counts::from([(ALLOCATIONS, 0.0), (ROCKSDB_READS, 0.0), (ROCKSDB_WRITES, 0.0)]);
+    let mut callee_row = None;
+    for line in profile.lines() {
+        if let Some(callee) = line.strip_prefix("cfn=") {
+            callee_row = row_of(callee);
+        } else if let Some((calls, row)) = line.strip_prefix("calls=").zip(callee_row) {
+            *counts.entry(row).or_default() += first_number(calls)?;
+        } else if let Some(totals) = line.strip_prefix("totals:") {
+            counts.insert(INSTRUCTIONS, first_number(totals)?);
+            return profile.contains("tokio::").then_some(counts);
+        }
+    }
+    None
+}
+
+fn first_number(text: &str) -> Option<f64> {
+    text.split_whitespace().next()?.parse().ok()
+}
+
+/// The row in which calls of a function count. Rust allocates with jemalloc, and RocksDB with libc.
+fn row_of(function: &str) -> Option<&'static str> {
+    // A suffix is a recursion depth or a symbol version.
+    let name = function.split(['\'', '@']).next()?;
+    match name.trim_start_matches("_rjem_") {
+        "malloc" | "calloc" | "realloc" | "mallocx" | "rallocx" | "posix_memalign" => Some(ALLOCATIONS),
+        "rocksdb_write" | "rocksdb_put" | "rocksdb_put_cf" => Some(ROCKSDB_WRITES),
+        _ if name.starts_with("rocksdb_get_pinned") || name.starts_with("rocksdb_iter_seek") => {
+            Some(ROCKSDB_READS)
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PROFILE: &str = "events: Ir\nfn=tokio::run\n0 12\n\
+        cfn=__rustc::__rust_alloc\ncalls=5 0 \n0 90\n\
+        cfn=_rjem_malloc\ncalls=5 0 \n0 80\n\
+        cfn=_rjem_je_malloc_default\ncalls=1 0 \n0 40\n\
+        cfi=./malloc/malloc.c\ncfn=malloc'2\ncalls=2 +3281 \n* 30\n\
+        cfn=rocksdb_get_pinned\ncalls=3 0 \n0 70\n\
+        cfn=rocksdb_writebatch_put\ncalls=9 0 \n0 70\n\
+        cfn=rocksdb_write\ncalls=1 0 \n0 70\n\ntotals: 900\n";
+
+    #[test]
+    fn counts_only_the_entry_points() {
+        let expected = [
+            (INSTRUCTIONS, 900.0),
+            (ALLOCATIONS, 7.0),
+            (ROCKSDB_READS, 3.0),
+            (ROCKSDB_WRITES, 1.0),
+        ];
+        assert_eq!(parse(PROFILE), Some(Counts::from(expected)));
+    }
+
+    #[test]
+    fn rejects_truncated_and_stripped_profiles() {
+        assert_eq!(parse(&PROFILE.replace("totals: 900", "")), None);
+        assert_eq!(parse(&PROFILE.replace("tokio::run", "0x0000000000112233")), None);
+    }
+}

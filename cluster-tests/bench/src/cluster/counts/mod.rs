@@ -1,0 +1,249 @@
+//! Counts the work per request of the cluster that `holdfast init` sets up. Counts show gains that timings cannot.
+//!
+//! Each probe observes the nodes from outside, in a pass of its own, so that it does not distort the other probes.
+
+mod callgrind;
+mod passive;
+mod strace;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use cluster_tests_provider::BUCKET;
+use serde_json::json;
+
+use super::init_cluster::InitCluster;
+use super::workloads::{CONCURRENT_PUTS, Workload};
+use super::{head, load, send_all};
+use crate::load::{Load, Until};
+use crate::report::{Report, Table};
+use crate::suite::{KIB_4, MIB, Plan, SuiteError, checked, noise};
+
+const WORKLOADS: [Workload; 5] = [
+    Workload::new("GET", KIB_4, 1),
+    Workload::new("GET", KIB_4, 32),
+    Workload::new("PUT", KIB_4, 1),
+    CONCURRENT_PUTS,
+    Workload::new("PUT", MIB, 1),
+];
+const READ_OBJECTS: usize = 32;
+/// More than one window can write, so that every PUT creates an object.
+const NEW_OBJECTS: usize = 10_000;
+const WARM_UP: Duration = Duration::from_millis(300);
+/// Limit of attempts at a warm-up, or at a window without an election.
+const ATTEMPTS: usize = 5;
+
+/// Values by the title of their row.
+type Counts = BTreeMap<&'static str, f64>;
+
+/// A source of counts, summed over the nodes.
+trait Probe {
+    /// How long each workload runs.
+    const WINDOW: Duration;
+
+    fn start(&mut self, cluster: &InitCluster) -> Result<(), SuiteError>;
+
+    /// The counts since `start`.
+    fn stop(&mut self, cluster: &InitCluster) -> Result<Counts, SuiteError>;
+}
+
+pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
+    let mut binaries = vec![("Per request", &plan.holdfast)];
+    binaries.extend(
+        plan.baseline
+            .iter()
+            .map(|binary| ("Baseline, per request", binary)),
+    );
+    for (title, binary) in binaries {
+        let mut runs = Runs::default();
+        let result = runs.measure(binary, &plan.disk);
+        report.tables.push(runs.table(title));
+        result?;
+    }
+    Ok(())
+}
+
+/// For each row and workload, the count per request of each run.
+#[derive(Default)]
+struct Runs(BTreeMap<&'static str, [Vec<f64>; WORKLOADS.len()]>);
+
+impl Runs {
+    fn measure(&mut self, binary: &Path, disk: &Path) -> Result<(), SuiteError> {
+        let mut client = Client::new(InitCluster::start(binary, disk)?)?;
+        self.pass(&mut client, &mut passive::Passive::default())?;
+        self.pass(&mut client, &mut strace::Strace::default())?;
+        drop(client);
+        let cluster = InitCluster::start_with(binary, disk, |folder| callgrind::launcher(binary, folder))?;
+        let mut client = Client::new(cluster)?;
+        let mut probe = callgrind::Callgrind::enable(&client.cluster)?;
+        self.pass(&mut client, &mut probe)
+    }
+
+    /// Runs each workload twice.
+    fn pass<P: Probe>(&mut self, client: &mut Client, probe: &mut P) -> Result<(), SuiteError> {
+        for workload in WORKLOADS {
+            client.warm_up(workload)?;
+        }
+        for _ in 0..2 {
+            probe.start(&client.cluster)?;
+            let begun = Instant::now();
+            std::thread::sleep(P::WINDOW);
+            let idle = Window {
+                seconds: begun.elapsed().as_secs_f64(),
+                counts: probe.stop(&client.cluster)?,
+            };
+            for (column, workload) in WORKLOADS.into_iter().enumerate() {
+                let (busy, requests) = client.observe(workload, probe)?;
+                for (row, count) in busy.without(&idle) {
+                    self.0.entry(row).or_default()[column].push(count / requests as f64);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn table(&self, title: &str) -> Table {
+        let mut titles = vec![title.to_owned()];
+        titles.extend(WORKLOADS.map(|workload| workload.to_string()));
+        let mut rows = vec![titles];
+        for (&row, columns) in &self.0 {
+            let mut cells = vec![row.to_owned()];
+            cells.extend(columns.iter().map(|runs| cell(runs)));
+            rows.push(cells);
+        }
+        Table {
+            rows,
+            detail: json!(self.0),
+        }
+    }
+}
+
+/// The mean of two runs, and their difference in percent of it.
+fn cell(runs: &[f64]) -> String {
+    let &[first, second] = runs else {
+        return "not measured".to_owned();
+    };
+    let mean = first.midpoint(second);
+    if mean.abs() < 0.005 {
+        return "0".to_owned();
+    }
+    let decimals: usize = if mean < 100.0 { 2 } else { 0 };
+    let difference = 100.0 * ((first - second) / mean).abs();
+    format!("{mean:.decimals$} ({difference:.0} %)")
+}
+
+/// The counts of one period.
+struct Window {
+    seconds: f64,
+    counts: Counts,
+}
+
+impl Window {
+    /// Subtracts what idle nodes would have counted in the same time.
+    fn without(mut self, idle: &Self) -> Counts {
+        let scale = self.seconds / idle.seconds;
+        for (row, count) in &mut self.counts {
+            *count -= scale * idle.counts.get(row).copied().unwrap_or_default();
+        }
+        self.counts
+    }
+}
+
+/// Sends the workloads to a cluster's leader.
+struct Client {
+    cluster: InitCluster,
+    /// The last key prefix that was written. GETs read prefix 0.
+    prefix: usize,
+}
+
+impl Client {
+    fn new(cluster: InitCluster) -> Result<Self, SuiteError> {
+        let client = Self { cluster, prefix: 0 };
+        let heads = client.heads(CONCURRENT_PUTS, 0, READ_OBJECTS);
+        send_all(
+            "write objects",
+            client.cluster.leader()?.address,
+            heads,
+            noise(KIB_4),
+        )?;
+        Ok(client)
+    }
+
+    /// Valgrind translates code on first use, which can stall a node for longer than the election timeout.
+    fn warm_up(&mut self, workload: Workload) -> Result<(), SuiteError> {
+        for _ in 1..ATTEMPTS {
+            if self.prepare(workload, WARM_UP)?.run()?.failed == 0 {
+                return Ok(());
+            }
+        }
+        checked("warm up", self.prepare(workload, WARM_UP)?.run()?).map(drop)
+    }
+
+    /// Returns a window without an election, and the number of its requests.
+    fn observe<P: Probe>(&mut self, workload: Workload, probe: &mut P) -> Result<(Window, u64), SuiteError> {
+        for _ in 0..ATTEMPTS {
+            let leader = self.cluster.leader()?;
+            let load = self.prepare(workload, P::WINDOW)?;
+            probe.start(&self.cluster)?;
+            let outcome = load.run()?;
+            let window = Window {
+                seconds: outcome.seconds,
+                counts: probe.stop(&self.cluster)?,
+            };
+            if self.cluster.leader()? == leader {
+                return Ok((window, checked("count", outcome)?.ok));
+            }
+        }
+        Err(SuiteError::Restless(ATTEMPTS))
+    }
+
+    fn prepare(&mut self, workload: Workload, duration: Duration) -> Result<Load, SuiteError> {
+        let (heads, body) = if workload.method == "GET" {
+            (self.heads(workload, 0, READ_OBJECTS), Vec::new())
+        } else {
+            self.prefix += 1;
+            (
+                self.heads(workload, self.prefix, NEW_OBJECTS),
+                noise(workload.size),
+            )
+        };
+        let leader = vec![self.cluster.leader()?.address];
+        Ok(load(
+            leader,
+            workload.clients,
+            Until::Elapsed(duration),
+            heads,
+            body,
+        ))
+    }
+
+    fn heads(&self, workload: Workload, prefix: usize, objects: usize) -> Vec<Vec<u8>> {
+        (0..objects)
+            .map(|number| format!("/{BUCKET}/{prefix:03}/{number:05}"))
+            .map(|path| head(&self.cluster.signer, workload.method, &path, workload.size))
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_cost_is_scaled_to_the_window() {
+        let window = |seconds, count| Window {
+            seconds,
+            counts: Counts::from([("calls", count)]),
+        };
+        assert_eq!(window(3.0, 100.0).without(&window(2.0, 10.0))["calls"], 85.0);
+    }
+
+    #[test]
+    fn a_cell_shows_mean_and_disagreement() {
+        assert_eq!(cell(&[196.0, 204.0]), "200 (4 %)");
+        assert_eq!(cell(&[0.5, 0.5]), "0.50 (0 %)");
+        assert_eq!(cell(&[0.001, -0.001]), "0");
+        assert_eq!(cell(&[1.0]), "not measured");
+    }
+}
