@@ -10,6 +10,7 @@ use api::admin::proto::{
 use api::port::admin::{Error, Problem, StatObject};
 use node_backend::listing::MAX_DELETE_BATCH;
 use node_common::audit;
+use raft::View;
 use raft_machine::ReadTables;
 use raft_machine::queries::{self, PieceSpan};
 use raft_types::commands::CordonBackend;
@@ -160,7 +161,7 @@ fn record(tables: &impl ReadTables, backend: BackendId) -> Result<BackendRecord,
     row.ok_or_else(|| Error::Internal(format!("backend {backend} has no row")))
 }
 
-fn rebalance(tables: &impl ReadTables, backends: &Backends) -> Result<Rebalance, Error> {
+fn rebalance(tables: &View, backends: &Backends) -> Result<Rebalance, Error> {
     require(tables, Feature::Placement)?;
     let (policy, plan) = (
         backends.policy(),
