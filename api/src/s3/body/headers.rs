@@ -1,5 +1,7 @@
 //! The headers that describe a body.
 
+use std::borrow::Cow;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, TRANSFER_ENCODING};
@@ -119,9 +121,10 @@ pub(super) fn declared_checksum(
     }
     for parameter in uri.query().unwrap_or_default().split('&') {
         let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-        let decoded = || percent_decode_str(name).map(|byte| byte.to_ascii_lowercase());
-        if decoded().take(CHECKSUM_PREFIX.len()).eq(CHECKSUM_PREFIX.bytes()) {
-            let name: Vec<u8> = decoded().collect();
+        let name: Cow<'_, [u8]> = percent_decode_str(name).into();
+        let prefix = name.get(..CHECKSUM_PREFIX.len()).unwrap_or_default();
+        if prefix.eq_ignore_ascii_case(CHECKSUM_PREFIX.as_bytes()) {
+            let name = name.to_ascii_lowercase();
             let value: Vec<u8> = percent_decode_str(value).collect();
             let checksum = checksum_of(&String::from_utf8_lossy(&name), &value)?;
             // The JavaScript SDK presigns the checksum of an empty body, because it does not have the real one yet.
