@@ -132,8 +132,8 @@ spec:
   template:
     metadata:
       labels:
+        app.kubernetes.io/instance: holdfast
         app.kubernetes.io/name: holdfast
-        app.kubernetes.io/instance: "holdfast"
       annotations:
         checksum/config: "b7b91301f22e2044a9068d7153147c1a6969d9bcb128c5bb928d49b4f5628ee8"
     spec:
@@ -200,12 +200,15 @@ spec:
             readOnlyRootFilesystem: true
           volumeMounts:
             - {name: config, mountPath: /etc/holdfast/config, readOnly: true}
+            - {name: holdfast-tmp, mountPath: /tmp}
             - {name: keys, mountPath: /etc/holdfast/keys, readOnly: true}
             - {name: data, mountPath: /var/lib/holdfast}
       # Mode 288 is 0440.
       volumes:
         - name: config
           secret: {secretName: holdfast-config, defaultMode: 288}
+        - name: holdfast-tmp
+          emptyDir: {}
         - name: keys
           projected:
             defaultMode: 288

@@ -73,6 +73,9 @@ metadata:
     app.kubernetes.io/instance: "holdfast"
 spec:
   strategy:
+    rollingUpdate:
+      maxSurge: 25%
+      maxUnavailable: 25%
     type: RollingUpdate
   selector:
     matchLabels:
@@ -81,8 +84,8 @@ spec:
   template:
     metadata:
       labels:
+        app.kubernetes.io/instance: holdfast
         app.kubernetes.io/name: holdfast
-        app.kubernetes.io/instance: "holdfast"
       annotations:
         checksum/config: "390d5621ac49526111331e75373134a351f32ae3e4a437bc4296aa1d9304c13e"
     spec:
@@ -141,10 +144,13 @@ spec:
             readOnlyRootFilesystem: true
           volumeMounts:
             - {name: config, mountPath: /etc/holdfast/config, readOnly: true}
+            - {name: holdfast-tmp, mountPath: /tmp}
       # Mode 288 is 0440.
       volumes:
         - name: config
           secret: {secretName: holdfast-config, defaultMode: 288}
+        - name: holdfast-tmp
+          emptyDir: {}
 ---
 # Source: holdfast/templates/pass-through.yaml
 apiVersion: autoscaling/v2

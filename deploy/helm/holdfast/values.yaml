@@ -1,4 +1,4 @@
-# See docs/guides/kubernetes.md.
+# See docs/guides/kubernetes.md. A new key also needs an entry in values.schema.json.
 
 # pass-through: a Deployment of stateless encrypting proxies. cluster: a StatefulSet of Raft nodes.
 mode: pass-through
@@ -56,6 +56,8 @@ cluster:
   replicas: 3
   # Set this once the cluster has formed. A pod with an empty volume then joins with the token in keysSecret.
   join: false
+  # Start the pods without Holdfast, to run `holdfast restore`, `recover` or `rebuild` in them.
+  maintenance: false
   # Name of the Secret with cluster.secret, master.key, ca.crt, and POD.crt and POD.key for each pod.
   # Defaults to NAME-keys.
   keysSecret: ""
@@ -88,10 +90,11 @@ ingress:
   hosts: []
   tls: []
 
+# A request that exceeds its limit is lowered to it.
 resources:
   requests: {cpu: 250m, memory: 512Mi}
 
-# The metrics port never uses TLS.
+# The metrics port never uses TLS. A tcpSocket, exec or grpc handler replaces httpGet.
 livenessProbe:
   httpGet: {path: /healthz, port: metrics}
   timeoutSeconds: 5
@@ -119,6 +122,7 @@ securityContext:
 
 serviceAccountName: ""
 podAnnotations: {}
+podLabels: {}
 nodeSelector: {}
 tolerations: []
 # If empty, the nodes of a cluster must run on different machines.

@@ -77,3 +77,27 @@ otlpHeaders: OTEL_EXPORTER_OTLP_HEADERS
 {{- end -}}
 {{- mergeOverwrite $config .Values.settings | toYaml -}}
 {{- end }}
+
+{{/* A Kubernetes quantity, such as 250m or 1.5Gi, as a number. */}}
+{{- define "holdfast.quantity" -}}
+{{- $factors := dict "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50 -}}
+{{- $suffix := regexFind "[A-Za-z]*$" (toString .) -}}
+{{- mulf (trimSuffix $suffix (toString .)) (get $factors $suffix | default 1) -}}
+{{- end }}
+
+{{/* The container's resources. Helm merges in the default requests, which must not exceed the user's limits. */}}
+{{- define "holdfast.resources" -}}
+{{- $resources := deepCopy (.Values.resources | default dict) -}}
+{{- range $name, $limit := $resources.limits -}}
+  {{- $request := get ($resources.requests | default dict) $name -}}
+  {{- if and $limit (gt (include "holdfast.quantity" $request | float64) (include "holdfast.quantity" $limit | float64)) -}}
+    {{- $_ := set $resources.requests $name $limit -}}
+  {{- end -}}
+{{- end -}}
+{{- toYaml $resources -}}
+{{- end }}
+
+{{/* A probe. Helm merges in the default httpGet, but a probe may have only one handler. */}}
+{{- define "holdfast.probe" -}}
+{{- if or .tcpSocket .exec .grpc }}{{ omit . "httpGet" | toYaml }}{{ else }}{{ toYaml . }}{{ end -}}
+{{- end }}

@@ -3,8 +3,11 @@
 {{- $name := include "holdfast.name" . -}}
 {{- $cluster := include "holdfast.isCluster" . -}}
 {{- $tls := include "holdfast.tlsSecret" . -}}
+{{- $maintenance := and $cluster .Values.cluster.maintenance -}}
+{{- $needsTmp := true -}}
+{{- range .Values.extraVolumeMounts }}{{ if eq (clean .mountPath) "/tmp" }}{{ $needsTmp = false }}{{ end }}{{ end -}}
 metadata:
-  labels: {{- include "holdfast.labels" . | nindent 4 }}
+  labels: {{- merge (include "holdfast.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 4 }}
   annotations:
     checksum/config: {{ print (include "holdfast.config" .) (toJson .Values.config) (toJson .Values.valsSecret) | sha256sum | quote }}
     {{- with .Values.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
@@ -22,12 +25,16 @@ spec:
           labelSelector:
             matchLabels: {{- include "holdfast.labels" . | nindent 14 }}
   {{- end }}
-  terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+  {{- /* As process 1, sleep ignores SIGTERM. */}}
+  terminationGracePeriodSeconds: {{ if $maintenance }}1{{ else }}{{ .Values.terminationGracePeriodSeconds }}{{ end }}
   securityContext: {{- toYaml .Values.podSecurityContext | nindent 4 }}
   containers:
     - name: holdfast
       image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
       imagePullPolicy: {{ .Values.image.pullPolicy }}
+      {{- if $maintenance }}
+      command: [sleep, infinity]
+      {{- else }}
       args:
         - serve
         {{- if $cluster }}
@@ -41,6 +48,7 @@ spec:
         - {{ quote . }}
         {{- end }}
         {{- end }}
+      {{- end }}
       envFrom:
         - secretRef: {name: {{ $name }}-env}
         {{- if .Values.valsSecret }}
@@ -62,9 +70,19 @@ spec:
         - {name: peers, containerPort: 9100}
         - {name: admin, containerPort: 9200}
         {{- end }}
-      {{- pick .Values "livenessProbe" "readinessProbe" "resources" "securityContext" | toYaml | nindent 6 }}
+      {{- if and .Values.livenessProbe (not $maintenance) }}
+      livenessProbe: {{- include "holdfast.probe" .Values.livenessProbe | nindent 8 }}
+      {{- end }}
+      {{- with .Values.readinessProbe }}
+      readinessProbe: {{- include "holdfast.probe" . | nindent 8 }}
+      {{- end }}
+      resources: {{- include "holdfast.resources" . | nindent 8 }}
+      securityContext: {{- toYaml .Values.securityContext | nindent 8 }}
       volumeMounts:
         - {name: config, mountPath: /etc/holdfast/config, readOnly: true}
+        {{- if $needsTmp }}
+        - {name: holdfast-tmp, mountPath: /tmp}
+        {{- end }}
         {{- if $tls }}
         - {name: tls, mountPath: /etc/holdfast/tls, readOnly: true}
         {{- end }}
@@ -77,6 +95,10 @@ spec:
   volumes:
     - name: config
       secret: {secretName: {{ $name }}-config, defaultMode: 288}
+    {{- if $needsTmp }}
+    - name: holdfast-tmp
+      emptyDir: {}
+    {{- end }}
     {{- if $tls }}
     - name: tls
       secret: {secretName: {{ quote $tls }}, defaultMode: 288}

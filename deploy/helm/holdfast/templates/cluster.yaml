@@ -1,6 +1,17 @@
 {{- if include "holdfast.isCluster" . }}
 {{- $name := include "holdfast.name" . }}
 {{- if .Values.autoscaling.enabled }}{{ fail "autoscaling applies to pass-through mode only; set cluster.replicas" }}{{ end }}
+{{- /* The API server would reject a changed claim template only after Helm has updated the other resources. */}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+  {{- $claim := (first .spec.volumeClaimTemplates).spec }}
+  {{- $size := $claim.resources.requests.storage }}
+  {{- $class := $claim.storageClassName | default "" }}
+  {{- $wanted := $.Values.cluster.storage }}
+  {{- if or (ne (include "holdfast.quantity" $size) (include "holdfast.quantity" $wanted.size)) (ne $class ($wanted.className | default "")) }}
+    {{- $cause := printf "cluster.storage differs from the StatefulSet's (size %s, className %q), which Kubernetes cannot change" $size $class }}
+    {{- fail (printf "%s; resize the volume claims, run `kubectl delete statefulset %s --namespace %s --cascade=orphan`, and upgrade again" $cause $name $.Release.Namespace) }}
+  {{- end }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -22,6 +22,16 @@ spec:
 {{- if .enabled }}
 {{- $file := $.Files.Get "files/alerts.yml" | replace `job="holdfast"` (printf "job=%q" $job) | fromYaml }}
 {{- $thresholdOf := dict "HoldfastHighErrorRate" "highErrorRate" "HoldfastHighLatency" "highLatencySeconds" "HoldfastPanic" "crashes" }}
+{{- /* s3proxy's chart has its own keys under `for`. */}}
+{{- $alertOf := dict "highErrorRate" "HoldfastHighErrorRate" "highLatency" "HoldfastHighLatency" "serviceDown" "HoldfastNodeDown" "highCrashRate" "HoldfastPanic" }}
+{{- $durations := dict }}
+{{- range $key, $duration := .for }}
+  {{- $alert := get $alertOf $key | default $key }}
+  {{- if not (toJson $file | contains (printf `"alert":%q` $alert)) }}
+    {{- fail (printf "prometheusRule.for.%s is unknown; use the name of an alert in docs/guides/alerts.md" $key) }}
+  {{- end }}
+  {{- $durations = merge $durations (dict $alert $duration) }}
+{{- end }}
 {{- range $group := $file.groups }}
   {{- $rules := list }}
   {{- range $rule := $group.rules }}
@@ -33,7 +43,7 @@ spec:
       {{- $summary = regexReplaceAll "[0-9.]+%" $summary (printf "%g%%" (mulf $limit 100)) }}
       {{- $_ := set $rule.annotations "summary" (regexReplaceAll "[0-9.]+ s$" $summary (print $limit " s")) }}
     {{- end }}
-    {{- with get $.Values.prometheusRule.for $rule.alert }}{{ $_ := set $rule "for" . }}{{ end }}
+    {{- with get $durations $rule.alert }}{{ $_ := set $rule "for" . }}{{ end }}
     {{- /* Pass-through pods have no leader, so this alert would always fire. */}}
     {{- if or (include "holdfast.isCluster" $) (ne $rule.alert "HoldfastNoLeader") }}{{ $rules = append $rules $rule }}{{ end }}
   {{- end }}
