@@ -7,7 +7,7 @@ variable "count" {
 }
 
 variable "image" {
-  description = "Container image for the Docker driver. If empty, the exec driver runs `binary`."
+  description = "Image for the Docker driver, as NAME:VERSION. Nomad always pulls an untagged one. If empty, the exec driver runs `binary`."
   type        = string
   default     = ""
 }
@@ -28,6 +28,12 @@ variable "hostname" {
   default     = "s3.example.com"
 }
 
+variable "service_provider" {
+  description = "The catalog in which Traefik and the nodes find the nodes: nomad or consul."
+  type        = string
+  default     = "nomad"
+}
+
 locals {
   args = ["serve", "--config", "$${NOMAD_SECRETS_DIR}/holdfast.yaml"]
 
@@ -38,6 +44,12 @@ locals {
     "node.crt"       = "node_INDEX_crt"
     "node.key"       = "node_INDEX_key"
     "vault-ca.crt"   = "vault_ca"
+  }
+
+  # Template actions that loop over the other nodes, by service provider.
+  other_nodes = {
+    nomad  = "{{ range nomadService `holdfast-peers` }}{{ if ne .AllocID (env `NOMAD_ALLOC_ID`) }}"
+    consul = "{{ range service `holdfast-peers|any` }}{{ if ne .Address (env `NOMAD_IP_peers`) }}"
   }
 }
 
@@ -84,7 +96,7 @@ job "holdfast" {
 
     service {
       name     = "holdfast"
-      provider = "nomad"
+      provider = var.service_provider
       port     = "s3"
       tags = [
         "traefik.enable=true",
@@ -114,7 +126,7 @@ job "holdfast" {
 
     service {
       name     = "holdfast-peers"
-      provider = "nomad"
+      provider = var.service_provider
       port     = "peers"
     }
 
@@ -136,6 +148,11 @@ job "holdfast" {
           image        = config.value
           args         = local.args
           network_mode = "host"
+
+          # The image's check connects to 127.0.0.1, where this node does not listen. The service has its own checks.
+          healthchecks {
+            disable = true
+          }
         }
       }
 
@@ -230,7 +247,7 @@ EOT
         destination = "local/peers"
         change_mode = "noop"
         data        = <<EOT
-{{ range nomadService "holdfast-peers" }}{{ if ne .AllocID (env "NOMAD_ALLOC_ID") }}{{ .Address }}:{{ .Port }}
+${local.other_nodes[var.service_provider]}{{ .Address }}:{{ .Port }}
 {{ end }}{{ end }}
 EOT
       }
