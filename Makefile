@@ -76,8 +76,18 @@ optimized: build-deps
 	@$(PREBUILT) $(BUILD_RELEASE)
 
 # Starts three nodes in ./demo-data. Ctrl-C stops them; the data is kept for the next run.
-demo: optimized
+# The cargo command is that of deploy/run-tests, so the two share a build. Debug builds have test hooks, which stay off.
+demo: build-deps
+ifeq ($(OPTIMIZED),1)
+	@echo "Building an optimized binary. The first build takes about half an hour on two cores." >&2
+	@$(MAKE) --no-print-directory optimized
 	@exec "$(CARGO_TARGET_DIR)/release/holdfast" demo $(DEMO_ARGS)
+else
+	@echo "Building a debug binary, which 'make test' reuses. Do not benchmark or deploy it." >&2
+	@echo "For an optimized binary, run 'make demo OPTIMIZED=1', or 'make release' for one to install." >&2
+	@$(PREBUILT) $(CARGO) build --locked --workspace --bins --test house
+	@exec env -u HOLDFAST_TEST_HOOKS "$(CARGO_TARGET_DIR)/debug/holdfast" demo $(DEMO_ARGS)
+endif
 
 # Takes the README's screenshot of the console, after five minutes of load on a demo cluster.
 .PHONY: screenshot
@@ -155,6 +165,7 @@ verify: test-deps
 	deploy/lint-scripts "$(HOLDFAST_VENV)-lint"
 	@deploy/install-build-deps lint
 	deploy/lint-javascript/run "$(CACHE)/lint-javascript"
+	CARGO="$(CARGO)" $(PREBUILT) .ci/check-dependencies licenses bans sources
 	$(CARGO) fmt --all --check
 	$(PREBUILT) $(CARGO) clippy --locked --workspace --all-targets $(FUZZ_FEATURE) -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(PREBUILT) $(CARGO) doc --locked --workspace --no-deps --quiet

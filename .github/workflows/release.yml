@@ -17,17 +17,19 @@ defaults:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    container: rust:1-bookworm
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - name: Compare the tag with the version
         run: grep -xF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - run: cargo install --locked cargo-deny@0.19.0
-      - run: cargo deny --locked check
+
+  test:
+    needs: check
+    uses: ./.github/workflows/test.yml
+    with: {release: true}
 
   packages:
-    needs: check
+    needs: test
     strategy:
       matrix:
         include:

@@ -1,0 +1,41 @@
+# Runs what every change must pass. The release workflow calls it with `release: true`, which adds the slow tests.
+name: test
+
+on:
+  push:
+    branches: ["**"]
+  pull_request:
+  workflow_call:
+    inputs:
+      release: {type: boolean, default: false}
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    # The tests install Debian packages, mount FUSE file systems and create namespaces.
+    container:
+      image: rust:1-bookworm
+      options: --privileged --init
+    steps:
+      # The upgrade test builds an earlier commit.
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false, fetch-depth: 0}
+      - run: git config --global --add safe.directory "$PWD"
+      - uses: mamba-org/setup-micromamba@v2
+        with: {micromamba-binary-path: /usr/local/bin/micromamba, init-shell: none}
+      - run: .ci/run
+      - run: deploy/with-prebuilt .ci/check-dependencies advisories
+      - if: inputs.release
+        run: make test-all
+      - name: Upgrade from the last release in the changelog
+        if: inputs.release
+        run: |
+          commit=$(grep -m1 -oP '^Commit .\K[0-9a-f]{7,}' CHANGELOG.md)
+          make test-upgrade FROM="$commit"
