@@ -353,12 +353,10 @@ fn nginx_has_a_descriptor_for_every_connection() {
 }
 
 #[test]
-fn units_start_a_node_again_for_as_long_as_it_takes_unless_only_an_operator_can_help() {
-    for unit in ["three-nodes/holdfast.service", "examples/holdfast.service"] {
-        let lines = fs::read_to_string(deploy(unit)).unwrap();
-        for wanted in ["StartLimitIntervalSec=0", "RestartPreventExitStatus=5"] {
-            assert!(lines.lines().any(|line| line == wanted), "{unit}: {wanted}");
-        }
+fn the_unit_restarts_unless_an_operator_is_needed() {
+    let unit = fs::read_to_string(deploy("package/holdfast.service")).unwrap();
+    for wanted in ["StartLimitIntervalSec=0", "RestartPreventExitStatus=5"] {
+        assert!(unit.lines().any(|line| line == wanted), "{wanted}");
     }
 }
 
@@ -371,12 +369,13 @@ fn the_unit_of_a_node_is_accepted_and_hardened() {
         return;
     };
     let folder = TempDir::new().unwrap();
-    let unit = fs::read_to_string(deploy("three-nodes/holdfast.service")).unwrap();
-    let installed = unit.replace("/usr/local/bin/holdfast", node::binary().to_str().unwrap());
+    let unit = fs::read_to_string(deploy("package/holdfast.service")).unwrap();
+    let installed = unit.replace("/usr/bin/holdfast", node::binary().to_str().unwrap());
     assert_ne!(unit, installed);
     let path = folder.path().join("holdfast.service");
     fs::write(&path, installed).unwrap();
-    let verified = tools::succeed(Command::new(&analyze).arg("verify").arg(&path));
+    // The man page is not installed here.
+    let verified = tools::succeed(Command::new(&analyze).args(["verify", "--man=no"]).arg(&path));
     let words = String::from_utf8_lossy(&verified.stderr).into_owned();
     let ours: Vec<_> = words
         .lines()

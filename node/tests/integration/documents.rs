@@ -146,10 +146,10 @@ fn what_the_readme_tells_to_type_ends_in_a_node_that_serves() {
 #[test]
 fn what_the_guide_of_one_node_tells_to_type_ends_in_a_service_that_serves() {
     let root = Root::new();
-    fs::create_dir_all(root.path("deploy/examples")).unwrap();
-    for name in ["one-node.yaml", "holdfast.service"] {
-        let text = document(&format!("deploy/examples/{name}"));
-        fs::write(root.path("deploy/examples").join(name), root.below(&text)).unwrap();
+    for name in ["deploy/examples/one-node.yaml", "deploy/package/holdfast.service"] {
+        let path = root.path(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, root.below(&document(name))).unwrap();
     }
     let guide = document("docs/guides/one-node.md");
     let scripts = blocks(&guide, "sh");
