@@ -1,5 +1,5 @@
 # make demo · make test · make test-all · make verify (never writes) · make fix · make release · make bench
-# make deb · make tarball · make test-deploy · make screenshot · make fuzz FUZZ_SECONDS=120 · make check-api FROM=COMMIT
+# make deb · make tarball · make test-deploy · make test-install · make screenshot · make fuzz FUZZ_SECONDS=120 · make check-api FROM=COMMIT
 # make campaign BUDGET=3600 · make crash-points · make mutants · make test-upgrade FROM=COMMIT · make test-backends
 #
 # Every target installs the system packages it needs (see deploy/install-build-deps), so a fresh Debian machine needs
@@ -49,7 +49,7 @@ bench-deps: build-deps
 release: build-deps
 	@ROCKSDB_STATIC=1 $(BUILD_RELEASE)
 
-.PHONY: deb tarball test-deploy
+.PHONY: deb tarball test-deploy test-install
 deb test-deploy: export HOLDFAST_TOOLS = $(CACHE)/tools
 WITH_TOOLS = CARGO="$(CARGO)" PATH="$(HOLDFAST_TOOLS)/cargo-deb/bin:$(HOLDFAST_TOOLS)/helm/bin:$$PATH"
 
@@ -70,6 +70,14 @@ test-deploy: build-deps
 	$(WITH_TOOLS) deploy/package/check "$(CARGO_TARGET_DIR)/debug/holdfast"
 	$(WITH_TOOLS) deploy/check-chart "$(CARGO_TARGET_DIR)/debug/holdfast"
 	$(PREBUILT) deploy/nomad/check "$(CARGO_TARGET_DIR)/debug/holdfast"
+
+# Runs the release binary as it is shipped: the package and the image in an emulated machine, the chart on a Kubernetes API
+# server, and the Nomad job. The newest package is the one that `deb` has just written. See CONTRIBUTING.md.
+test-install: deb
+	@deploy/install-build-deps guest
+	$(PREBUILT) .ci/install/guest "$$(ls -t "$(CARGO_TARGET_DIR)"/dist/holdfast_*.deb | head -n 1)" "$(CARGO_TARGET_DIR)/release/holdfast"
+	.ci/install/kubernetes "$(CARGO_TARGET_DIR)/release/holdfast"
+	.ci/install/nomad "$(CARGO_TARGET_DIR)/release/holdfast"
 
 # A release build for this machine, which may load a prebuilt RocksDB. Silent, because `make demo` owns standard output.
 optimized: build-deps
