@@ -8,7 +8,7 @@ use http_body::Body;
 use super::configuration::size_limit;
 use super::{Call, document, parameter};
 use crate::documents::bucket_tags;
-use crate::port::{BucketName, CreateBucket, ListBuckets, ObjectGateway, Operation};
+use crate::port::{BucketName, CreateBucket, Error, ListBuckets, ObjectGateway, Operation, RequestContext};
 use crate::s3::body::BodyKind;
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
@@ -85,13 +85,30 @@ where
         caller = caller.with_context(context);
     }
     let location = location(&name)?;
-    service
+    // In us-east-1, AWS lets a client create its bucket again and resets the ACL. Here that succeeds only if it would
+    // change nothing.
+    let may_exist = service.config.region.as_deref() == Some("us-east-1")
+        && call.documents.grants.is_empty()
+        && has_default_settings(caller.context());
+    let created = service
         .gateway
         .create_bucket(call.view, caller, CreateBucket { name })
-        .await?;
+        .await;
+    match created {
+        Err(Error::BucketAlreadyOwnedByYou) if may_exist => {}
+        other => other?,
+    }
     let mut reply = Reply::empty(StatusCode::OK);
     reply.headers.insert(LOCATION, location);
     Ok(reply)
+}
+
+fn has_default_settings(request: &RequestContext) -> bool {
+    let bucket = &request.new_bucket;
+    bucket.document.is_none()
+        && bucket.lock.is_none()
+        && bucket.grants.as_ref().is_none_or(Vec::is_empty)
+        && request.new_bucket_tags.is_empty()
 }
 
 /// A server that has a region has its buckets there; one that has none has them wherever asked.

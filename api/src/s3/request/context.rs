@@ -31,7 +31,7 @@ pub(crate) const STORAGE_CLASSES: &[&str] = &[
     "EXPRESS_ONEZONE",
     "FSX_OPENZFS",
 ];
-const SSE: &str = "x-amz-server-side-encryption";
+pub(super) const SSE: &str = "x-amz-server-side-encryption";
 /// Algorithm, key and key digest.
 const SSE_C: [&str; 3] = [
     "x-amz-server-side-encryption-customer-algorithm",
@@ -45,7 +45,7 @@ const SOURCE_SSE_C: [&str; 3] = [
 ];
 
 /// An empty header counts as absent.
-fn given<'r>(headers: &Headers<'r>, name: &'static str) -> Result<Option<&'r str>, S3Error> {
+pub(super) fn given<'r>(headers: &Headers<'r>, name: &'static str) -> Result<Option<&'r str>, S3Error> {
     Ok(headers.amz(name)?.filter(|value| !value.is_empty()))
 }
 
@@ -72,13 +72,6 @@ pub(crate) fn request_context(
     context.expected_owner = given(headers, "x-amz-expected-bucket-owner")?.map(str::to_owned);
     context.bypasses_governance = is_true(headers, "x-amz-bypass-governance-retention")?;
     context.customer_key = customer_key(headers, SSE_C, connection)?;
-    if let Some(value) = given(headers, SSE)?.filter(|_| context.customer_key.is_some()) {
-        return Err(S3Error::invalid_argument(
-            SSE,
-            value,
-            "SSE-C cannot be combined with this header.",
-        ));
-    }
     context.creates_object = matches!(
         operation,
         Op::PutObject | Op::PostObject | Op::CopyObject | Op::CompleteMultipartUpload

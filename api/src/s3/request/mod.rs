@@ -6,6 +6,7 @@
 
 mod conditions;
 mod context;
+mod encryption;
 mod guard;
 mod headers;
 mod metadata;

@@ -39,6 +39,7 @@ pub(crate) fn check_amz_headers(
     {
         return Err(S3Error::header_not_implemented(FORCE_DELETE.as_str()));
     }
+    super::encryption::check(headers, method, operation)?;
     let writes = !method.is_safe();
     for header in headers.all_amz() {
         let (name, value) = header?;
@@ -152,7 +153,6 @@ mod tests {
             ("x-amz-website-redirect-location", "/"),
             ("x-amz-server-side-encryption", "aws:kms"),
             ("x-amz-server-side-encryption", "AES256"),
-            ("x-amz-server-side-encryption-aws-kms-key-id", "k"),
             ("x-amz-if-match-size", "1"),
             ("x-amz-if-match-last-modified-time", "x"),
             ("x-amz-checksum-sha3", "x"),
@@ -167,6 +167,36 @@ mod tests {
                 None,
                 "{name}: {value}"
             );
+        }
+    }
+
+    #[test]
+    fn invalid_encryption_headers_are_client_errors() {
+        use ErrorCode::{InvalidArgument, NotImplemented};
+        use Operation::{GetObject, HeadObject, PutObject};
+        let aes = ("x-amz-server-side-encryption", "AES256");
+        let kms = ("x-amz-server-side-encryption", "aws:kms");
+        let unknown = ("x-amz-server-side-encryption", "aes:kms");
+        let kms_key = ("x-amz-server-side-encryption-aws-kms-key-id", "k");
+        let customer_key = ("x-amz-server-side-encryption-customer-key", "k");
+        for (method, operation, sent, code) in [
+            (Method::GET, GetObject, vec![kms, kms_key], InvalidArgument),
+            (Method::HEAD, HeadObject, vec![aes], InvalidArgument),
+            (Method::PUT, PutObject, vec![unknown], InvalidArgument),
+            (Method::PUT, PutObject, vec![kms_key], InvalidArgument),
+            (Method::PUT, PutObject, vec![aes, kms_key], InvalidArgument),
+            (Method::PUT, PutObject, vec![aes, customer_key], InvalidArgument),
+            (Method::PUT, PutObject, vec![kms, customer_key], InvalidArgument),
+            (Method::PUT, PutObject, vec![kms, kms_key], NotImplemented),
+        ] {
+            let mut map = HeaderMap::new();
+            for (name, value) in sent {
+                map.insert(name, HeaderValue::from_static(value));
+            }
+            let query = Query::parse(None).unwrap();
+            let headers = Headers::new(&map, &query).unwrap();
+            let checked = check_amz_headers(&headers, &method, operation, ServerSideEncryption::Always);
+            assert_eq!(checked.unwrap_err().code(), code, "{method} {map:?}");
         }
     }
 

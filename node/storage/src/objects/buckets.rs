@@ -5,6 +5,7 @@ use api::port::{
     BucketInfo, BucketList, BucketName, Caller, CreateBucket, Error, ListBuckets, Operation, Owner,
     WriteConditions,
 };
+use api::s3::ErrorCode;
 use raft_machine::queries;
 use raft_types::commands::{self, BucketTarget, DeleteBucket};
 use raft_types::records::{Action, BucketRecord};
@@ -126,6 +127,7 @@ impl Gateway {
         if denied {
             return Err(Error::AccessDenied);
         }
+        check_dns_labels(name.as_str())?;
         self.check_bucket_name(&view, &caller, &name).await?;
         let create = commands::CreateBucket {
             name,
@@ -212,6 +214,17 @@ impl Gateway {
             created: translate::millis(guarded.bucket.record.created),
         })
     }
+}
+
+/// Applies only to new buckets, so that existing ones with such a name stay usable.
+fn check_dns_labels(name: &str) -> Result<(), Error> {
+    if name.contains(".-") || name.contains("-.") {
+        return Err(Error::refused(
+            ErrorCode::InvalidBucketName,
+            "A bucket name cannot have a hyphen next to a dot. Choose another name.",
+        ));
+    }
+    Ok(())
 }
 
 /// The caller as a name of the state.

@@ -42,8 +42,10 @@ fn denied(why: impl std::fmt::Display) -> S3Error {
 pub(super) fn check(encoded: &str, fields: &Fields) -> Result<RangeInclusive<u64>, S3Error> {
     let policy: Policy =
         serde_json::from_slice(&STANDARD.decode(encoded).map_err(invalid)?).map_err(invalid)?;
-    let expiration =
-        parse_time(&policy.expiration).ok_or_else(|| invalid("expiration must be an ISO 8601 time"))?;
+    // RFC 3339 allows a space between date and time, but ISO 8601 does not.
+    let expiration = parse_time(&policy.expiration)
+        .filter(|_| !policy.expiration.trim().contains(' '))
+        .ok_or_else(|| invalid("expiration must be an ISO 8601 time, such as 2030-01-31T12:00:00Z"))?;
     if expiration < jiff::Timestamp::now().as_millisecond().unsigned_abs() {
         return Err(denied("the policy has expired"));
     }
@@ -107,5 +109,26 @@ pub(super) fn check(encoded: &str, fields: &Fields) -> Result<RangeInclusive<u64
     }) {
         Some(name) => Err(denied(format_args!("no condition covers the field {name}"))),
         None => Ok(sizes),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expiration_is_iso_8601() {
+        for (expiration, expected) in [
+            ("2999-01-01T00:00:00.000Z", None),
+            ("2999-01-01T00:00:00+00:00", None),
+            (
+                "2999-01-01 00:00:00+00:00",
+                Some(ErrorCode::InvalidPolicyDocument),
+            ),
+        ] {
+            let policy = serde_json::json!({"expiration": expiration, "conditions": []});
+            let checked = check(&STANDARD.encode(policy.to_string()), &Fields::new());
+            assert_eq!(checked.err().map(|error| error.code()), expected, "{expiration}");
+        }
     }
 }

@@ -46,6 +46,54 @@ async fn a_bucket_is_created_listed_and_deleted() {
 }
 
 #[tokio::test]
+async fn creation_is_idempotent_in_us_east_1() {
+    let mut config = config();
+    config.region = Some("us-east-1".to_owned());
+    let house = House::with(config);
+    house.gateway.add_bucket("books", "alice");
+    house.gateway.store("books", "k", "v");
+    let create = || Ask::put("/books", "");
+    create().ask(&house).await.expect(200);
+    assert_eq!(house.gateway.object("k").unwrap(), "v");
+    create()
+        .by(&house, BOB)
+        .await
+        .expect_error(409, "BucketAlreadyExists");
+
+    let tags = "<CreateBucketConfiguration><Tags><Tag><Key>a</Key><Value>b</Value></Tag></Tags></CreateBucketConfiguration>";
+    for with_settings in [
+        create().header("x-amz-acl", "public-read"),
+        create().header("x-amz-bucket-object-lock-enabled", "true"),
+        create().header("x-amz-object-ownership", "BucketOwnerEnforced"),
+        create().body(tags),
+    ] {
+        with_settings
+            .ask(&house)
+            .await
+            .expect_error(409, "BucketAlreadyOwnedByYou");
+    }
+    let publish = Ask::put("/books?acl", "").header("x-amz-acl", "public-read");
+    publish.ask(&house).await.expect(200);
+    create()
+        .ask(&house)
+        .await
+        .expect_error(409, "BucketAlreadyOwnedByYou");
+}
+
+#[tokio::test]
+async fn new_names_consist_of_dns_labels() {
+    let house = House::new();
+    for path in ["/a.-b", "/a-.b"] {
+        Ask::put(path, "")
+            .ask(&house)
+            .await
+            .expect_error(400, "InvalidBucketName");
+        Ask::get(path).ask(&house).await.expect_error(404, "NoSuchBucket");
+    }
+    Ask::put("/a-b.c", "").ask(&house).await.expect(200);
+}
+
+#[tokio::test]
 async fn buckets_are_listed_in_pages() {
     let house = House::new();
     for name in ["aaa", "bbb1", "bbb2", "bbb3", "ccc"] {
