@@ -53,7 +53,8 @@ impl Callgrind {
 }
 
 impl Probe for Callgrind {
-    const WINDOW: Duration = Duration::from_secs(4);
+    /// Long, because periodic jobs take a large and uneven share of what the nodes execute under Callgrind.
+    const WINDOW: Duration = Duration::from_secs(5);
 
     fn start(&mut self, cluster: &InitCluster) -> Result<(), SuiteError> {
         control(cluster, &["zero"])

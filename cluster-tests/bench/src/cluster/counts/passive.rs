@@ -23,7 +23,7 @@ pub(super) struct Passive {
 }
 
 impl Probe for Passive {
-    const WINDOW: Duration = Duration::from_millis(1500);
+    const WINDOW: Duration = Duration::from_secs(1);
 
     fn start(&mut self, cluster: &InitCluster) -> Result<(), SuiteError> {
         self.log_syncs = log_syncs(cluster)?;

@@ -19,7 +19,7 @@ const LOG: &str = "strace.log";
 pub(super) struct Strace(Option<Process>);
 
 impl Probe for Strace {
-    const WINDOW: Duration = Duration::from_millis(1500);
+    const WINDOW: Duration = Duration::from_secs(1);
 
     fn start(&mut self, cluster: &InitCluster) -> Result<(), SuiteError> {
         let log = cluster.machines[0].folder.join(LOG);
