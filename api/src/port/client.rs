@@ -17,7 +17,7 @@ pub struct Client {
     pub tls_version: Option<TlsVersion>,
     /// `None` for an anonymous request.
     pub auth_type: Option<AuthType>,
-    /// The time since the request was signed. `None` for Signature Version 2, which does not tell.
+    /// The time since the request was signed. `None` for a URL or form with Signature Version 2.
     pub signature_age: Option<Duration>,
 }
 

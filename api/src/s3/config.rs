@@ -33,11 +33,16 @@ pub struct S3Config {
 pub struct S3Options {
     /// Whether URLs presigned with Signature Version 2 are served.
     pub presigned_v2: bool,
+    /// Whether Signature Version 2 is accepted in the `Authorization` header.
+    pub header_v2: bool,
 }
 
 impl Default for S3Options {
     fn default() -> Self {
-        Self { presigned_v2: true }
+        Self {
+            presigned_v2: true,
+            header_v2: false,
+        }
     }
 }
 

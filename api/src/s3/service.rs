@@ -389,8 +389,13 @@ pub(super) fn parse_auth<'r>(
     domain: Option<&str>,
 ) -> Result<AuthRequest<'r>, AuthError> {
     let now = SystemTime::now();
+    let allows_v2 = if parts.headers.contains_key(AUTHORIZATION) {
+        options.header_v2
+    } else {
+        options.presigned_v2
+    };
     match parse(parts, config, now) {
-        Err(AuthError::VersionTwo) if options.presigned_v2 && !parts.headers.contains_key(AUTHORIZATION) => {
+        Err(AuthError::VersionTwo) if allows_v2 => {
             let virtual_hosted = domain
                 .zip(host(parts).ok())
                 .is_some_and(|(domain, host)| bucket_of_host(host, domain).is_some());

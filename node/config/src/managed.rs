@@ -56,6 +56,8 @@ pub struct FileSource {
     pub data_dir_warning: Option<crate::Warning>,
     /// `metadata.block_cache_size`; `None` without a file.
     pub block_cache_size: Option<usize>,
+    /// `server.header_v2`.
+    pub header_v2: bool,
 }
 
 impl fmt::Debug for FileSource {
@@ -109,6 +111,7 @@ pub(super) fn complete(config: &mut Config, tree: &Section) -> Result<(), Vec<Pr
         saved: SavedCluster::default(),
         data_dir_warning: crate::build::data_dir_warning(tree),
         block_cache_size: Some(*root.metadata.block_cache_size),
+        header_v2: *root.server.header_v2,
     };
     if let Some(path) = &file.settings_file
         && let Some(cluster) = &mut config.node.cluster

@@ -1,4 +1,4 @@
-//! Request authentication: AWS Signature Version 4 (header or presigned URL) and presigned Version 2 URLs.
+//! Request authentication: AWS Signature Versions 4 and 2, in a header or a presigned URL.
 //!
 //! [`parse`] turns a request head into an [`AuthRequest`]. It does every check and computation that needs no secret,
 //! including hashing the canonical request. [`AuthRequest::verify`] then needs only a signing key lookup and one HMAC,
@@ -15,8 +15,8 @@
 //! | `X-Amz-Algorithm=AWS4-HMAC-SHA256&…` | verified |
 //! | neither, and nothing that looks like a part of either | anonymous |
 //! | both | 400 |
-//! | `AWSAccessKeyId=…&Signature=…` (Version 2) | [`AuthError::VersionTwo`]; the service verifies it separately |
-//! | Version 2 in the header, other schemes | 400 |
+//! | `AWSAccessKeyId=…&Signature=…` or `Authorization: AWS …` (Version 2) | [`AuthError::VersionTwo`]; the service verifies it separately |
+//! | other schemes | 400 |
 //! | SigV4A (ECDSA), session tokens | refused by name |
 //!
 //! `host` and every `x-amz-*` header must be signed, and every signed header must be present. `Content-Type` and

@@ -19,7 +19,7 @@ use super::payload::{DeclaredPayload, PayloadMode, UNSIGNED_PAYLOAD, WholePayloa
 use super::presigned::Presigned;
 use super::query::{Query, SignedQuery};
 use super::scope::CredentialScope;
-use super::version_two::PresignedV2;
+use super::version_two::SignatureV2;
 use crate::port::{AuthType, Client, SecretKey};
 use crate::s3::request::{self, Target};
 
@@ -40,7 +40,7 @@ pub struct AuthRequest<'r>(Scheme<'r>);
 /// How a request is authenticated. Exhaustive, so that callers handle every case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AuthScheme {
-    /// Signature Version 4 in the Authorization header.
+    /// A signature in the Authorization header.
     Header,
     /// A signature in the query.
     Presigned,
@@ -52,7 +52,7 @@ pub enum AuthScheme {
 enum Scheme<'r> {
     Header(SignedRequest<'r>, DeclaredPayload),
     Presigned(SignedRequest<'r>, WholePayload),
-    PresignedV2(PresignedV2, WholePayload),
+    VersionTwo(SignatureV2, WholePayload),
     Anonymous(WholePayload),
     /// `STREAMING-UNSIGNED-PAYLOAD-TRAILER`, which SDKs send over HTTPS with or without credentials.
     AnonymousChunks,
@@ -115,7 +115,7 @@ pub fn parse<'r>(
     }
 }
 
-/// Like [`parse`], for a URL presigned with Signature Version 2.
+/// Like [`parse`], for a request with Signature Version 2.
 pub(in crate::s3) fn parse_version_two(
     parts: &Parts,
     target: &Target,
@@ -123,8 +123,8 @@ pub(in crate::s3) fn parse_version_two(
     virtual_hosted: bool,
     now: SystemTime,
 ) -> Result<AuthRequest<'static>, AuthError> {
-    let signed = PresignedV2::parse(parts, target, query, virtual_hosted, now)?;
-    Ok(AuthRequest(Scheme::PresignedV2(signed, whole_payload(parts)?)))
+    let signed = SignatureV2::parse(parts, target, query, virtual_hosted, now)?;
+    Ok(AuthRequest(Scheme::VersionTwo(signed, whole_payload(parts)?)))
 }
 
 impl AuthRequest<'_> {
@@ -133,7 +133,7 @@ impl AuthRequest<'_> {
     pub fn access_key(&self) -> Option<&str> {
         match &self.0 {
             Scheme::Header(signed, _) | Scheme::Presigned(signed, _) => Some(signed.credential.access_key()),
-            Scheme::PresignedV2(signed, _) => Some(&signed.access_key),
+            Scheme::VersionTwo(signed, _) => Some(&signed.access_key),
             Scheme::Anonymous(_) | Scheme::AnonymousChunks => None,
         }
     }
@@ -142,8 +142,10 @@ impl AuthRequest<'_> {
     #[must_use]
     pub const fn scheme(&self) -> AuthScheme {
         match self.0 {
-            Scheme::Header(..) => AuthScheme::Header,
-            Scheme::Presigned(..) | Scheme::PresignedV2(..) => AuthScheme::Presigned,
+            Scheme::Header(..) | Scheme::VersionTwo(SignatureV2 { date: Some(_), .. }, _) => {
+                AuthScheme::Header
+            }
+            Scheme::Presigned(..) | Scheme::VersionTwo(..) => AuthScheme::Presigned,
             Scheme::Anonymous(_) | Scheme::AnonymousChunks => AuthScheme::Anonymous,
         }
     }
@@ -155,8 +157,13 @@ impl AuthRequest<'_> {
             AuthScheme::Presigned => Some(AuthType::Query),
             AuthScheme::Anonymous => None,
         };
-        if let Scheme::Header(signed, _) | Scheme::Presigned(signed, _) = &self.0 {
-            client.signature_age = signed.date.age();
+        let date = match &self.0 {
+            Scheme::Header(signed, _) | Scheme::Presigned(signed, _) => Some(signed.date),
+            Scheme::VersionTwo(signed, _) => signed.date,
+            Scheme::Anonymous(_) | Scheme::AnonymousChunks => None,
+        };
+        if let Some(date) = date {
+            client.signature_age = date.age();
         }
     }
 
@@ -177,7 +184,7 @@ impl AuthRequest<'_> {
                 signed.verify(secret, keys)?;
                 (*payload).into()
             }
-            Scheme::PresignedV2(signed, payload) => {
+            Scheme::VersionTwo(signed, payload) => {
                 let verified = signed.verify(secret.unwrap_or_else(|| keys.decoy()));
                 secret.ok_or_else(|| AuthError::InvalidAccessKeyId(signed.access_key.as_str().into()))?;
                 verified?;
@@ -254,15 +261,7 @@ fn signed_by_header<'r>(
         date,
     } = header::parse(&parts.headers)?.ok_or(AuthError::UnsupportedType)?;
     check_region(&credential, config, Mechanism::Header)?;
-    let server = unix_seconds(now);
-    if server.abs_diff(date.seconds()) > ALLOWED_SKEW.unsigned_abs() {
-        let request = date.as_str().into();
-        return Err(AuthError::RequestTimeTooSkewed {
-            request,
-            server,
-            allowed: ALLOWED_SKEW,
-        });
-    }
+    check_skew(date, now)?;
     let payload = header::single(&parts.headers, "x-amz-content-sha256")?;
     let payload = payload.ok_or(AuthError::MissingContentSha256)?;
     let declared = DeclaredPayload::parse(payload)?;
@@ -345,6 +344,19 @@ fn whole_payload(parts: &Parts) -> Result<WholePayload, AuthError> {
         Some(value) => DeclaredPayload::parse(value)?.whole(),
         None => Ok(WholePayload::Unsigned),
     }
+}
+
+pub(super) fn check_skew(date: AmzDate, now: SystemTime) -> Result<(), AuthError> {
+    let server = unix_seconds(now);
+    if server.abs_diff(date.seconds()) > ALLOWED_SKEW.unsigned_abs() {
+        let request = date.as_str().into();
+        return Err(AuthError::RequestTimeTooSkewed {
+            request,
+            server,
+            allowed: ALLOWED_SKEW,
+        });
+    }
+    Ok(())
 }
 
 pub(super) fn check_region(

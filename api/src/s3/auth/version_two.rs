@@ -1,4 +1,4 @@
-//! Presigned URLs with Signature Version 2, the default of boto3, aws-cli 1 and `s3cmd signurl`.
+//! Signature Version 2, in a presigned URL or in the `Authorization` header.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -8,17 +8,19 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::request::Parts;
 
-use super::date::unix_seconds;
+use super::date::{AmzDate, unix_seconds};
 use super::error::{AuthError, SignatureMismatch};
 use super::header::single;
 use super::presigned::MAX_EXPIRES;
-use super::request::ALLOWED_SKEW;
+use super::request::{ALLOWED_SKEW, check_skew};
 use crate::port::SecretKey;
 use crate::s3::request::{Query, Target, names_feature};
 
-/// A parsed URL whose signature is not verified yet.
-pub(super) struct PresignedV2 {
+/// A parsed request whose signature is not verified yet.
+pub(super) struct SignatureV2 {
     pub(super) access_key: String,
+    /// The signing time of a header. A URL has none.
+    pub(super) date: Option<AmzDate>,
     signature: String,
     /// The string to sign, up to the end of the path.
     head: String,
@@ -28,7 +30,7 @@ pub(super) struct PresignedV2 {
     is_bucket: bool,
 }
 
-impl PresignedV2 {
+impl SignatureV2 {
     pub(super) fn parse(
         parts: &Parts,
         target: &Target,
@@ -36,17 +38,15 @@ impl PresignedV2 {
         virtual_hosted: bool,
         now: SystemTime,
     ) -> Result<Self, AuthError> {
-        let required = |name| {
-            query.non_empty(name).ok_or(AuthError::QueryMalformed(
-                "Query-string authentication requires the Signature, Expires and AWSAccessKeyId parameters.",
-            ))
+        let Credentials {
+            access_key,
+            signature,
+            time_line,
+            date,
+        } = match text_header(parts, "authorization")? {
+            Some(authorization) => Credentials::from_header(authorization, parts, now)?,
+            None => Credentials::from_query(query, now)?,
         };
-        let (access_key, signature, expires) = (
-            required("AWSAccessKeyId")?,
-            required("Signature")?,
-            required("Expires")?,
-        );
-        check_expiry(expires, unix_seconds(now))?;
         let header = |name| {
             single(&parts.headers, name).map(|value| String::from_utf8_lossy(value.unwrap_or_default()))
         };
@@ -59,9 +59,10 @@ impl PresignedV2 {
         };
         Ok(Self {
             access_key: access_key.to_owned(),
+            date,
             signature: signature.to_owned(),
             head: format!(
-                "{}\n{md5}\n{content_type}\n{expires}\n{amz}{resource}",
+                "{}\n{md5}\n{content_type}\n{time_line}\n{amz}{resource}",
                 parts.method
             ),
             parameters: signed_parameters(query)?,
@@ -94,12 +95,73 @@ impl PresignedV2 {
     }
 }
 
-impl std::fmt::Debug for PresignedV2 {
+impl std::fmt::Debug for SignatureV2 {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PresignedV2")
+        f.debug_struct("SignatureV2")
             .field("access_key", &self.access_key)
             .finish_non_exhaustive()
     }
+}
+
+/// The fields that a URL and a header carry in different places.
+struct Credentials<'r> {
+    access_key: &'r str,
+    signature: &'r str,
+    /// The line of the string to sign that holds `Expires` or `Date`.
+    time_line: &'r str,
+    date: Option<AmzDate>,
+}
+
+impl<'r> Credentials<'r> {
+    fn from_query(query: &'r Query<'_>, now: SystemTime) -> Result<Self, AuthError> {
+        let required = |name| {
+            query.non_empty(name).ok_or(AuthError::QueryMalformed(
+                "Query-string authentication requires the Signature, Expires and AWSAccessKeyId parameters.",
+            ))
+        };
+        let access_key = required("AWSAccessKeyId")?;
+        let signature = required("Signature")?;
+        let expires = required("Expires")?;
+        check_expiry(expires, unix_seconds(now))?;
+        Ok(Self {
+            access_key,
+            signature,
+            time_line: expires,
+            date: None,
+        })
+    }
+
+    fn from_header(authorization: &'r str, parts: &'r Parts, now: SystemTime) -> Result<Self, AuthError> {
+        let (access_key, signature) = authorization
+            .strip_prefix("AWS ")
+            .and_then(|rest| rest.rsplit_once(':'))
+            .ok_or(AuthError::HeaderMalformed(
+                "expecting \"AWS AccessKeyId:Signature\".",
+            ))?;
+        // `x-amz-date` replaces `Date`, and is signed with the other `x-amz-` headers.
+        let amz_date = text_header(parts, "x-amz-date")?;
+        let time_line = match amz_date {
+            Some(_) => "",
+            None => text_header(parts, "date")?.unwrap_or_default(),
+        };
+        // A date before 1970 is parsed as 0.
+        let date = AmzDate::parse_http(amz_date.unwrap_or(time_line))
+            .filter(|date| date.seconds() > 0)
+            .ok_or(AuthError::MissingDate)?;
+        check_skew(date, now)?;
+        Ok(Self {
+            access_key,
+            signature,
+            time_line,
+            date: Some(date),
+        })
+    }
+}
+
+/// A value that is not UTF-8 is returned as empty, which is neither a credential nor a date.
+fn text_header<'r>(parts: &'r Parts, name: &'static str) -> Result<Option<&'r str>, AuthError> {
+    let value = single(&parts.headers, name)?;
+    Ok(value.map(|bytes| std::str::from_utf8(bytes).unwrap_or_default().trim_ascii()))
 }
 
 /// The URL has no signing time, so the limit of Version 4 applies to the time that is left.

@@ -52,6 +52,8 @@ section! {
         pub drain_timeout: Duration = key(ANY_TIME).default("20s").local();
         /// Serve URLs presigned with Signature Version 2, the default of boto3, aws-cli 1 and `s3cmd signurl`.
         pub presigned_v2: bool = key(Form::Flag).default("true").local();
+        /// Accept Signature Version 2 in the `Authorization` header, for old clients that lack Version 4.
+        header_v2: bool = key(Form::Flag).default("false").local();
         /// Return 200 instead of an error for an unsigned `GET /`, for health checks that cannot use another path.
         pub root: RootAnswer = key(Form::Flag).named("root_health").default("false").local();
         /// TLS for the S3 listener. The certificate and key are re-read on reload.

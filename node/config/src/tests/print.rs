@@ -44,6 +44,7 @@ const PRINTED: &str = r#"server:
   shutdown_delay: 1m30s
   drain_timeout: 20s
   presigned_v2: true
+  header_v2: false
   root_health: false
   load_shed_threshold: 0
   admission_wait: 0s

@@ -11,6 +11,7 @@ mod deleting;
 mod documents;
 mod expected_owner;
 mod fuzz;
+mod header_v2;
 mod hostile;
 mod http2;
 mod identity;
