@@ -7,7 +7,7 @@ use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use crate::telemetry::logged;
+use crate::operations::telemetry::logged;
 
 const CONFIG: &str = "  - {name: bob, access_key_id: bob-key, secret_access_key: first-secret-of-bob, create_buckets: true}\n\
                       ui: {enabled: true}\n";

@@ -3,9 +3,9 @@
 use cluster_tests::{Client, Node, NodeConfig, backend};
 use cluster_tests_provider::{BUCKET, REGION, RealServer, ServerKind};
 
-use crate::provider_faults::until_problem;
+use crate::storage::provider_faults::until_problem;
 
-const CONFIG: &str = include_str!("../../../node/config/src/tests/seeds/orchestrator-systemd.yaml");
+const CONFIG: &str = include_str!("../../../../node/config/src/tests/seeds/orchestrator-systemd.yaml");
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_systemd_configuration_starts_serves_and_reloads() {

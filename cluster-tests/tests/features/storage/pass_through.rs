@@ -12,7 +12,7 @@ use cluster_tests_provider::{RealServer, ServerKind};
 use http::Method;
 use tempfile::TempDir;
 
-const IAM_PROXY: &str = include_str!("../../../node/config/src/tests/seeds/iam-proxy.yaml");
+const IAM_PROXY: &str = include_str!("../../../../node/config/src/tests/seeds/iam-proxy.yaml");
 const SEED: &str = "test-seed-for-vectors-0123456789abcdef";
 const CANARY: &str = "plaintext-canary";
 

@@ -7,7 +7,7 @@ use cluster_tests::machine::{Machine, grown, refusal};
 use cluster_tests::tools;
 use serde_json::json;
 
-use crate::machines::{fill, read_all};
+use crate::operations::machines::{fill, read_all};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_lost_with_an_abandoned_disk_are_reported() {

@@ -5,7 +5,7 @@ use cluster_tests::{tools, wait};
 use cluster_tests_provider::{ACCESS_KEY, BUCKET, Provider, SECRET_KEY};
 use serde_json::{Value, json};
 
-use crate::machines::{fill, read_all};
+use crate::operations::machines::{fill, read_all};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_provider_is_added_once_and_its_secret_is_never_shown() {

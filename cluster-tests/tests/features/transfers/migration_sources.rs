@@ -9,9 +9,9 @@ use cluster_tests_provider::{RealServer, ServerKind};
 use futures_util::{StreamExt, stream};
 use http::Method;
 
-use crate::job_board::admin;
-use crate::pass_through::direct;
-use crate::transfers::{PATIENCE, remote, run, with_slow_ticks};
+use crate::operations::job_board::admin;
+use crate::storage::pass_through::direct;
+use crate::transfers::commands::{PATIENCE, remote, run, with_slow_ticks};
 
 /// Compares the keys and bytes of a source bucket and a bucket of the cluster.
 pub(crate) fn rclone_check(

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use cluster_tests::{Client, Cluster, Store, wait};
 use http::Method;
 
-const PAGE: &str = include_str!("../../../docs/reference/request-costs.md");
+const PAGE: &str = include_str!("../../../../docs/reference/request-costs.md");
 const PATIENCE: Duration = Duration::from_secs(60);
 /// That nothing is sent can only be watched for a time: 150 turns of every job, and 6 reports of every node.
 const SILENCE: Duration = Duration::from_secs(3);

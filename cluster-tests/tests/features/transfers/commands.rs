@@ -11,8 +11,8 @@ use futures_util::{StreamExt, stream};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::job_board::admin;
-use crate::pass_through::direct;
+use crate::operations::job_board::admin;
+use crate::storage::pass_through::direct;
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(600);
 

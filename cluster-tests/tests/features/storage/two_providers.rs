@@ -16,7 +16,7 @@ use serde_json::Value;
 use tokio::sync::{RwLock, watch};
 use tokio::task::JoinSet;
 
-const FILE: &str = include_str!("../../../node/config/src/tests/seeds/orchestrator-nomad.yaml");
+const FILE: &str = include_str!("../../../../node/config/src/tests/seeds/orchestrator-nomad.yaml");
 /// Its sections that the harness writes itself, or that a node refuses.
 const REPLACED: [&str; 5] = ["server:", "backends:", "encryption:", "database:", "rate_limit:"];
 const QUOTA: u64 = 8 << 20;

@@ -8,7 +8,7 @@ use cluster_tests::node::binary;
 use cluster_tests::{Client, Cluster, Store, tools, wait};
 use http::Method;
 
-use crate::admin_api::TOKEN;
+use crate::operations::admin_api::TOKEN;
 
 fn run(cluster: &Cluster, line: &str) -> Said {
     admin_at(cluster.node(0).data_dir(), &line.split(' ').collect::<Vec<_>>())

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_tests::wait::until;
 use cluster_tests::{Cluster, Store, backend};
 
-use crate::job_board::admin;
+use crate::operations::job_board::admin;
 
 const SETTINGS: &str = "replication: {factor: 2, unhealthy_threshold: 1s}\n\
                         backend_circuit_breaker: {failure_threshold: 1, open_timeout: 200ms}\n";

@@ -10,10 +10,10 @@ use cluster_tests_kit::process::Process;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::admin_api::{TOKEN, curl};
-use crate::job_board::until_answer;
-use crate::key_rotation::{assert_secret, fill, prepare, read_all, rebuild};
-use crate::provider_faults::until_problem;
+use crate::keys::key_rotation::{assert_secret, fill, prepare, read_all, rebuild};
+use crate::operations::admin_api::{TOKEN, curl};
+use crate::operations::job_board::until_answer;
+use crate::storage::provider_faults::until_problem;
 
 const POLICY: &str = r#"
 path "transit/encrypt/s3-orchestrator" { capabilities = ["update"] }

@@ -10,8 +10,8 @@ use cluster_tests::{Client, Cluster, Store, backend, tools, wait};
 use http::Method;
 use serde_json::json;
 
-use crate::admin_api::{TOKEN, curl};
-use crate::job_board::{admin, until_answer};
+use crate::operations::admin_api::{TOKEN, curl};
+use crate::operations::job_board::{admin, until_answer};
 
 const OLD: &str = "q2n8Y0mJ1c7Zr5Kx9wTeLhV3uB6aDfGs4oPiNyXlE0U=";
 const NEW: &str = "Zr5Kx9wTeLhV3uB6aDfGs4oPiNyXlE0Uq2n8Y0mJ1c4=";

@@ -11,7 +11,7 @@ use cluster_tests_kit::process::Process;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::job_board::admin;
+use crate::operations::job_board::admin;
 
 const PATIENCE: Duration = Duration::from_secs(90);
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";

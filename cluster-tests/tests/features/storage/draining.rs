@@ -8,7 +8,7 @@ use cluster_tests::{Cluster, Store, backend, wait};
 use cluster_tests_provider::SECRET_KEY;
 use serde_json::{Value, json};
 
-use crate::job_board::{admin, until_answer};
+use crate::operations::job_board::{admin, until_answer};
 
 const OBJECTS: usize = 12;
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -7,8 +7,8 @@ use futures_util::future::join_all;
 use http::Method;
 use jiff::{SignedDuration, Timestamp, tz};
 
-use crate::job_board::admin;
-use crate::provider_faults::until_problem;
+use crate::operations::job_board::admin;
+use crate::storage::provider_faults::until_problem;
 
 const CLIENTS: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(300);

@@ -6,9 +6,9 @@ use cluster_tests::{Client, Cluster, Store, backend, wait};
 use http::Method;
 use serde_json::json;
 
-use crate::admin_api::{TOKEN, curl};
-use crate::job_board::{admin, until_answer};
-use crate::key_rotation::{arm_key_batch, rebuild};
+use crate::keys::key_rotation::{arm_key_batch, rebuild};
+use crate::operations::admin_api::{TOKEN, curl};
+use crate::operations::job_board::{admin, until_answer};
 
 const CANARY: &str = "plaintext-canary";
 const ON: &str = "encryption:\n  enabled: true";

@@ -6,7 +6,7 @@ use cluster_tests::{Cluster, Store, backend, wait};
 use cluster_tests_provider::{BUCKET, Dialect, RealServer, ServerKind};
 use futures_util::{StreamExt, stream};
 
-use crate::provider_faults::{node_with_one_object, until_problem};
+use crate::storage::provider_faults::{node_with_one_object, until_problem};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Requests in flight while a test writes or deletes many objects.

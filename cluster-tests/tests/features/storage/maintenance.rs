@@ -6,8 +6,8 @@ use cluster_tests::{Cluster, Node, NodeConfig, Store, backend, wait};
 use futures_util::future::join_all;
 use http::Method;
 
-use crate::job_board::{admin, until_answer};
-use crate::provider_faults::until_problem;
+use crate::operations::job_board::{admin, until_answer};
+use crate::storage::provider_faults::until_problem;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const OBJECTS: usize = 120;

@@ -10,10 +10,10 @@ use cluster_tests::{Answer, Client, Cluster, Store, tools, wait};
 use cluster_tests_provider::{RealServer, ServerKind};
 use http::Method;
 
-use crate::job_board::admin;
-use crate::migration_sources::rclone_check;
-use crate::pass_through::direct;
-use crate::transfers::{PATIENCE, run};
+use crate::operations::job_board::admin;
+use crate::storage::pass_through::direct;
+use crate::transfers::commands::{PATIENCE, run};
+use crate::transfers::migration_sources::rclone_check;
 
 const TEST: &str = "moving a MinIO";
 const BUCKETS: [&str; 3] = ["site", "store", "vault"];
@@ -161,7 +161,7 @@ async fn assert_permissions(address: SocketAddr) {
 
 /// Runs the guide's search on the server's drive. Returns the command that verifies with its result.
 fn search_drive(server: &RealServer, home: &Path) -> String {
-    let guide = include_str!("../../../docs/guides/move-from-minio.md");
+    let guide = include_str!("../../../../docs/guides/move-from-minio.md");
     let block = guide.split("```").find(|block| block.contains("xl.meta"));
     let script = block.unwrap().strip_prefix("sh").unwrap();
     let mut search = tools::command(Path::new("/bin/sh"), home);

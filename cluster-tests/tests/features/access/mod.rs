@@ -1,0 +1,5 @@
+//! Users, credentials and access to the console.
+
+mod console_access;
+mod credentials;
+mod users;

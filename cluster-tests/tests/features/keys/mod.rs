@@ -1,0 +1,5 @@
+//! Master keys, key rotation and conversion of encrypted objects.
+
+mod conversion;
+mod key_rotation;
+mod vault;

@@ -1,0 +1,14 @@
+//! End-to-end tests of each feature on real processes.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking"
+)]
+
+mod access;
+mod keys;
+mod operations;
+mod storage;
+mod transfers;

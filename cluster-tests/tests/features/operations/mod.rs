@@ -1,0 +1,13 @@
+//! Installing, administering and monitoring a cluster.
+
+pub(crate) mod admin_api;
+mod automation;
+mod console;
+mod first_start;
+mod installation;
+pub(crate) mod job_board;
+mod machines;
+mod managed_settings;
+mod monitoring;
+mod status;
+pub(crate) mod telemetry;
