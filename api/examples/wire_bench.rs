@@ -105,7 +105,8 @@ fn request(payload: &str, data: &Bytes, chunk: Option<usize>) -> Request {
 }
 
 fn chunked(seed: &str, data: &[u8], size: usize, signed: bool) -> Vec<u8> {
-    let (mut wire, mut previous) = (Vec::with_capacity(data.len() * 9 / 8), seed.to_owned());
+    let mut wire = Vec::with_capacity(data.len() * 9 / 8);
+    let mut previous = seed.to_owned();
     for chunk in data.chunks(size).chain([&b""[..]]) {
         wire.extend_from_slice(format!("{:x}", chunk.len()).as_bytes());
         if signed {
@@ -132,13 +133,17 @@ struct Cost {
 
 /// Runs `once` for a while.
 async fn cost(mut once: impl AsyncFnMut()) -> Cost {
-    let (warm, mut count) = (Instant::now(), 0u32);
+    let warm = Instant::now();
+    let mut count = 0u32;
     while warm.elapsed() < EACH / 20 || count == 0 {
         once().await;
         count += 1;
     }
-    let (begun, cpu, batch) = (Instant::now(), cpu_time(), count.div_ceil(10));
-    let (mut runs, mut wall) = (0, Duration::MAX);
+    let begun = Instant::now();
+    let cpu = cpu_time();
+    let batch = count.div_ceil(10);
+    let mut runs = 0;
+    let mut wall = Duration::MAX;
     while begun.elapsed() < EACH {
         let batch_begun = Instant::now();
         for _ in 0..batch {

@@ -37,7 +37,9 @@ pub(crate) fn moment(millis: u64) -> String {
 /// A time span in its two largest units.
 pub(crate) fn span(millis: u64) -> String {
     let seconds = millis / 1000;
-    let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
+    let days = seconds / 86_400;
+    let hours = seconds / 3600 % 24;
+    let minutes = seconds / 60 % 60;
     match (days, hours, minutes) {
         (0, 0, 0) if millis < 10_000 => format!("{:.1} s", millis as f64 / 1000.0),
         (0, 0, 0) => format!("{seconds} s"),

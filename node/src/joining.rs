@@ -35,10 +35,8 @@ pub(crate) async fn request(
                 .is_some(),
             (_, false) => true,
         };
-        let (token, addresses) = (
-            derived_token(&crate::secret::open(local)?),
-            vec![discovery.addresses_file.display().to_string()],
-        );
+        let token = derived_token(&crate::secret::open(local)?);
+        let addresses = vec![discovery.addresses_file.display().to_string()];
         return Ok(joins.then_some(Join { token, addresses }));
     }
     Ok(match (&cluster.join, condition) {

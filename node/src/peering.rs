@@ -39,10 +39,8 @@ impl Peers {
         cluster: &ClusterConfig,
         administrator: &Administrator,
     ) -> Result<(Self, Peering), AssembleError> {
-        let (own, tls) = (
-            &access.own,
-            access.tls.clone().ok_or("the node has no certificates")?,
-        );
+        let own = &access.own;
+        let tls = access.tls.clone().ok_or("the node has no certificates")?;
         let socket = bind(&cluster.peer_addr)?;
         let (invited, machines) = mpsc::channel(1);
         let (listener, calls) = ProvenListener::start_with_invited(
@@ -51,7 +49,8 @@ impl Peers {
             ListenerLimits::default(),
             Some(invited),
         );
-        let ((of_raft, incoming), mut tasks) = (mpsc::channel(WAITING_STREAMS), JoinSet::new());
+        let (of_raft, incoming) = mpsc::channel(WAITING_STREAMS);
+        let mut tasks = JoinSet::new();
         let renewal = Renewal {
             access: access.clone(),
             cluster: cluster.clone(),

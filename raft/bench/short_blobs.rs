@@ -23,7 +23,9 @@ pub(crate) struct Search {
 }
 
 pub(crate) fn search(handle: &MetadataHandle) -> Result<Search, Failure> {
-    let (mut found, mut with_rows, mut after) = (Vec::new(), Vec::new(), None);
+    let mut found = Vec::new();
+    let mut with_rows = Vec::new();
+    let mut after = None;
     for _ in 0..PAGES {
         let begun = Instant::now();
         let view = handle.local_view();

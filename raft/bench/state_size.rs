@@ -172,7 +172,8 @@ async fn write(session: &Session, place: Place, numbers: Range<u64>, copies: u32
     let next = Arc::new(AtomicU64::new(numbers.start));
     let mut writers = tokio::task::JoinSet::new();
     for _ in 0..WRITERS {
-        let (session, next) = (session.clone(), Arc::clone(&next));
+        let session = session.clone();
+        let next = Arc::clone(&next);
         writers.spawn(async move {
             loop {
                 let number = next.fetch_add(1, Ordering::Relaxed);

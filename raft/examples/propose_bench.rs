@@ -92,7 +92,8 @@ where
     let started = Instant::now();
     let mut running = tokio::task::JoinSet::new();
     for _ in 0..tasks {
-        let (count, work) = (Arc::clone(&count), work.clone());
+        let count = Arc::clone(&count);
+        let work = work.clone();
         running.spawn(async move {
             while started.elapsed() < limit {
                 work().await?;

@@ -222,10 +222,8 @@ impl Rule {
             days,
             expired_object_delete_marker: marker,
         } = self.expiration.as_ref().unwrap_or(&none);
-        let (noncurrent, abort) = (
-            self.noncurrent_version_expiration.as_ref(),
-            self.abort_incomplete_multipart_upload.as_ref(),
-        );
+        let noncurrent = self.noncurrent_version_expiration.as_ref();
+        let abort = self.abort_incomplete_multipart_upload.as_ref();
         let all_days = [
             *days,
             noncurrent.map(|action| action.noncurrent_days),

@@ -150,10 +150,8 @@ pub(crate) fn retention_of(name: Option<&str>, until: Option<&str>) -> Result<Op
 
 /// The `Retention` document of a version.
 pub fn retention_document(retention: Retention) -> String {
-    let (mode, until) = (
-        mode_name(retention.mode).to_owned(),
-        iso8601(UnixMillis(retention.until.0)),
-    );
+    let mode = mode_name(retention.mode).to_owned();
+    let until = iso8601(UnixMillis(retention.until.0));
     xml::write(
         "Retention",
         &RetentionXml {

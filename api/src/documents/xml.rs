@@ -26,7 +26,9 @@ pub(super) fn malformed<T>(reason: impl std::fmt::Display) -> Result<T, Invalid>
 pub(super) fn parse<T: DeserializeOwned>(text: &str, root: &str) -> Result<T, Invalid> {
     // The reader would skip a byte order mark without counting its bytes.
     let text = text.trim_start_matches('\u{feff}');
-    let (mut reader, mut depth, mut roots) = (Reader::from_str(text), 0, 0);
+    let mut reader = Reader::from_str(text);
+    let mut depth = 0;
+    let mut roots = 0;
     let declarations = ['"', '\''].map(|quote| format!(" xmlns={quote}{NAMESPACE}{quote}"));
     let mut stripped = String::with_capacity(text.len());
     loop {

@@ -47,7 +47,8 @@ async fn main() -> Outcome<()> {
     let body = Bytes::from(vec![7; SMALL]);
     let to = Arc::clone(&backend);
     let put = clients(&plan, move |number| {
-        let (backend, body) = (Arc::clone(&to), body.clone());
+        let backend = Arc::clone(&to);
+        let body = body.clone();
         async move {
             backend
                 .put(&key(number)?, Body::from_bytes(body), PutOptions::default())
@@ -149,7 +150,9 @@ where
     let started = Instant::now();
     let tasks: Vec<_> = (0..plan.clients)
         .map(|_| {
-            let (next, operation, ops) = (Arc::clone(&next), operation.clone(), plan.ops);
+            let next = Arc::clone(&next);
+            let operation = operation.clone();
+            let ops = plan.ops;
             tokio::spawn(async move {
                 loop {
                     let number = next.fetch_add(1, Ordering::Relaxed);

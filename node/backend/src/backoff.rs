@@ -170,10 +170,8 @@ mod tests {
         backend: &Backoff<MemoryBackend>,
         kinds: impl Fn(u32) -> Option<ErrorKind> + Sync,
     ) -> (Result<()>, u32) {
-        let (key, tries) = (
-            BackendKey::parse(".holdfast/identity").unwrap(),
-            AtomicU32::new(0),
-        );
+        let key = BackendKey::parse(".holdfast/identity").unwrap();
+        let tries = AtomicU32::new(0);
         let request = || -> Reply<'_, ()> {
             Box::pin(async {
                 let kind = kinds(tries.fetch_add(1, Ordering::Relaxed));
@@ -204,7 +202,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn nothing_is_sent_until_retry_after_has_passed() {
-        let (backend, retry_after) = (backend(), Some(Duration::from_secs(60)));
+        let backend = backend();
+        let retry_after = Some(Duration::from_secs(60));
         let began = Instant::now();
         assert_eq!(
             call(&backend, |_| Some(ErrorKind::Throttled { retry_after }))

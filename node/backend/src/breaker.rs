@@ -60,7 +60,8 @@ impl<B: Backend> Breaker<B> {
         let body = body.map_stream(|mut stream| {
             is_streamed = true;
             let circuit = Arc::clone(&self.circuit);
-            let (mut unread_for, mut unread_since) = (Duration::ZERO, Some(Instant::now()));
+            let mut unread_for = Duration::ZERO;
+            let mut unread_since = Some(Instant::now());
             Box::pin(poll_fn(move |cx| {
                 if let Some(since) = unread_since.take() {
                     unread_for += since.elapsed();

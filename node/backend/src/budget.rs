@@ -286,7 +286,8 @@ mod tests {
     #[tokio::test]
     async fn who_has_used_up_a_share_waits_and_holds_up_nobody_else() {
         let memory = BodyMemory::new(10);
-        let (greedy, modest) = (memory.share(6), memory.share(6));
+        let greedy = memory.share(6);
+        let modest = memory.share(6);
         let all_of_it = greedy.take(8).await;
         assert_eq!((greedy.in_use(), memory.in_use()), (6, 6));
         assert!(greedy.try_take(1).is_none());
@@ -325,7 +326,8 @@ mod tests {
         let memory = BodyMemory::new(100);
         let held = Arc::new(AtomicU64::new(0));
         let takers = (0..64_u64).map(|number| {
-            let (memory, held) = (memory.clone(), Arc::clone(&held));
+            let memory = memory.clone();
+            let held = Arc::clone(&held);
             tokio::spawn(async move {
                 for round in 0..200 {
                     let bytes = 1 + (number * 31 + round * 17) % 60;

@@ -18,11 +18,9 @@ mod tests {
     use crate::conformance::Fixture;
 
     async fn fixture() -> Fixture {
-        let (folder, server, name) = (
-            tempfile::tempdir().unwrap(),
-            Arc::new(DiskServer::default()),
-            "disk".parse().unwrap(),
-        );
+        let folder = tempfile::tempdir().unwrap();
+        let server = Arc::new(DiskServer::default());
+        let name = "disk".parse().unwrap();
         server.offer(&name, folder.path());
         let connect: Connect = Arc::new(move || {
             let _ = &folder;

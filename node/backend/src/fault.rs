@@ -113,8 +113,9 @@ impl<B: Backend> Faulty<B> {
             }
             Fault::Late(make) => {
                 let whole = self.take(key, body).await?;
-                let (inner, key_later, released) =
-                    (Arc::clone(&self.inner), key.clone(), self.script.released());
+                let inner = Arc::clone(&self.inner);
+                let key_later = key.clone();
+                let released = self.script.released();
                 let put = async move {
                     released.await;
                     // It arrives when nobody waits for it any more: what comes of it is the test's

@@ -164,7 +164,8 @@ impl FsBackend {
             Content::Whole(bytes) => ReadBody::from_bytes(bytes),
             Content::Pieces(pieces) => {
                 let length = pieces.length();
-                let (name, of) = (Arc::clone(&self.name), key.clone());
+                let name = Arc::clone(&self.name);
+                let of = key.clone();
                 let failed = move |failure: Failure| failure.into_error(Operation::Get, &name, Some(&of));
                 let stream = pieces.map(move |piece| piece.map_err(&failed));
                 ReadBody::from_stream(length, Box::pin(stream), &self.name, key)
@@ -222,7 +223,8 @@ impl Backend for FsBackend {
     fn delete<'a>(&'a self, targets: &'a [Target]) -> Reply<'a, Vec<Result<()>>> {
         Box::pin(async move {
             Target::check_batch(targets, &self.name)?;
-            let (tree, batch) = (Arc::clone(&self.tree), targets.to_vec());
+            let tree = Arc::clone(&self.tree);
+            let batch = targets.to_vec();
             let step = self
                 .tree
                 .threads()
@@ -239,7 +241,8 @@ impl Backend for FsBackend {
 
     fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page> {
         Box::pin(async move {
-            let (tree, request) = (Arc::clone(&self.tree), request.clone());
+            let tree = Arc::clone(&self.tree);
+            let request = request.clone();
             self.tree
                 .threads()
                 .step(move || walk::list(&tree, &request))
@@ -250,7 +253,8 @@ impl Backend for FsBackend {
 
     fn tidy<'a>(&'a self, prefix: &'a KeyPrefix) -> Reply<'a, ()> {
         Box::pin(async move {
-            let (tree, prefix) = (Arc::clone(&self.tree), prefix.clone());
+            let tree = Arc::clone(&self.tree);
+            let prefix = prefix.clone();
             self.tree
                 .threads()
                 .step(move || remove::tidy(&tree, prefix.folder_path()))

@@ -47,7 +47,8 @@ impl<B: Backend> Guard<B> {
     /// The prefix is too long to form a key.
     pub fn new(inner: B, prefix: KeyPrefix, expected: Identity) -> Result<Self, KeyError> {
         let identity_key = BackendKey::identity(&prefix)?;
-        let (verdict, first) = (Mutex::new(None), AsyncMutex::new(()));
+        let verdict = Mutex::new(None);
+        let first = AsyncMutex::new(());
         Ok(Self {
             inner,
             prefix,

@@ -177,7 +177,8 @@ pub async fn vacate(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Identi
         Verdict::Ours => {}
         verdict => return Err(not_ours(backend, Operation::Delete, verdict)),
     }
-    let (home, identity_key) = (prefix.home(), identity_key(backend, prefix, Operation::Delete)?);
+    let home = prefix.home();
+    let identity_key = identity_key(backend, prefix, Operation::Delete)?;
     let folders = ["keyring", "probe"].map(|folder| format!("{home}{folder}/"));
     let is_own = |key: &BackendKey| {
         *key == identity_key || folders.iter().any(|folder| key.as_str().starts_with(folder))

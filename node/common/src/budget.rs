@@ -141,7 +141,8 @@ mod tests {
             day: 31,
             zone: TimeZone::get("America/Los_Angeles").unwrap(),
         };
-        let (february, march) = (at("2027-02-28T08:00Z"), at("2027-03-31T07:00Z"));
+        let february = at("2027-02-28T08:00Z");
+        let march = at("2027-03-31T07:00Z");
         assert_eq!(billing.period(2027 * 12 + 1), february..march);
         assert_eq!(
             [february - 1, february, march].map(|time| billing.month_at(time) - 2027 * 12),

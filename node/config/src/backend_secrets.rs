@@ -61,7 +61,8 @@ impl BackendSecrets {
             Credentials::Key(key) => key.clone(),
             Credentials::Chain(chain) => return Some(chain.clone()),
         };
-        let (all, backend) = (self.clone(), backend.clone());
+        let all = self.clone();
+        let backend = backend.clone();
         Some(KeySource::new(move || {
             all.get(&backend).unwrap_or_else(|| first.clone())
         }))

@@ -203,7 +203,8 @@ impl<'a> Check<'a> {
                     .map_or(Value::Invalid, Value::Texts)
             }
             (Form::Secrets, Raw::Array(_, items)) => {
-                let (mut lines, mut is_valid) = (String::new(), true);
+                let mut lines = String::new();
+                let mut is_valid = true;
                 for (index, item) in items.iter().enumerate() {
                     match self.scalar(Form::Secret, item, &format!("{path}[{index}]")) {
                         Value::Secret(secret) => lines.extend([secret.expose(), "\0"]),

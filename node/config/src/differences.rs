@@ -68,7 +68,8 @@ impl Found {
     }
 
     fn items(&mut self, old: &[Section], new: &[Section], path: &str, key: &Key) {
-        let (old, new) = (named(old), named(new));
+        let old = named(old);
+        let new = named(new);
         let find = |items: &[Named<'_>], name: &str| items.iter().position(|(other, _)| other == name);
         for (name, item) in &old {
             let path = format!("{path}[{name}]");
@@ -84,7 +85,8 @@ impl Found {
             let names = items.iter().map(|(name, _)| name.clone());
             names.filter(|name| find(others, name).is_some()).collect()
         };
-        let (before, after) = (order(&old, &new), order(&new, &old));
+        let before = order(&old, &new);
+        let after = order(&new, &old);
         if before != after {
             let told = |names: &[String]| Some(shortened(format!("in the order {}", names.join(", "))));
             self.add(path.to_owned(), told(&before), told(&after), key);

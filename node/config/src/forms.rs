@@ -128,7 +128,8 @@ pub fn parse_size(text: &str) -> Result<u64, &'static str> {
     const FORM: &str = "expected a number of bytes, such as 10737418240, 256MB or 1.5GiB";
     let text = text.trim_end();
     let (number, unit) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
-    let (number, unit) = (number.trim_end(), unit.to_ascii_lowercase());
+    let number = number.trim_end();
+    let unit = unit.to_ascii_lowercase();
     let value = number.parse::<f64>().map_err(|_| FORM)?;
     // Only a number with an exponent goes through a float, so that large integers stay exact.
     let number = if number.contains(['e', 'E']) {

@@ -266,7 +266,8 @@ impl Loader {
         }
         let mut check = Check::new(&self.layers, self.environment.as_ref());
         let root = check.root(schema::ROOT);
-        let (mut problems, mut warnings) = (self.problems, self.warnings);
+        let mut problems = self.problems;
+        let mut warnings = self.warnings;
         warnings.extend(check.warnings);
         // What is wrong with a key as YAML may make it wrong as a setting, too: said once.
         let as_yaml = problems.len();

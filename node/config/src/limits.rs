@@ -31,7 +31,8 @@ pub struct RequestLimits {
 
 impl RequestLimits {
     pub(crate) fn build(root: &RootKeys, problems: &mut Vec<Problem>) -> Self {
-        let (server, keys) = (&root.server, &root.rate_limit);
+        let server = &root.server;
+        let keys = &root.rate_limit;
         let mut trusted_proxies = Vec::new();
         for (place, text) in keys.trusted_proxies.iter().flatten().enumerate() {
             match text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)) {

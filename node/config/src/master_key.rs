@@ -99,7 +99,8 @@ pub(super) fn find(keys: &EncryptionKeys, problems: &mut Vec<Problem>) -> Option
 }
 
 pub(super) fn previous(keys: &EncryptionKeys, problems: &mut Vec<Problem>) -> Vec<MasterKeySource> {
-    let (mut sources, lines) = (Vec::new(), keys.previous_keys.value());
+    let mut sources = Vec::new();
+    let lines = keys.previous_keys.value();
     for (index, line) in lines
         .iter()
         .flat_map(|lines| lines.expose().split_terminator(['\0', '\n']))

@@ -57,7 +57,8 @@ fn micros(name: &str, work: impl FnMut() -> Result<()>) -> Result<()> {
 
 fn keyring() -> Result<Arc<Keyring>> {
     let master = MasterKey::generate()?;
-    let (domain, version) = (DomainId::generate()?, MasterVersion(1));
+    let domain = DomainId::generate()?;
+    let version = MasterVersion(1);
     let key = KeyRef {
         id: KeyId::generate()?,
         version: KeyVersion(1),
@@ -126,7 +127,8 @@ fn seal(
     let blob = BlobId::generate()?;
     let sealer = encryption.sealer(BUCKET, blob, ChunkSize::DEFAULT)?;
     let mut encoder = Encoder::new(sealer, plaintext.len() as u64, plan(blob)?)?;
-    let (layout, protection) = (*encoder.layout(), *encoder.protection());
+    let layout = *encoder.layout();
+    let protection = *encoder.protection();
     let mut sink = |bytes: Bytes| match &mut keep {
         Some(keep) => keep.extend_from_slice(&bytes),
         None => drop(black_box(bytes)),

@@ -100,7 +100,8 @@ pub struct DataKey(AwsLc);
 impl DataKey {
     /// Encrypts a chunk. The nonce is random, because a part can be uploaded again with other bytes.
     pub fn seal(&self, part: Part, index: u64, plaintext: &[u8]) -> Result<Bytes, Error> {
-        let (mut nonce, associated) = ([0; NONCE_LEN], part.associated_data(index));
+        let mut nonce = [0; NONCE_LEN];
+        let associated = part.associated_data(index);
         getrandom::fill(&mut nonce).map_err(|_| Error::Refused)?;
         let mut chunk = BytesMut::with_capacity(plaintext.len() + OVERHEAD as usize);
         [&associated[..PREFIX], &nonce, plaintext]
@@ -265,10 +266,8 @@ mod tests {
     #[test]
     fn a_chunk_opens_only_at_its_position_and_with_a_known_seed() {
         let keys = |seed, previous: &[&'static str]| EnvelopeKeys::new(seed, previous.iter().copied(), true);
-        let (wrapped, part) = (
-            keys("old", &[]).generate().unwrap(),
-            Part { number: 1, length: 4 },
-        );
+        let wrapped = keys("old", &[]).generate().unwrap();
+        let part = Part { number: 1, length: 4 };
         let key = keys("new", &["old"]).data_key(&wrapped).unwrap();
         let chunk = key.seal(part, 0, b"text").unwrap();
         assert_eq!(key.open(part, 0, chunk.clone().into()).unwrap(), "text");

@@ -146,7 +146,8 @@ impl Upstream {
         if request.method == Method::PUT || request.method == Method::POST {
             request.headers.insert(CONTENT_LENGTH, length.into());
         }
-        let (target, (failed, mut sent)) = (target(&request), oneshot::channel());
+        let target = target(&request);
+        let (failed, mut sent) = oneshot::channel();
         let body = Outgoing {
             body: Mutex::new(request.body),
             left: length,
@@ -168,7 +169,8 @@ impl Upstream {
         for name in NOT_FORWARDED {
             head.headers.remove(*name);
         }
-        let (length, limit) = (body.size_hint().exact(), self.timeout);
+        let length = body.size_hint().exact();
+        let limit = self.timeout;
         let pieces = stream::try_unfold(body.into_data_stream(), move |mut pieces| async move {
             let next = timeout(limit, pieces.next()).await.map_err(|_| UNAVAILABLE)?;
             Ok(next

@@ -168,10 +168,8 @@ impl AdminService {
 
     /// Refuses a drain that would leave a bucket with its own policy too few backends.
     fn check_buckets(&self, backend: &Named) -> Result<(), Error> {
-        let (policy, mut staying) = (
-            self.backends.policy(),
-            queries::backends(&self.metadata.local()).map_err(fault)?,
-        );
+        let policy = self.backends.policy();
+        let mut staying = queries::backends(&self.metadata.local()).map_err(fault)?;
         staying.retain(|(id, row)| *id != backend.id && row.state == BackendState::Active);
         for (bucket, own) in &policy.buckets {
             let factor = own.factor.unwrap_or(policy.replication.factor) as usize;
@@ -190,7 +188,9 @@ impl AdminService {
     fn check_capacity(&self, backend: &Named) -> Result<(), Error> {
         let view = self.metadata.local();
         let factor = u64::from(self.backends.policy().replication.factor);
-        let (mut needed, mut all, mut staying) = (0_u64, 0_u64, Vec::new());
+        let mut needed = 0_u64;
+        let mut all = 0_u64;
+        let mut staying = Vec::new();
         for other in self.backends.candidates(&view).map_err(fault)? {
             let stored = queries::backend_counters(&view, other.backend)
                 .map_err(fault)?

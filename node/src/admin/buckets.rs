@@ -37,7 +37,8 @@ impl Buckets for Administrator {
         &self,
         request: Request<PreviewLifecycleRequest>,
     ) -> Result<Response<LifecyclePreview>, Status> {
-        let (service, request) = (self.service()?, request.into_inner());
+        let service = self.service()?;
+        let request = request.into_inner();
         let policy = service.backends.policy();
         Ok(Response::new(
             service

@@ -30,16 +30,15 @@ const PAGE: usize = 1000;
 #[tonic::async_trait]
 impl Keys for Administrator {
     async fn list_keys(&self, request: Request<ListKeysRequest>) -> Result<Response<KeyList>, Status> {
-        let (service, after) = (
-            self.service()?,
-            request
-                .into_inner()
-                .after
-                .as_deref()
-                .map(bucket_name)
-                .transpose()?,
-        );
-        let (keys, mut reports) = (Arc::clone(&service.keys), service.latest_reports().await?);
+        let service = self.service()?;
+        let after = request
+            .into_inner()
+            .after
+            .as_deref()
+            .map(bucket_name)
+            .transpose()?;
+        let keys = Arc::clone(&service.keys);
+        let mut reports = service.latest_reports().await?;
         reports.retain(|_, received| received.age < LIVE_WITHIN);
         let backups = service.config.lock().node.backup.clone();
         let list = service.query(move |tables| {
@@ -75,7 +74,8 @@ impl Keys for Administrator {
         &self,
         request: Request<RotateBucketKeyRequest>,
     ) -> Result<Response<BucketKey>, Status> {
-        let (service, admin) = (self.service()?, api::admin::authenticated_admin(&request)?);
+        let service = self.service()?;
+        let admin = api::admin::authenticated_admin(&request)?;
         let name = bucket_name(&request.into_inner().bucket)?;
         let find = async |name: BucketName| {
             let found = service.query(move |tables| {
@@ -92,7 +92,8 @@ impl Keys for Administrator {
             });
             found.await
         };
-        let (keys, (bucket, _)) = (Arc::clone(&service.keys), find(name.clone()).await?);
+        let keys = Arc::clone(&service.keys);
+        let (bucket, _) = find(name.clone()).await?;
         // A separate task, so that a client disconnect cannot interrupt it.
         let rotated = tokio::spawn(async move { keys.rotate(bucket).await }).await;
         rotated.unwrap_or(Err(KeysError::Ended)).map_err(failed)?;
@@ -125,7 +126,8 @@ impl Keys for Administrator {
         };
         let holds = service.held_by(job).await?;
         let conversion = service.query(move |tables| {
-            let (record, mut total) = (queries::job(tables, job[0].name()).map_err(fault)?, 0);
+            let record = queries::job(tables, job[0].name()).map_err(fault)?;
+            let mut total = 0;
             for (bucket, _) in queries::buckets_after(tables, None, usize::MAX).map_err(fault)? {
                 let counters = queries::bucket_counters(tables, bucket).map_err(fault)?;
                 total += counters.objects + counters.versions;

@@ -35,7 +35,8 @@ impl AdminService {
         }
         let transfers = raft_machine::queries::transfers(&self.metadata.local()).unwrap_or_default();
         let attached = self.backends.all();
-        let (mut found, mut is_complete) = (Vec::new(), attached.len() >= settings.backends.len());
+        let mut found = Vec::new();
+        let mut is_complete = attached.len() >= settings.backends.len();
         for attached in attached {
             for bucket in &settings.buckets {
                 let Ok(prefix) = KeyPrefix::parse(bucket.name.as_str()) else {

@@ -141,7 +141,8 @@ impl AdminService {
                 "a token needs at least one use and a nonzero lifetime".to_owned(),
             ));
         }
-        let (mut id, mut secret) = ([0; 16], [0; 32]);
+        let mut id = [0; 16];
+        let mut secret = [0; 32];
         getrandom::fill(&mut id)
             .and_then(|()| getrandom::fill(&mut secret))
             .map_err(|error| {

@@ -36,13 +36,11 @@ impl Placement for Administrator {
 
     async fn cordon(&self, request: Request<CordonRequest>) -> Result<Response<CordonResponse>, Status> {
         let admin = api::admin::authenticated_admin(&request)?;
-        let (
-            service,
-            CordonRequest {
-                backend: name,
-                cordoned,
-            },
-        ) = (self.service()?, request.into_inner());
+        let service = self.service()?;
+        let CordonRequest {
+            backend: name,
+            cordoned,
+        } = request.into_inner();
         let found = service.query(move |tables| {
             require(tables, Feature::Placement)?;
             backend_named(tables, &name)
@@ -132,7 +130,8 @@ impl Placement for Administrator {
                 });
             }
             if response.replicas.is_empty() {
-                let (result, detail) = ("damaged".to_owned(), "no replica is left".to_owned());
+                let result = "damaged".to_owned();
+                let detail = "no replica is left".to_owned();
                 response.replicas.push(ReplicaVerification {
                     blob: blob.to_string(),
                     backend: String::new(),
@@ -163,13 +162,12 @@ fn record(tables: &impl ReadTables, backend: BackendId) -> Result<BackendRecord,
 
 fn rebalance(tables: &View, backends: &Backends) -> Result<Rebalance, Error> {
     require(tables, Feature::Placement)?;
-    let (policy, plan) = (
-        backends.policy(),
-        RebalancePlan::new(backends, tables).map_err(fault)?,
-    );
+    let policy = backends.policy();
+    let plan = RebalancePlan::new(backends, tables).map_err(fault)?;
     let mut flows = Vec::new();
     for (step, bytes) in plan.balance.flows() {
-        let (from, to) = (record(tables, step.from)?.name, record(tables, step.to)?.name);
+        let from = record(tables, step.from)?.name;
+        let to = record(tables, step.to)?.name;
         let replicas = bytes.div_ceil(plan.mean_bytes);
         let delete = replicas.div_ceil(MAX_DELETE_BATCH as u64);
         let read = Counts {
@@ -196,7 +194,8 @@ fn rebalance(tables: &View, backends: &Backends) -> Result<Rebalance, Error> {
         });
     }
     let job = queries::job(tables, JobId::Rebalance.name()).map_err(fault)?;
-    let (progress, settings) = (Progress::of(&job), policy.maintenance.rebalance);
+    let progress = Progress::of(&job);
+    let settings = policy.maintenance.rebalance;
     let cordoned = queries::backends(tables)
         .map_err(fault)?
         .into_iter()

@@ -44,7 +44,8 @@ impl Sample {
 
 impl AdminService {
     pub(super) async fn sample(&self, attached: &AttachedBackend) -> Result<Sample, Error> {
-        let (cluster, backend) = (self.identity.cluster, attached.id);
+        let cluster = self.identity.cluster;
+        let backend = attached.id;
         let copies = self.query(move |tables| draw(tables, cluster, backend)).await?;
         timeout(LONGEST_LOOK, look_for(attached, &copies))
             .await
@@ -63,7 +64,8 @@ fn draw(
     cluster: ClusterId,
     backend: BackendId,
 ) -> Result<Vec<(PhysicalKey, Replica)>, Error> {
-    let (mut copies, mut after) = (Vec::new(), None);
+    let mut copies = Vec::new();
+    let mut after = None;
     for _ in 0..PAGES {
         let page = queries::blobs_after(tables, after, PAGE).map_err(fault)?;
         after = page.last().map(|(blob, _)| *blob);

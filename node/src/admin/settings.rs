@@ -99,7 +99,8 @@ impl AdminService {
         loop {
             let received = self.latest_reports().await?;
             let view = self.metadata.local();
-            let (mut waiting, mut may_come) = (Vec::new(), false);
+            let mut waiting = Vec::new();
+            let mut may_come = false;
             for (node, record) in queries::nodes(&view).map_err(fault)? {
                 let received = received.get(&node);
                 if received.is_some_and(|received| received.report.about.settings_revision >= revision) {

@@ -31,7 +31,8 @@ impl Usage for Administrator {
         &self,
         request: Request<GetBackendUsageRequest>,
     ) -> Result<Response<GetBackendUsageResponse>, Status> {
-        let (service, month) = (self.service()?, parse_month(request.into_inner().month)?);
+        let service = self.service()?;
+        let month = parse_month(request.into_inner().month)?;
         service.report_own_usage().await;
         let policy = service.backends.policy();
         let backends = service.query(move |tables| {
@@ -69,7 +70,8 @@ impl Usage for Administrator {
         &self,
         request: Request<ListClientUsageRequest>,
     ) -> Result<Response<ListClientUsageResponse>, Status> {
-        let (service, ListClientUsageRequest { month, by, after }) = (self.service()?, request.into_inner());
+        let service = self.service()?;
+        let ListClientUsageRequest { month, by, after } = request.into_inner();
         let month = parse_month(month)?.unwrap_or_else(|| Billing::default().month_at(SystemClock.now().0));
         let subject = match by.as_str() {
             "bucket" => Subject::Bucket,
@@ -126,7 +128,9 @@ fn backends(
     policy: &StoragePolicy,
     month: Option<u32>,
 ) -> Result<Vec<BackendUsage>, Error> {
-    let (now, unlisted, mut all) = (SystemClock.now().0, BudgetSettings::default(), Vec::new());
+    let now = SystemClock.now().0;
+    let unlisted = BudgetSettings::default();
+    let mut all = Vec::new();
     for (id, row) in queries::backends(tables).map_err(fault)? {
         let settings = policy.budgets.get(&row.name).unwrap_or(&unlisted);
         let current = settings.billing.month_at(now);
@@ -157,12 +161,14 @@ fn backends(
 
 fn describe(settings: &BudgetSettings, month: u32, usage: &UsageRecord, now: u64) -> BackendUsage {
     let Range { start, end } = settings.billing.period(month);
-    let (used, now) = (usage.client + usage.housekeeping, now.clamp(start, end));
+    let used = usage.client + usage.housekeeping;
+    let now = now.clamp(start, end);
     let since = usage.since.0.clamp(start, now);
     let observed = (now - since).max(MIN_OBSERVED_MILLIS) as f64;
     let growth = 1.0 + (end - now) as f64 / observed;
     let budget = |budget: &Budget| {
-        let (limit, amount) = (budget.limit, budget.limit.used(&used));
+        let limit = budget.limit;
+        let amount = budget.limit.used(&used);
         let committed = limit.used(&usage.committed);
         let left = budget.ordinary().max.saturating_sub(committed);
         let exhausted = now.saturating_add((left as f64 * observed / amount as f64) as u64);
@@ -280,14 +286,13 @@ mod tests {
             .config
             .cluster
             .budgets;
-        let (settings, november) = (settings.values().next().unwrap(), 2026 * 12 + 10);
-        let (start, client) = (
-            settings.billing.period(november).start,
-            Counts {
-                get: 995,
-                ..Counts::default()
-            },
-        );
+        let settings = settings.values().next().unwrap();
+        let november = 2026 * 12 + 10;
+        let start = settings.billing.period(november).start;
+        let client = Counts {
+            get: 995,
+            ..Counts::default()
+        };
         let usage = UsageRecord {
             client,
             committed: client,

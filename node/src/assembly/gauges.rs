@@ -80,7 +80,8 @@ impl Drop for Gauges {
 /// `drains` holds, for each draining backend, whether it was empty at the last call.
 fn set(metadata: &Metadata, backends: &Backends, drains: &mut HashMap<BackendId, bool>) -> Result<(), Fault> {
     let view = metadata.local();
-    let (mut waiting, mut draining) = (0, 0_u32);
+    let mut waiting = 0;
+    let mut draining = 0_u32;
     for (id, row) in queries::backends(&view)? {
         let name = row.name.to_string();
         let counters = queries::backend_counters(&view, id)?;
@@ -98,7 +99,8 @@ fn set(metadata: &Metadata, backends: &Backends, drains: &mut HashMap<BackendId,
             .set(limit.saturating_sub(occupancy.used + occupancy.reserved) as f64);
         draining += u32::from(row.state == BackendState::Draining);
         waiting += counters.garbage;
-        let (backend, replicas) = (&name, counters.replicas);
+        let backend = &name;
+        let replicas = counters.replicas;
         if row.state == BackendState::Draining {
             let was_empty = drains.insert(id, replicas == 0);
             if was_empty.is_none() {

@@ -44,17 +44,15 @@ impl Assemble for PassThroughAssembly {
             mut observer,
             settings,
         } = self;
-        let (
-            AccountConfig {
-                endpoint,
-                region,
-                access_key,
-                secret_key,
-                session_token,
-                ..
-            },
-            server,
-        ) = (&settings.account, &config.node.server);
+        let AccountConfig {
+            endpoint,
+            region,
+            access_key,
+            secret_key,
+            session_token,
+            ..
+        } = &settings.account;
+        let server = &config.node.server;
         let key = match session_token {
             Some(token) => AccessKey::with_session_token(access_key, secret_key.expose(), token.expose()),
             None => AccessKey::new(access_key, secret_key.expose()),
@@ -84,10 +82,8 @@ impl Assemble for PassThroughAssembly {
         } else {
             let Assembled { s3, lifecycle } =
                 Box::pin(NodeAssembly { observer }.assemble(config.clone())).await?;
-            let (access, view) = (
-                Arc::clone(&s3.gateway().parts.access),
-                s3.gateway().parts.metadata.local(),
-            );
+            let access = Arc::clone(&s3.gateway().parts.access);
+            let view = s3.gateway().parts.metadata.local();
             for name in settings.buckets.iter().flatten() {
                 if queries::bucket_by_name(&view, &raft_types::BucketName::new(name.as_str())?)?.is_some() {
                     drop(view);
@@ -155,9 +151,8 @@ fn encrypting(
             .split_terminator('\0')
             .filter(|seed| !seed.is_empty())
     });
-    let (key_tag, header) = (&settings.s3proxy_key_tag, |tag: &str| {
-        HeaderName::try_from(format!("x-amz-meta-{tag}"))
-    });
+    let key_tag = &settings.s3proxy_key_tag;
+    let header = |tag: &str| HeaderName::try_from(format!("x-amz-meta-{tag}"));
     let options = EncryptionOptions {
         keys: EnvelopeKeys::new(seed.expose(), previous, settings.s3proxy_zero_key),
         // Some releases of s3proxy ignored the configured names.
@@ -194,7 +189,8 @@ impl hyper::service::Service<Request<Incoming>> for Surface {
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         let (parts, body) = request.into_parts();
         let managed = self.managed.as_ref().filter(|_| !self.proxy.serves(&parts));
-        let (request, proxy) = (Request::from_parts(parts, body), Arc::clone(&self.proxy));
+        let request = Request::from_parts(parts, body);
+        let proxy = Arc::clone(&self.proxy);
         match managed {
             Some(managed) => managed
                 .call(request)

@@ -132,11 +132,13 @@ impl BackendAccess {
     }
 
     pub(crate) fn remote_disk(&self, name: &BackendName, node: &NodeName) -> RemoteDisk {
-        let (access, node) = (self.clone(), node.clone());
+        let access = self.clone();
+        let node = node.clone();
         RemoteDisk::new(
             name.clone(),
             Arc::new(move || {
-                let (access, node) = (access.clone(), node.clone());
+                let access = access.clone();
+                let node = node.clone();
                 Box::pin(async move { Ok(Box::new(access.dial(DISK_PROTOCOL, &node).await?.io) as _) })
             }),
         )

@@ -202,7 +202,8 @@ async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTre
 }
 
 async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapter) {
-    let (mut told, mut pause) = (None, INTERVAL);
+    let mut told = None;
+    let mut pause = INTERVAL;
     let mut checked = Instant::now();
     loop {
         tokio::time::sleep(pause).await;

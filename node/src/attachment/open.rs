@@ -254,7 +254,8 @@ pub(crate) async fn found_on(
     access: &BackendAccess,
     meter: Option<Arc<dyn Meter>>,
 ) -> Result<Found, AttachError> {
-    let (name, prefix) = (&settings.name, settings.prefix());
+    let name = &settings.name;
+    let prefix = settings.prefix();
     let found = match &settings.kind {
         // A memory backend always starts empty.
         BackendKind::Memory => Ok(Found::Missing),
@@ -309,7 +310,8 @@ mod tests {
             folder.path().display()
         );
         let loaded = Loader::new().text("test.yaml", &yaml).load().unwrap();
-        let (access, settings) = (BackendAccess::new(&loaded.config).unwrap(), loaded.config.cluster);
+        let access = BackendAccess::new(&loaded.config).unwrap();
+        let settings = loaded.config.cluster;
         let memory = BodyMemory::unbounded();
         for backend in &settings.backends {
             let opened = open(backend, settings.backend_timeout, &memory, &access, None)

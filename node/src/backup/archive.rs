@@ -106,7 +106,8 @@ pub(super) async fn list(
     folder: &KeyPrefix,
     listing: Listing,
 ) -> Result<Vec<(Name, u64, Target)>, Error> {
-    let (mut request, mut found) = (ListRequest::first(listing, folder.clone()), Vec::new());
+    let mut request = ListRequest::first(listing, folder.clone());
+    let mut found = Vec::new();
     loop {
         let page = backend.list(&request).await?;
         let named = |entry: &node_backend::Entry| {

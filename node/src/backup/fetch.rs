@@ -98,7 +98,8 @@ pub(crate) async fn fetch(
     only: Option<IncarnationCounter>,
     warn: &dyn Fn(String),
 ) -> Result<Option<Fetched>, Error> {
-    let (access, mut files) = (BackendAccess::new(config)?, Files::new());
+    let access = BackendAccess::new(config)?;
+    let mut files = Files::new();
     let mut unread = Vec::new();
     let mut newest_incarnation = 0;
     for settings in &config.cluster.backends {

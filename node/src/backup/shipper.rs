@@ -276,10 +276,8 @@ impl Shipper {
         }
         let mut stream = self.backup.unregistered().await?;
         // Read after the copy, so that nothing in the snapshot is later than its name says.
-        let (about, time) = (
-            stream.about().clone(),
-            queries::clock(&self.backup.metadata.local())?,
-        );
+        let about = stream.about().clone();
+        let time = queries::clock(&self.backup.metadata.local())?;
         let mut name = Name {
             incarnation: about.incarnation.counter.0,
             index: about.index,

@@ -100,7 +100,8 @@ fn init(dir: &Path, cluster: &str, now: OffsetDateTime) -> Result<(), PkiError> 
 fn issue(arguments: IssueArgs, now: OffsetDateTime) -> Result<(), PkiError> {
     let folder = Folder::at(&arguments.dir);
     let made = folder.issue(&arguments.order(), now)?;
-    let (certificate, key) = (made.certificate.display(), made.key.display());
+    let certificate = made.certificate.display();
+    let key = made.key.display();
     eprintln!(
         "holdfast: created {certificate} and {key}, valid until {}",
         made.until

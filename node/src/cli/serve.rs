@@ -121,11 +121,9 @@ fn start(loaded: Loaded, reload: Reload, ready: impl FnOnce(SocketAddr) + Send) 
         .max_blocking_threads(BLOCKING_THREADS)
         .build()
         .map_err(StartError::Runtime)?;
-    let (observer, ready, logs) = (
-        RequestLog::with_labels(loaded.config.node.request_labels),
-        Box::new(ready),
-        Some(&logs),
-    );
+    let observer = RequestLog::with_labels(loaded.config.node.request_labels);
+    let ready = Box::new(ready);
+    let logs = Some(&logs);
     let ended = match loaded.config.node.pass_through.clone() {
         Some(settings) => {
             let assembly = PassThroughAssembly { observer, settings };

@@ -67,7 +67,8 @@ pub(crate) fn keys_of(tables: &impl ReadTables) -> Result<KeyringContents, Rebui
 }
 
 fn adopt_bucket(draft: &mut Draft, entry: &BucketEntry, choices: &Choices) -> Result<(), RebuildError> {
-    let (bucket, name) = (BucketId(entry.bucket.0), BucketName::new(entry.name.as_str())?);
+    let bucket = BucketId(entry.bucket.0);
+    let name = BucketName::new(entry.name.as_str())?;
     let versioning = match entry.versioning {
         StoredVersioning::Unversioned => Versioning::Off,
         StoredVersioning::Enabled => Versioning::Enabled,

@@ -156,7 +156,8 @@ pub(crate) async fn retried<T, F>(request: impl Fn() -> F) -> Result<T, RebuildE
 where
     F: Future<Output = node_backend::Result<T>>,
 {
-    let (mut tries, mut pause) = (1, FIRST_PAUSE);
+    let mut tries = 1;
+    let mut pause = FIRST_PAUSE;
     loop {
         let error = match request().await {
             Ok(answer) => return Ok(answer),

@@ -42,7 +42,8 @@ pub(super) struct Write {
 impl Write {
     /// `None` where `last` ends no body, or says what no node writes.
     pub(super) fn new(bucket: BucketId, last: Footer, blobs: Vec<NewBlob>) -> Option<Self> {
-        let (facts, body) = (last.facts(), last.results().body.as_ref()?);
+        let facts = last.facts();
+        let body = last.results().body.as_ref()?;
         let slot = Slot {
             bucket,
             key: facts.object_key.parse().ok()?,

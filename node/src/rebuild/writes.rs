@@ -64,7 +64,8 @@ pub(super) fn adopt_all(scan: &Scan<'_>, draft: &mut Draft) -> Result<(), Rebuil
             walk.meet(ended)?;
         }
         let mut blobs = body.take().map(|body| body.blobs).unwrap_or_default();
-        let (blob, frame) = (BlobId(footer.trailer().header().blob.0), frame_of(&footer));
+        let blob = BlobId(footer.trailer().header().blob.0);
+        let frame = frame_of(&footer);
         blobs.extend(scan.catalog.blob(blob, |copy| copy.frame == frame)?);
         blobs.truncate(limits::INLINE_BLOBS);
         body = Some(Body {

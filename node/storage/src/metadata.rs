@@ -142,7 +142,8 @@ impl Metadata {
     /// Waits for the barrier and takes the view after it.
     pub async fn view(&self, barrier: Barrier) -> Result<RequestView, Error> {
         let Barrier { round, guard, stale } = barrier;
-        let (guard, _span) = (Arc::new(guard), raft_trace::span!("raft.read_barrier"));
+        let guard = Arc::new(guard);
+        let _span = raft_trace::span!("raft.read_barrier");
         // Without this shortcut every degraded read would first wait for its barrier to time out.
         if stale.is_some()
             && self.quorum.lock().is_lost

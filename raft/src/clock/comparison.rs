@@ -230,7 +230,8 @@ mod tests {
 
     #[test]
     fn a_backend_decides_between_two_nodes_while_it_is_heard_and_is_no_heir() {
-        let (at, own) = (Instant::now(), MillisUtc(NOON));
+        let at = Instant::now();
+        let own = MillisUtc(NOON);
         let clocks = clocks(&[60_000], at);
         clocks.set_backends(&[(own, at)]);
         assert_eq!(clocks.judge(own, at), ClockVerdict::Agrees);

@@ -137,10 +137,8 @@ impl Known {
     /// Compares the state that the files make up with what the header says of it.
     pub(crate) fn compare(&self, generation: &Generation) -> Result<(), CopyError> {
         let read = |damage: crate::error::Damage| CopyError::Header(damage.to_string());
-        let (applied, cluster) = (
-            generation.last_applied().map_err(read)?,
-            generation.cluster_id().map_err(read)?,
-        );
+        let applied = generation.last_applied().map_err(read)?;
+        let cluster = generation.cluster_id().map_err(read)?;
         if applied != Some(self.last) || cluster != Some(self.about.cluster.0) {
             return Err(CopyError::Header(
                 "the state in the files does not match the header".into(),

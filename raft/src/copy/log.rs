@@ -70,7 +70,8 @@ impl MetadataHandle {
         segment: &mut LogSegment,
         mut seen: impl FnMut(&Proposal),
     ) -> Result<bool, Error> {
-        let (applied, log) = (self.shared().state.applied_index(), &self.shared().log);
+        let applied = self.shared().state.applied_index();
+        let log = &self.shared().log;
         if segment.end() > applied {
             return Ok(true);
         }
@@ -111,7 +112,8 @@ impl RollForward {
     /// The export is damaged, or the disk is full or fails.
     pub fn new(copy: &mut dyn Read, folder: &Path) -> Result<Self, Error> {
         let stage = Stage::begin(folder, &Arc::new(DirectoryLock::take(folder)?))?;
-        let (known, state) = (super::receive(copy, &stage.state_folder())?, stage.open_state()?);
+        let known = super::receive(copy, &stage.state_folder())?;
+        let state = stage.open_state()?;
         known.compare(&state.generation())?;
         Self::of(state, folder)
     }

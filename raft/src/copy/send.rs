@@ -40,7 +40,8 @@ impl MetadataHandle {
             .await
             .map_err(|error| failed(error.to_string()))?;
         let shared = self.shared();
-        let (state, snapshots) = (Arc::clone(&shared.state), Arc::clone(&shared.snapshots));
+        let state = Arc::clone(&shared.state);
+        let snapshots = Arc::clone(&shared.snapshots);
         let copied = tokio::task::spawn_blocking(move || StateCopy::of(snapshots.copy(&state)?));
         copied.await.map_err(|error| failed(error.to_string()))?
     }

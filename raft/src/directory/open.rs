@@ -331,15 +331,18 @@ fn compare_identities(
     };
     let text = |id: Option<[u8; 16]>| id.map_or_else(|| "none".to_owned(), hex::encode);
     if found.disk_id != expected.disk_id {
-        let (found, expected) = (hex::encode(found.disk_id), hex::encode(expected.disk_id));
+        let found = hex::encode(found.disk_id);
+        let expected = hex::encode(expected.disk_id);
         return Err(foreign(log::FOLDER, "the disk id", found, expected));
     }
     if found.cluster_id != expected.cluster_id {
-        let (found, expected) = (text(found.cluster_id), text(expected.cluster_id));
+        let found = text(found.cluster_id);
+        let expected = text(expected.cluster_id);
         return Err(foreign(log::FOLDER, "the cluster id", found, expected));
     }
     if found.raft_id != expected.raft_id {
-        let (found, expected) = (found.raft_id.to_string(), expected.raft_id.to_string());
+        let found = found.raft_id.to_string();
+        let expected = expected.raft_id.to_string();
         return Err(foreign(log::FOLDER, "the node id", found, expected));
     }
     let bound = state

@@ -106,7 +106,8 @@ impl Barrier {
     /// Starts the task that runs the rounds, on the current runtime.
     pub(crate) fn start(source: impl ReadIndexSource, own: OwnState, leader_wait: Duration) -> Self {
         let (readers, received) = mpsc::channel(WAITING_READERS);
-        let (sole, applied) = (Arc::clone(&own.sole), own.applied.clone());
+        let sole = Arc::clone(&own.sole);
+        let applied = own.applied.clone();
         let rounds = Rounds {
             source,
             own,

@@ -140,7 +140,8 @@ impl MetadataHandle {
         let own = self.identity().node;
         let metrics = self.shared().raft.metrics();
         let metrics = metrics.borrow_watched();
-        let (matched, heard) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
+        let matched = metrics.replication.as_ref()?;
+        let heard = metrics.heartbeat.as_ref()?;
         let last_log = metrics.last_log_index.unwrap_or_default();
         let membership = metrics.membership_config.membership();
         let members = membership.nodes().map(|(&id, peer)| {
@@ -245,7 +246,8 @@ mod tests {
         let membership = |configs: &[[RaftId; 3]]| {
             Membership::new_with_defaults(configs.iter().map(|voters| (*voters).into()).collect(), 1..=4)
         };
-        let (old, new) = ([1, 2, 3], [1, 2, 4]);
+        let old = [1, 2, 3];
+        let new = [1, 2, 4];
         let [before, joint, after] = [&[old][..], &[old, new], &[new]].map(membership);
         for (committed, effective, roles) in [
             (&before, &before, [Voter, Learner]),

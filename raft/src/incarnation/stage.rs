@@ -104,7 +104,8 @@ impl Stage {
         let counter = before.incarnation.counter.max(beginning.above).next();
         let counter = counter.ok_or_else(|| failed("the incarnation counter is exhausted".into()))?;
         // Use a new term, so that no entry of the previous incarnation has the same log id.
-        let (term, index) = (term_of(&last) + 1, last.index() + 1);
+        let term = term_of(&last) + 1;
+        let index = last.index() + 1;
         let begin = BeginLife {
             after: before.incarnation.counter,
             counter,

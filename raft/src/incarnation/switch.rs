@@ -12,7 +12,8 @@ use crate::{log, snapshot, state};
 pub(crate) fn put_in_place(data: &Path, identity: &mut Identity, after: After<'_>) -> Result<(), Error> {
     let stage = data.join(FOLDER);
     for part in [log::FOLDER, state::FOLDER, snapshot::FOLDER] {
-        let (staged, place) = (stage.join(part), data.join(part));
+        let staged = stage.join(part);
+        let place = data.join(part);
         if !staged.is_dir() {
             continue;
         }

@@ -93,7 +93,8 @@ impl LogStore {
         let contents = load(&db, GROUP).map_err(damaged)?;
         let metrics = LogMetrics::register();
         let progress = Arc::new(Progress::default());
-        let (synced, noted) = (Arc::clone(&db), Arc::clone(&progress));
+        let synced = Arc::clone(&db);
+        let noted = Arc::clone(&progress);
         let flusher = Flusher::start(
             move || {
                 noted
@@ -322,10 +323,8 @@ fn approximate_bytes(db: &DB, group: GroupId, span: Span) -> u64 {
     let Some(family) = db.cf_handle(LOG_FAMILY) else {
         return 0;
     };
-    let (start, end) = (
-        log_key(group, span.first),
-        log_key(group, span.last.index().saturating_add(1)),
-    );
+    let start = log_key(group, span.first);
+    let end = log_key(group, span.last.index().saturating_add(1));
     db.get_approximate_sizes_cf(family, &[rocksdb::Range::new(&start, &end)])
         .into_iter()
         .sum()

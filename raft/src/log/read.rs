@@ -193,7 +193,8 @@ impl Walk {
 /// Cuts `start..end` to the entries from `first` to `last`; `None` if nothing is left.
 fn clamp(span: Option<(u64, u64)>, start: u64, end: u64) -> Option<(u64, u64)> {
     let (first, last) = span?;
-    let (start, end) = (start.max(first), end.min(last.saturating_add(1)));
+    let start = start.max(first);
+    let end = end.min(last.saturating_add(1));
     (start < end).then_some((start, end))
 }
 

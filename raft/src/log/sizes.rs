@@ -163,7 +163,8 @@ mod tests {
             for index in 0..count {
                 sizes.push(index, 8);
             }
-            let (front, back) = (front.min(count - 1), back.min(count));
+            let front = front.min(count - 1);
+            let back = back.min(count);
             sizes.truncate_from(back);
             sizes.purge_to(front);
             let left: u64 = sizes.marks.iter().map(|mark| mark.entries).sum();

@@ -176,7 +176,8 @@ impl Gate {
                 ours: self.own,
             });
         }
-        let (number, view) = (header.from, self.state.view());
+        let number = header.from;
+        let view = self.state.view();
         let standing = match self.standing(&view, name, number) {
             // The first node may have changed its name while it was alone, which the rest of its log will tell.
             Err(Refused::OtherName { .. }) if self.is_before_own_joining(&view)? => CallerTrust::Possible,

@@ -88,7 +88,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_call_is_kept_and_a_late_answer_is_never_that_of_the_next_request() {
-        let (mut heartbeats, opened) = (Heartbeats::default(), Cell::new(0));
+        let mut heartbeats = Heartbeats::default();
+        let opened = Cell::new(0);
         let slow_echo = |requests: ReceiverStream<Request>| {
             opened.set(opened.get() + 1);
             let answers = requests.then(|request| async move {

@@ -256,8 +256,10 @@ impl PeerNetwork {
         tokio::spawn(async move {
             while !deaf.is_empty() {
                 let asked = deaf.iter().map(|(name, number)| {
-                    let (network, reach) = (Arc::clone(&self), Arc::clone(&reach));
-                    let (name, number) = (name.clone(), *number);
+                    let network = Arc::clone(&self);
+                    let reach = Arc::clone(&reach);
+                    let name = name.clone();
+                    let number = *number;
                     async move {
                         let heard = network.introduce_to(&name, number, &reach).await;
                         (name, heard)

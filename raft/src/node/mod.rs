@@ -195,7 +195,9 @@ impl Node {
         if let Err(error) = shared.raft.shutdown().await {
             tracing::warn!(%error, "the Raft core did not shut down cleanly");
         }
-        let (log, state, runtime) = (self.log.clone(), Arc::clone(&self.state), self.runtime.take());
+        let log = self.log.clone();
+        let state = Arc::clone(&self.state);
+        let runtime = self.runtime.take();
         let closed = tokio::task::spawn_blocking(move || {
             if let Some(runtime) = runtime {
                 runtime.shutdown_timeout(RUNTIME_LIMIT);

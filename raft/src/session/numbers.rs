@@ -90,7 +90,8 @@ mod tests {
     fn numbers_begin_at_one_and_the_floor_is_the_lowest_open_one() {
         let numbers = Numbers::new();
         assert_eq!(numbers.settled_below(), 1);
-        let (first, second) = (numbers.take().unwrap(), numbers.take().unwrap());
+        let first = numbers.take().unwrap();
+        let second = numbers.take().unwrap();
         assert_eq!((first.get(), second.get()), (1, 2));
         assert_eq!(numbers.settled_below(), 1);
         numbers.settle(second);

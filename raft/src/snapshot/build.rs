@@ -39,7 +39,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotHandle;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot<SnapshotHandle>, io::Error> {
-        let (store, snapshots) = (Arc::clone(&self.store), Arc::clone(&self.snapshots));
+        let store = Arc::clone(&self.store);
+        let snapshots = Arc::clone(&self.snapshots);
         let fatal = self.fatal.clone();
         // Reported from the thread that may block: it shares a WAL with the one that applies.
         let build = move || {

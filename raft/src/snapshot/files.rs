@@ -55,7 +55,8 @@ pub(super) fn clone_into<'a>(
 ) -> io::Result<()> {
     files::create_directory(to)?;
     for name in names {
-        let (source, target) = (from.join(name), to.join(name));
+        let source = from.join(name);
+        let target = to.join(name);
         if is_table(name) && fs::hard_link(&source, &target).is_ok() {
             continue;
         }

@@ -96,7 +96,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: SnapshotHandle,
     ) -> Result<(), io::Error> {
-        let (store, snapshots) = (Arc::clone(&self.store), Arc::clone(&self.snapshots));
+        let store = Arc::clone(&self.store);
+        let snapshots = Arc::clone(&self.snapshots);
         let last = meta.last_log_id;
         let installed = tokio::task::spawn_blocking(move || snapshots.install(&store, last, &snapshot))
             .await

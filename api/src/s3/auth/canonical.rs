@@ -175,7 +175,9 @@ pub(super) fn check_signed_headers(
     malformed: &'static str,
     describe: fn(&'static str) -> AuthError,
 ) -> Result<(), AuthError> {
-    let (mut previous, mut host_signed, mut amz_signed) = ("", false, 0);
+    let mut previous = "";
+    let mut host_signed = false;
+    let mut amz_signed = 0;
     for name in list.split(';') {
         if name <= previous || name.bytes().any(|byte| byte.is_ascii_uppercase()) {
             return Err(describe(malformed));

@@ -91,7 +91,9 @@ pub(super) fn extended(seconds: i64) -> String {
     let Some(time) = utc(seconds) else {
         return String::new();
     };
-    let (year, month, day) = (time.year(), time.month(), time.day());
+    let year = time.year();
+    let month = time.month();
+    let day = time.day();
     format!(
         "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z",
         time.hour(),
@@ -102,7 +104,9 @@ pub(super) fn extended(seconds: i64) -> String {
 
 fn write_basic(text: &mut String, seconds: i64) -> Option<()> {
     let time = utc(seconds)?;
-    let (year, month, day) = (time.year(), time.month(), time.day());
+    let year = time.year();
+    let month = time.month();
+    let day = time.day();
     write!(
         text,
         "{year:04}{month:02}{day:02}T{:02}{:02}{:02}Z",

@@ -46,7 +46,9 @@ pub(super) fn parse(headers: &HeaderMap) -> Result<Option<Authorization<'_>>, Au
         "AWS4-ECDSA-P256-SHA256" => return Err(AuthError::EcdsaNotImplemented),
         _ => return Err(AuthError::UnsupportedType),
     }
-    let (mut credential, mut signed_headers, mut signature) = (None, None, None);
+    let mut credential = None;
+    let mut signed_headers = None;
+    let mut signature = None;
     for field in fields.split(',') {
         let (name, value) = field
             .trim_ascii()

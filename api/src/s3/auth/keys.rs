@@ -227,7 +227,8 @@ mod tests {
 
     #[test]
     fn a_full_cache_finds_no_key_of_another_day_or_region() {
-        let (keys, secret) = (SigningKeys::new(), secret("secret"));
+        let keys = SigningKeys::new();
+        let secret = secret("secret");
         let day = |number: usize| format!("{number:08}").into_bytes();
         for number in 0..SETS * WAYS * 2 {
             keys.keep(keys.candidate(&secret, &day(number), "eu"));
@@ -242,10 +243,8 @@ mod tests {
     #[test]
     fn keeping_twice_takes_one_place() {
         let keys = SigningKeys::new();
-        let (one, two) = (
-            keys.candidate(&secret("s"), DAY, "eu"),
-            keys.candidate(&secret("s"), DAY, "eu"),
-        );
+        let one = keys.candidate(&secret("s"), DAY, "eu");
+        let two = keys.candidate(&secret("s"), DAY, "eu");
         keys.keep(one);
         keys.keep(two);
         let count: usize = keys

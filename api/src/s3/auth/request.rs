@@ -211,7 +211,8 @@ impl SignedRequest<'_> {
         let readable = parse_signature(self.signature.as_bytes());
         let signature = readable.unwrap_or_default();
         let signed = |hash: [u8; 32]| {
-            let (date, scope) = (self.date.as_bytes(), self.credential.scope().as_bytes());
+            let date = self.date.as_bytes();
+            let scope = self.credential.scope().as_bytes();
             let pieces: [&[u8]; 6] = [b"AWS4-HMAC-SHA256\n", date, b"\n", scope, b"\n", &hex_of(&hash)];
             candidate.key.verifies(&pieces, &signature)
         };
@@ -238,7 +239,8 @@ impl SignedRequest<'_> {
     }
 
     fn mismatch(&self) -> SignatureMismatch {
-        let (date, scope) = (self.date.as_str(), self.credential.scope());
+        let date = self.date.as_str();
+        let scope = self.credential.scope();
         SignatureMismatch {
             access_key: self.credential.access_key().to_owned(),
             signature_provided: self.signature.clone().into_owned(),
@@ -301,7 +303,8 @@ fn presigned<'r>(
         content_sha256,
     } = Presigned::parse(&query)?;
     check_region(&credential, config, Mechanism::Query)?;
-    let (server, expires) = (unix_seconds(now), date.seconds().saturating_add(expires));
+    let server = unix_seconds(now);
+    let expires = date.seconds().saturating_add(expires);
     if date.seconds().saturating_sub(server) > ALLOWED_SKEW {
         return Err(AuthError::NotYetValid);
     }

@@ -62,7 +62,8 @@ impl<'r> CredentialScope<'r> {
             return Err(ScopeError::OtherDay);
         }
         let start = access_key.len() + 1 + date.len() + 1;
-        let (access_key, region) = (access_key.len(), start..start + region.len());
+        let access_key = access_key.len();
+        let region = start..start + region.len();
         Ok(Self {
             text,
             access_key,

@@ -50,7 +50,8 @@ impl SignatureV2 {
         let header = |name| {
             single(&parts.headers, name).map(|value| String::from_utf8_lossy(value.unwrap_or_default()))
         };
-        let (md5, content_type) = (header("content-md5")?, header("content-type")?);
+        let md5 = header("content-md5")?;
+        let content_type = header("content-type")?;
         let amz = amz_headers(parts, query)?;
         let resource = match target {
             Target::Bucket(bucket) => format!("/{bucket}"),
@@ -222,10 +223,8 @@ fn signed_parameters(query: &Query<'_>) -> Result<String, AuthError> {
         if name.contains(['&', '=']) || embedded.any(is_signed) {
             return Err(AuthError::MalformedUri);
         }
-        let (separator, equals) = (
-            if text.is_empty() { "?" } else { "&" },
-            if value.is_empty() { "" } else { "=" },
-        );
+        let separator = if text.is_empty() { "?" } else { "&" };
+        let equals = if value.is_empty() { "" } else { "=" };
         text.extend([separator, name, equals, value]);
     }
     Ok(text)

@@ -65,7 +65,9 @@ mod tests {
         fn pieces_come_out_in_order_and_none_is_empty(
             lengths in prop::collection::vec(0usize..3 * SMALL, 0..40),
         ) {
-            let (mut held, mut expected, mut byte) = (Held::default(), Vec::new(), 0u8);
+            let mut held = Held::default();
+            let mut expected = Vec::new();
+            let mut byte = 0u8;
             for length in lengths {
                 byte = byte.wrapping_add(1);
                 let piece = vec![byte; length];

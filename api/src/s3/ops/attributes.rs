@@ -33,7 +33,8 @@ pub(super) async fn get<G: ObjectGateway>(
         .gateway
         .describe_object(call.view, call.caller, resource)
         .await?;
-    let (bucket, attributes) = (&object.bucket, &object.details.attributes);
+    let bucket = &object.bucket;
+    let attributes = &object.details.attributes;
     let mut reply = Reply::xml(match operation {
         Op::GetObjectAcl => documents::acl_document(
             &bucket.owner.id,
@@ -45,10 +46,8 @@ pub(super) async fn get<G: ObjectGateway>(
         ),
         Op::GetObjectTagging => documents::tags_document(&attributes.tags),
         Op::GetObjectAttributes => {
-            let (after, limit) = (
-                number(call.headers, "x-amz-part-number-marker")?,
-                number(call.headers, "x-amz-max-parts")?,
-            );
+            let after = number(call.headers, "x-amz-part-number-marker")?;
+            let limit = number(call.headers, "x-amz-max-parts")?;
             xml::object_attributes(
                 &object,
                 &wanted(call.headers)?,

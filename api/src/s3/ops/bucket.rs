@@ -73,7 +73,8 @@ where
 {
     refuse_conditions(call.headers, &[])?;
     let name = call.bucket()?.clone();
-    let (service, parts) = (call.service, call.parts);
+    let service = call.service;
+    let parts = call.parts;
     let limit = size_limit(Operation::CreateBucket);
     let document = document::read(service, parts, payload, BodyKind::Document, limit).await?;
     let mut caller = call.caller;

@@ -45,8 +45,10 @@ where
             )
         })?),
     };
-    let (checksum, size) = (object_checksum(call.headers)?, object_size(call.headers)?);
-    let (service, parts) = (call.service, call.parts);
+    let checksum = object_checksum(call.headers)?;
+    let size = object_size(call.headers)?;
+    let service = call.service;
+    let parts = call.parts;
     let document = document::read(service, parts, payload, BodyKind::Completion, MAX_DOCUMENT).await?;
     let listed = xml::complete_upload(&document.bytes)?;
     drop(document);
@@ -60,8 +62,12 @@ where
         checksum_type,
         size,
     };
-    let (reply, gateway) = (SlowReply::new(&call)?, service.gateway.clone());
-    let (view, caller, bucket, key) = (call.view, call.caller, bucket.clone(), key.clone());
+    let reply = SlowReply::new(&call)?;
+    let gateway = service.gateway.clone();
+    let view = call.view;
+    let caller = call.caller;
+    let bucket = bucket.clone();
+    let key = key.clone();
     let operation = async move {
         let object = gateway.complete_upload(view, caller, request).await?;
         let mut headers = HeaderMap::new();

@@ -149,7 +149,8 @@ pub(super) async fn change<G: ObjectGateway>(
         document: Some(BucketDocument { kind, text }),
         ..BucketChange::default()
     };
-    let (delete, none) = (|kind| put(kind, String::new()), BucketChange::default());
+    let delete = |kind| put(kind, String::new());
+    let none = BucketChange::default();
     let mut headers = HeaderMap::new();
     let (permission, change) = match operation {
         Op::PutBucketAcl => (

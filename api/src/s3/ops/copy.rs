@@ -22,7 +22,8 @@ const RANGE: &str = "x-amz-copy-source-range";
 const DIRECTIVE: &str = "x-amz-metadata-directive";
 
 pub(super) async fn copy_object<G: ObjectGateway>(call: Call<'_, G>) -> Result<Reply<G::ReadBody>, S3Error> {
-    let (headers, (bucket, key)) = (call.headers, call.object()?);
+    let headers = call.headers;
+    let (bucket, key) = call.object()?;
     if let Some(range) = headers.amz(RANGE)? {
         return Err(S3Error::invalid_argument(
             RANGE,
@@ -46,8 +47,10 @@ pub(super) async fn copy_object<G: ObjectGateway>(call: Call<'_, G>) -> Result<R
         conditions: write_conditions(headers, &[IF_MATCH, IF_NONE_MATCH])?,
     };
     refuse_pointless_copy(headers, &request)?;
-    let (reply, gateway) = (SlowReply::new(&call)?, call.service.gateway.clone());
-    let (view, caller) = (call.view, call.caller);
+    let reply = SlowReply::new(&call)?;
+    let gateway = call.service.gateway.clone();
+    let view = call.view;
+    let caller = call.caller;
     let source = request.source.clone();
     let operation = async move {
         let copied = gateway
@@ -72,8 +75,10 @@ pub(super) async fn copy_part<G: ObjectGateway>(call: Call<'_, G>) -> Result<Rep
         part: put::part_of(&call)?,
     };
     let encryption = call.service.config.encryption;
-    let (reply, gateway) = (SlowReply::new(&call)?, call.service.gateway.clone());
-    let (view, caller) = (call.view, call.caller);
+    let reply = SlowReply::new(&call)?;
+    let gateway = call.service.gateway.clone();
+    let view = call.view;
+    let caller = call.caller;
     let source = request.source.clone();
     let operation = async move {
         let copied = gateway

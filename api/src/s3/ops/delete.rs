@@ -31,7 +31,8 @@ pub(super) async fn delete_object<G: ObjectGateway>(
         key: key.clone(),
         conditions,
     };
-    let (gateway, version) = (&call.service.gateway, parameter::version_id(call.query)?);
+    let gateway = &call.service.gateway;
+    let version = parameter::version_id(call.query)?;
     let deleted = if version.is_none() {
         gateway.delete_object(call.view, call.caller, request).await?
     } else {
@@ -66,7 +67,8 @@ where
 {
     refuse_conditions(call.headers, &[])?;
     let bucket = call.bucket()?;
-    let (service, parts) = (call.service, call.parts);
+    let service = call.service;
+    let parts = call.parts;
     let document = document::read(service, parts, payload, BodyKind::Document, MAX_DOCUMENT).await?;
     // A flipped bit in a key deletes something else, so S3 demands more than a signature that may not
     // cover the body.
@@ -102,7 +104,8 @@ where
             version: target.version.clone(),
         });
     }
-    let (gateway, asked) = (&service.gateway, requests.len());
+    let gateway = &service.gateway;
+    let asked = requests.len();
     let outcomes = if asked == 0 {
         Vec::new()
     } else if requests.iter().any(|request| request.version.is_some()) {

@@ -111,7 +111,8 @@ async fn open<G: ObjectGateway>(call: Call<'_, G>) -> Result<(Reply<G::ReadBody>
 
 impl Selection {
     fn parse<G: ObjectGateway>(call: &Call<'_, G>) -> Result<Self, S3Error> {
-        let (range, overrides) = (call.headers.get(&RANGE)?, Overrides::parse(call.query)?);
+        let range = call.headers.get(&RANGE)?;
+        let overrides = Overrides::parse(call.query)?;
         // Otherwise a link could serve any public object as HTML.
         if call.caller.is_anonymous() && overrides != Overrides::default() {
             return Err(S3Error::with_message(

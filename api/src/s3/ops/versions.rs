@@ -22,7 +22,8 @@ where
     B: Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    let (service, bucket) = (call.service, call.bucket()?.clone());
+    let service = call.service;
+    let bucket = call.bucket()?.clone();
     let document = document::read(
         service,
         call.parts,
@@ -43,10 +44,8 @@ pub(super) async fn list_versions<G: ObjectGateway>(
     call: Call<'_, G>,
 ) -> Result<Reply<G::ReadBody>, S3Error> {
     let (echo, mut keys) = list::parse(&call)?;
-    let (key, version) = (
-        call.query.non_empty("key-marker"),
-        call.query.non_empty("version-id-marker"),
-    );
+    let key = call.query.non_empty("key-marker");
+    let version = call.query.non_empty("version-id-marker");
     if let (None, Some(version)) = (key, version) {
         let message = "A version-id marker cannot be specified without a key marker.";
         return Err(S3Error::invalid_argument("version-id-marker", version, message));

@@ -86,7 +86,8 @@ pub fn is_reachable(key: &str) -> bool {
 }
 
 fn forward_to(method: Method, target: &Target) -> Forward {
-    let (bucket, key) = (target.bucket(), target.key());
+    let bucket = target.bucket();
+    let key = target.key();
     Forward::new(
         method,
         bucket.map_or("", |bucket| bucket.as_str()),
@@ -266,10 +267,8 @@ mod tests {
             .uri(uri)
             .header(header.0, header.1);
         let (parts, ()) = request.body(()).unwrap().into_parts();
-        let (target, query) = (
-            Target::parse(parts.uri.path(), "host", None)?,
-            Query::parse(parts.uri.query())?,
-        );
+        let target = Target::parse(parts.uri.path(), "host", None)?;
+        let query = Query::parse(parts.uri.query())?;
         Ok(authorize(
             &forward(&parts, &target, &query)?,
             |bucket| bucket != "theirs",
@@ -279,7 +278,8 @@ mod tests {
 
     #[test]
     fn every_name_in_a_request_is_authorized() {
-        let (none, copy) = (("accept", "*"), |source| (COPY_SOURCE, source));
+        let none = ("accept", "*");
+        let copy = |source| (COPY_SOURCE, source);
         for (line, header, is_allowed) in [
             ("GET /", none, true),
             (

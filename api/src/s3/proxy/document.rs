@@ -40,8 +40,11 @@ pub fn root(document: &str) -> Result<Element<'_>, Failure> {
 pub(super) fn elements(xml: &str) -> Result<Vec<Element<'_>>, Failure> {
     // The reader would skip a byte order mark without counting its bytes.
     let xml = xml.trim_start_matches('\u{feff}');
-    let (mut reader, mut found) = (Reader::from_str(xml), Vec::new());
-    let (mut depth, mut start, mut inner) = (0_usize, 0, 0);
+    let mut reader = Reader::from_str(xml);
+    let mut found = Vec::new();
+    let mut depth = 0_usize;
+    let mut start = 0;
+    let mut inner = 0;
     let slice = |from, to| xml.get(from..to).ok_or(MALFORMED);
     loop {
         let before = reader.buffer_position() as usize;

@@ -159,7 +159,8 @@ mod tests {
     #[test]
     fn precedence_is_that_of_rfc_9110() {
         let modified = UnixMillis(10_500);
-        let (own, other) = (ETag::new("own"), ETag::new("other"));
+        let own = ETag::new("own");
+        let other = ETag::new("other");
         let one_of = |tag: &ETag| Some(ETagMatch::OneOf(vec![tag.clone()]));
         // Each list: absent, holds, does not hold.
         let matches = [None, one_of(&own), one_of(&other)];

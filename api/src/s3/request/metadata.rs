@@ -221,7 +221,8 @@ mod tests {
     }
 
     fn read(headers: &[(&str, &[u8])], query: &str) -> Result<ObjectMetadata, S3Error> {
-        let (map, query) = (map(headers), Query::parse(Some(query)).unwrap());
+        let map = map(headers);
+        let query = Query::parse(Some(query)).unwrap();
         metadata(&Headers::new(&map, &query)?)
     }
 

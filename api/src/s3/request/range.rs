@@ -47,7 +47,8 @@ impl RangeSpec {
                 last: None,
             }),
             (first, last) => {
-                let (first, last) = (number(first)?, number(last)?);
+                let first = number(first)?;
+                let last = number(last)?;
                 (first <= last).then_some(Self::From {
                     first,
                     last: Some(last),

@@ -55,7 +55,9 @@ pub(crate) fn complete_upload(bytes: &[u8]) -> Result<Vec<CompletedPart>, Comple
 }
 
 fn part(xml: &mut XmlReader<'_>) -> Result<CompletedPart, CompleteError> {
-    let (mut number, mut etag, mut checksum) = (None, None, None);
+    let mut number = None;
+    let mut etag = None;
+    let mut checksum = None;
     while let Some(child) = xml.child()? {
         match child.local_name().as_ref() {
             "PartNumber" => once(
@@ -194,7 +196,8 @@ mod tests {
             }),
             encryption: Encryption::None,
         };
-        let (bucket, key) = (BucketName::new("books").unwrap(), ObjectKey::new("a&b").unwrap());
+        let bucket = BucketName::new("books").unwrap();
+        let key = ObjectKey::new("a&b").unwrap();
         assert_eq!(
             complete_result("http://h/books/a%26b", &bucket, &key, &object),
             "<CompleteMultipartUploadResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\

@@ -64,7 +64,9 @@ pub(crate) fn delete_objects(bytes: &[u8]) -> Result<DeleteRequest, XmlError> {
 }
 
 fn target(xml: &mut XmlReader<'_>) -> Result<DeleteTarget, XmlError> {
-    let (mut key, mut etag, mut version) = (None, None, None);
+    let mut key = None;
+    let mut etag = None;
+    let mut version = None;
     while let Some(child) = xml.child()? {
         match child.local_name().as_ref() {
             "Key" => once(&mut key, xml.text()?)?,

@@ -69,7 +69,8 @@ mod tests {
 
     #[test]
     fn an_error_says_what_where_and_in_which_request() {
-        let (bucket, key) = (BucketName::new("books").unwrap(), ObjectKey::new("a<b").unwrap());
+        let bucket = BucketName::new("books").unwrap();
+        let key = ObjectKey::new("a<b").unwrap();
         let context = ErrorContext {
             bucket: Some(&bucket),
             key: Some(&key),

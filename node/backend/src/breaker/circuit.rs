@@ -290,7 +290,8 @@ impl Observed {
     }
 
     fn open(&mut self) {
-        let (now, timeout) = (Instant::now(), self.settings.open_timeout);
+        let now = Instant::now();
+        let timeout = self.settings.open_timeout;
         // Without randomness the probe merely comes on time.
         let share = f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX);
         self.outage = Some(Outage {

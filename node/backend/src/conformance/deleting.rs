@@ -172,7 +172,8 @@ pub async fn a_delete_without_a_version_only_hides_what_is_versioned(fixture: Fi
 pub async fn tidying_removes_no_body_and_hinders_no_put(fixture: Fixture) {
     let epoch = fixture.epoch(1);
     fixture.backend.tidy(&epoch).await.unwrap();
-    let (stays, goes) = (fixture.attempt(1, 1), fixture.attempt(1, 2));
+    let stays = fixture.attempt(1, 1);
+    let goes = fixture.attempt(1, 2);
     let sibling = fixture.attempt(2, 1);
     fixture.put(&stays, pattern(1, 10)).await;
     fixture.put(&sibling, pattern(1, 10)).await;

@@ -141,7 +141,8 @@ pub async fn incomplete_puts_are_listed_once_by_pages_of_any_size(fixture: Fixtu
         let (writer, mut body) = Body::channel(LENGTH);
         progress.push(body.progress());
         writers.push(writer);
-        let (backend, key) = (Arc::clone(&fixture.backend), key.clone());
+        let backend = Arc::clone(&fixture.backend);
+        let key = key.clone();
         running.push(tokio::spawn(async move {
             backend.put(&key, body, PutOptions::default()).await
         }));

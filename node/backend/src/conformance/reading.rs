@@ -122,9 +122,12 @@ pub async fn a_body_can_be_read_by_many_at_once(fixture: Fixture) {
     fixture.put(&key, body.clone()).await;
     let tasks: Vec<_> = (0..32_usize)
         .map(|number| {
-            let (fixture, key, body) = (Arc::clone(&fixture), key.clone(), body.clone());
+            let fixture = Arc::clone(&fixture);
+            let key = key.clone();
+            let body = body.clone();
             tokio::spawn(async move {
-                let (start, length) = (number * 40_000, 200_000);
+                let start = number * 40_000;
+                let length = 200_000;
                 let range = ByteRange::new(start as u64, length as u64).unwrap();
                 let download = fixture.backend.get(&key, GetOptions::range(range)).await.unwrap();
                 assert!(download.body.collect().await.unwrap() == body.slice(start..start + length));

@@ -430,9 +430,11 @@ pub async fn a_long_body_takes_flat_memory(fixture: Fixture) {
     const PIECES: u64 = 1_024;
     const LENGTH: u64 = PIECES * (64 << 10);
     let key = fixture.attempt(1, 1);
-    let (live, most) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+    let live = Arc::new(AtomicU64::new(0));
+    let most = Arc::new(AtomicU64::new(0));
     let pieces = {
-        let (live, most) = (Arc::clone(&live), Arc::clone(&most));
+        let live = Arc::clone(&live);
+        let most = Arc::clone(&most);
         (0..PIECES).map(move |number| Ok(Tracked::piece(pattern(number, 64 << 10), &live, &most)))
     };
     let body = Body::from_stream(LENGTH, stream::iter(pieces));

@@ -131,10 +131,8 @@ impl Backend for RemoteDisk {
 
     fn put<'a>(&'a self, key: &'a BackendKey, body: Body, options: PutOptions) -> Reply<'a, Stored> {
         Box::pin(async move {
-            let (replace, crc64) = (
-                options.mode == PutMode::Replace,
-                options.checksum.map(|crc| crc.0),
-            );
+            let replace = options.mode == PutMode::Replace;
+            let crc64 = options.checksum.map(|crc| crc.0);
             let call = Call::Put {
                 key: key.as_str().to_owned(),
                 length: body.length(),
@@ -256,10 +254,8 @@ impl Backend for RemoteDisk {
     }
 
     fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page> {
-        let (incomplete, after) = (
-            request.listing == Listing::Incomplete,
-            request.after.clone().map(|after| (after.key, after.id)),
-        );
+        let incomplete = request.listing == Listing::Incomplete;
+        let after = request.after.clone().map(|after| (after.key, after.id));
         let call = Call::List {
             incomplete,
             prefix: request.prefix.as_str().to_owned(),

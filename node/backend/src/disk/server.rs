@@ -151,10 +151,8 @@ async fn put(backend: &FsBackend, request: Request<Incoming>) -> Result<Response
 }
 
 async fn call(backend: &FsBackend, body: Incoming) -> Result<Response<WireBody>, Failure> {
-    let (parsed, folder) = (
-        |key: &str| BackendKey::parse(key).map_err(invalid),
-        |prefix: &str| KeyPrefix::parse(prefix).map_err(invalid),
-    );
+    let parsed = |key: &str| BackendKey::parse(key).map_err(invalid);
+    let folder = |prefix: &str| KeyPrefix::parse(prefix).map_err(invalid);
     let result = match wire::from_body(body).await.map_err(invalid)? {
         Call::Put { .. } => return Err(invalid("a put needs a body")),
         Call::Get { key, range } => {

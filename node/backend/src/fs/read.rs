@@ -161,7 +161,8 @@ impl Opened {
             wanted.try_into().ok(),
             Advice::Sequential,
         );
-        let (head, rest) = (head_of(self.size), self.part);
+        let head = head_of(self.size);
+        let rest = self.part;
         let file = match tree.inline_reads() {
             InlineReads::Never => Held::new(self.file, tree.threads()),
             InlineReads::NoWait | InlineReads::Memory => Held::lightly(self.file),

@@ -357,7 +357,9 @@ impl Pending {
     }
 
     fn rename(&self, mode: PutMode) -> Result<(), Failure> {
-        let (folder, temp, name) = (&self.folder, self.temp.as_str(), self.place.name());
+        let folder = &self.folder;
+        let temp = self.temp.as_str();
+        let name = self.place.name();
         if mode == PutMode::Replace {
             return rustix::fs::renameat(folder, temp, folder, name).map_err(Failure::changing("rename"));
         }
@@ -370,7 +372,9 @@ impl Pending {
     }
 
     fn link(&self) -> Result<(), Failure> {
-        let (folder, temp, name) = (&self.folder, self.temp.as_str(), self.place.name());
+        let folder = &self.folder;
+        let temp = self.temp.as_str();
+        let name = self.place.name();
         rustix::fs::linkat(folder, temp, folder, name, AtFlags::empty())
             .map_err(Failure::changing("link"))?;
         // The body is published. A temporary name that stays is found by the sweep.
@@ -438,7 +442,8 @@ mod tests {
         let key = BackendKey::parse("k").unwrap();
         let (mut writer, body) = Body::channel((PIECES * PIECE) as u64);
         let put = {
-            let (backend, key) = (Arc::new(backend), key.clone());
+            let backend = Arc::new(backend);
+            let key = key.clone();
             let of_put = Arc::clone(&backend);
             (
                 backend,

@@ -407,7 +407,8 @@ mod tests {
         let (begun, began) = mpsc::channel();
         let steps = (0..number)
             .map(|_| {
-                let (hangs, begun) = (Arc::clone(&hangs), begun.clone());
+                let hangs = Arc::clone(&hangs);
+                let begun = begun.clone();
                 threads.step(move || {
                     begun.send(()).unwrap();
                     let _ = hangs.lock().recv();

@@ -81,7 +81,8 @@ impl Tree {
             Lookup::Openat2 => classify(&root)?,
             Lookup::Walk => InlineReads::Never,
         };
-        let (durable, tags) = (DurableFolders::default(), AtomicU64::new(0));
+        let durable = DurableFolders::default();
+        let tags = AtomicU64::new(0);
         Ok(Self {
             root,
             lookup,

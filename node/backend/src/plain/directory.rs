@@ -195,7 +195,8 @@ impl PlainStore for Directory {
     }
 
     fn get<'a>(&'a self, key: &'a str, tag: &'a str, range: ByteRange) -> Reply<'a, ReadBody> {
-        let (key, expected) = (key.to_owned(), tag.to_owned());
+        let key = key.to_owned();
+        let expected = tag.to_owned();
         Box::pin(async move {
             let open = move |root: Dir| {
                 regular_file(&root, &key)?;
@@ -229,7 +230,8 @@ impl PlainStore for Directory {
     }
 
     fn put<'a>(&'a self, key: &'a str, head: &'a Head, mut body: ReadBody) -> Reply<'a, ()> {
-        let (key, head) = (key.to_owned(), head.clone());
+        let key = key.to_owned();
+        let head = head.clone();
         Box::pin(async move {
             if let Some(folder) = key
                 .strip_suffix('/')
@@ -327,7 +329,8 @@ impl Temporary {
     fn verify(&mut self) -> io::Result<()> {
         self.file.sync_all()?;
         self.file.rewind()?;
-        let (mut read, mut piece) = (Md5::new(), Vec::new());
+        let mut read = Md5::new();
+        let mut piece = Vec::new();
         while (&self.file).take(PIECE).read_to_end(&mut piece)? > 0 {
             read.update(&piece);
             piece.clear();
@@ -409,7 +412,8 @@ mod tests {
             put(&store, key).await.unwrap();
         }
         for (delimiter, expected) in [("", &keys[..]), ("/", &["a-b", "a/b/c", "a0", "b"])] {
-            let (mut next, mut listed) = (Some(String::new()), Vec::new());
+            let mut next = Some(String::new());
+            let mut listed = Vec::new();
             while let Some(after) = next {
                 let page = store
                     .list(&ListQuery {
@@ -425,7 +429,8 @@ mod tests {
             }
             assert_eq!(listed, expected);
         }
-        let (head, range) = (store.head("a/c").await.unwrap(), ByteRange::new(1, 2).unwrap());
+        let head = store.head("a/c").await.unwrap();
+        let range = ByteRange::new(1, 2).unwrap();
         assert_eq!((head.modified_ms, head.metadata["a"].as_str()), (1500, "b"));
         assert_eq!(
             store

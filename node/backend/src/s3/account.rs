@@ -89,10 +89,8 @@ impl Account {
     where
         B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
     {
-        let (identity, url) = (
-            self.keys.credentials().await?.into(),
-            format!("{}{target}", self.url),
-        );
+        let identity = self.keys.credentials().await?.into();
+        let url = format!("{}{target}", self.url);
         let payload = match headers.remove("x-amz-content-sha256") {
             Some(framing) => SignableBody::Precomputed(framing.to_str()?.to_owned()),
             None => SignableBody::UnsignedPayload,

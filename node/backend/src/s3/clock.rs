@@ -37,7 +37,8 @@ mod tests {
 
     #[test]
     fn only_a_quick_and_fresh_answer_tells_the_time() {
-        let (mut headers, asked) = (HeaderMap::new(), Instant::now());
+        let mut headers = HeaderMap::new();
+        let asked = Instant::now();
         assert_eq!(reading(&headers, asked, Duration::ZERO), None);
         headers.insert(DATE, HeaderValue::from_static("Thu, 01 Jan 1970 00:01:00 GMT"));
         let expected = ClockReading {

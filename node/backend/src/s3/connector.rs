@@ -100,7 +100,8 @@ impl Connector {
             request.headers_mut().insert(raft_trace::TRACEPARENT, context);
         }
         let upload = (request.method() == Method::PUT).then(|| capture_connection(&mut request));
-        let (latest, asked) = (Arc::clone(&self.clock), Instant::now());
+        let latest = Arc::clone(&self.clock);
+        let asked = Instant::now();
         let response = self.pool.request(request);
         async move {
             let response = response.await?;

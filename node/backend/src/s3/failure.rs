@@ -174,7 +174,8 @@ impl S3Backend {
         let SdkError::ServiceError(answer) = &failure else {
             return self.unanswered(operation, failure.into());
         };
-        let (response, said) = (answer.raw(), answer.err());
+        let response = answer.raw();
+        let said = answer.err();
         let mut refusal = Refusal::new(response.status().as_u16(), said.code(), said.message());
         if response.status().is_success() && refusal.code.is_empty() {
             "not a valid S3 response".clone_into(&mut refusal.message);

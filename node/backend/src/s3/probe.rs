@@ -236,7 +236,8 @@ impl<'a> Probe<'a> {
         if !matches!(refusal(unthrottled(answer)?), Ok(Some(_))) {
             return Ok(ChecksumSupport::None);
         }
-        let (key, length) = (key("trailer")?, TEXT.len() as u64);
+        let key = key("trailer")?;
+        let length = TEXT.len() as u64;
         let body = Body::from_stream(length, stream::iter([Ok(text())]));
         // Some store the framing of the chunks with the body.
         let takes_trailers = self

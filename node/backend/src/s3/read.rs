@@ -60,7 +60,8 @@ impl S3Backend {
             evidence: Evidence::None,
             version: self.version(header(&answer.headers, VERSION_ID)),
         };
-        let (name, of) = (Arc::clone(&self.name), key.clone());
+        let name = Arc::clone(&self.name);
+        let of = key.clone();
         let pieces = BodyDataStream::new(body).map_err(move |cause| {
             Error::new(ErrorKind::Unavailable, Operation::Get, &name)
                 .with_key(&of)

@@ -124,13 +124,15 @@ impl S3Backend {
         let (size, sent, receipt) = match content {
             Content::Whole(bytes) => {
                 hasher.update(&bytes);
-                let (size, sent) = (bytes.len() as u64, hasher.finish().map_err(failed)?);
+                let size = bytes.len() as u64;
+                let sent = hasher.finish().map_err(failed)?;
                 let checksum = (proof == Proof::Header).then_some(sent.crc);
                 let receipt = self.put_whole(key, bytes, options.mode, checksum).await?;
                 (size, sent, receipt)
             }
             Content::Streamed(mut body) => {
-                let (size, progress) = (body.length(), body.progress());
+                let size = body.length();
+                let progress = body.progress();
                 let (upload, pieces) = Upload::begin(body, hasher);
                 let put = Box::pin(self.put_streamed(key, pieces, proof, options));
                 let put = self.within_deadline(Operation::Put, put);

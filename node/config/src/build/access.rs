@@ -178,7 +178,8 @@ fn credential(
     seen: &mut Seen,
     findings: &mut Diagnostics,
 ) -> Option<CredentialSettings> {
-    let (access_key, secret) = (id_entry.as_deref(), secret_entry.as_ref());
+    let access_key = id_entry.as_deref();
+    let secret = secret_entry.as_ref();
     if let Some(access_key) = access_key {
         let path = id_entry.path();
         if let Some(why) = wrong_access_key(access_key) {
@@ -195,7 +196,8 @@ fn credential(
     if let Some(why) = secret.and_then(wrong_secret) {
         findings.problem(secret_entry.path(), why);
     }
-    let (access_key, secret) = (access_key?, secret?);
+    let access_key = access_key?;
+    let secret = secret?;
     if WELL_KNOWN.contains(&(access_key, secret.expose())) {
         findings.problem(
             secret_entry.path(),

@@ -12,7 +12,8 @@ use crate::BackendSettings;
 use crate::schema::RootKeys;
 
 pub(super) fn build(root: &RootKeys) -> MaintenanceSettings {
-    let (rebalance, integrity) = (&root.rebalance, &root.integrity);
+    let rebalance = &root.rebalance;
+    let integrity = &root.integrity;
     let bounded = |count: usize, default, max: usize| if count == 0 { default } else { count.min(max) };
     MaintenanceSettings {
         rebalance: RebalanceSettings {
@@ -57,7 +58,8 @@ pub(super) fn background(root: &RootKeys, findings: &mut Diagnostics) -> Backgro
 
 /// Whether the settings have a value that needs `Feature::Placement`.
 pub(super) fn needs_feature(root: &RootKeys) -> bool {
-    let (rebalance, integrity) = (&root.rebalance, &root.integrity);
+    let rebalance = &root.rebalance;
+    let integrity = &root.integrity;
     *rebalance.enabled
         || rebalance.bytes_per_sec.is_given()
         || *integrity.enabled

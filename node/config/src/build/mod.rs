@@ -141,7 +141,8 @@ fn cluster(
     if garbage.min_age > garbage.max_age {
         findings.problem(root.garbage.min_age.path(), "must not exceed garbage.max_age");
     }
-    let (region, domain) = (region(&root.server, findings), domain(&root.server, findings));
+    let region = region(&root.server, findings);
+    let domain = domain(&root.server, findings);
     let backends = storage::backends(root, here.data_dir.as_deref(), findings);
     let needs_budgets = root
         .backends

@@ -55,7 +55,8 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
     if !root.logging.level.is_given() {
         logging.level = root.server.log_level.unwrap_or(logging.level);
     }
-    let (flush, degraded) = (&root.usage_flush, &root.circuit_breaker);
+    let flush = &root.usage_flush;
+    let degraded = &root.circuit_breaker;
     let previous_keys = master_key::previous(&root.encryption, &mut findings.problems);
     let vault = master_key::vault(&root.encryption, &mut findings.problems);
     if master_key.is_some() && vault.is_some() {
@@ -159,7 +160,8 @@ fn request_labels(root: &RootKeys, findings: &mut Diagnostics) -> RequestLabels 
 }
 
 fn console(root: &RootKeys, findings: &mut Diagnostics) -> ConsoleConfig {
-    let (ui, path) = (&root.ui, root.ui.path.trim_end_matches('/'));
+    let ui = &root.ui;
+    let path = root.ui.path.trim_end_matches('/');
     let admin = ui.admin_key.value().zip(ui.admin_secret.value());
     let admin = admin.or(root_login(root, findings));
     if *ui.enabled && admin.is_none() && (ui.admin_key.is_given() || ui.admin_secret.is_given()) {
@@ -194,7 +196,8 @@ fn root_login(root: &RootKeys, findings: &mut Diagnostics) -> Option<(Secret, Se
 }
 
 fn admin_token(root: &RootKeys, findings: &mut Diagnostics) -> Option<Secret> {
-    let (own, alias) = (&root.admin_api.token, &root.ui.admin_token);
+    let own = &root.admin_api.token;
+    let alias = &root.ui.admin_token;
     let token = own.value().or_else(|| alias.value())?;
     if token.expose().len() >= MIN_TOKEN_LENGTH {
         return Some(token);
@@ -254,7 +257,8 @@ fn tls(section: &Entry<TlsKeys>, findings: &mut Diagnostics) -> Option<TlsConfig
 }
 
 fn metrics(root: &RootKeys, findings: &mut Diagnostics) -> Option<MetricsConfig> {
-    let (here, there) = (&root.metrics, &root.telemetry.metrics);
+    let here = &root.metrics;
+    let there = &root.telemetry.metrics;
     let both = [
         here.enabled.given_at().zip(there.enabled.given_at()),
         here.address.given_at().zip(there.listen.given_at()),

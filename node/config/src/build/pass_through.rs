@@ -10,7 +10,8 @@ use crate::{AccountConfig, PassThroughConfig};
 const SHORT_SEED: usize = 32;
 
 pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<PassThroughConfig> {
-    let (account, keys) = (&root.master_credentials, &root.pass_through);
+    let account = &root.master_credentials;
+    let keys = &root.pass_through;
     if !account.is_given() {
         if keys.is_given() {
             findings.problem(keys.path(), "requires master_credentials");

@@ -92,10 +92,8 @@ fn remote(root: &RootKeys, section: &Entry<RemoteKeys>, findings: &mut Diagnosti
         checksums: Checksums::Disabled,
         sdk_headers: SdkHeaders::Stripped,
     };
-    let (id, secret) = (
-        section.access_key_id.as_deref()?,
-        section.secret_access_key.as_ref()?.expose(),
-    );
+    let id = section.access_key_id.as_deref()?;
+    let secret = section.secret_access_key.as_ref()?.expose();
     let key = match section.session_token.as_ref() {
         Some(token) => AccessKey::with_session_token(id, secret, token.expose()),
         None => AccessKey::new(id, secret),

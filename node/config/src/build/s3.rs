@@ -142,11 +142,9 @@ pub(super) fn secrets<'a>(
 }
 
 fn credentials(section: &BackendKeys, findings: &mut Diagnostics) -> Option<Credentials> {
-    let (id, secret, token) = (
-        &section.access_key_id,
-        &section.secret_access_key,
-        &section.session_token,
-    );
+    let id = &section.access_key_id;
+    let secret = &section.secret_access_key;
+    let token = &section.session_token;
     if *section.credential_source == Some(CredentialSource::DefaultChain) {
         for key in [id.given_at(), secret.given_at(), token.given_at()]
             .into_iter()
@@ -172,7 +170,8 @@ fn credentials(section: &BackendKeys, findings: &mut Diagnostics) -> Option<Cred
             findings.problem(key, "must contain only printable ASCII characters and no spaces");
         }
     }
-    let (id, secret) = (id.as_deref()?, secret.as_ref()?.expose());
+    let id = id.as_deref()?;
+    let secret = secret.as_ref()?.expose();
     Some(Credentials::Key(match token_text {
         Some(token) => AccessKey::with_session_token(id, secret, token),
         None => AccessKey::new(id, secret),

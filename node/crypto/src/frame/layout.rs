@@ -320,8 +320,10 @@ mod tests {
             prop_assert_eq!(offset, layout.body_len());
             prop_assert_eq!(plaintext, len);
 
-            let (a, b) = (a % len, b % len);
-            let (start, end) = (a.min(b), a.max(b) + 1);
+            let a = a % len;
+            let b = b % len;
+            let start = a.min(b);
+            let end = a.max(b) + 1;
             let map = layout.range(start..end).unwrap();
             let wanted: u64 = (map.first_chunk()..=map.last_chunk())
                 .map(|index| map.wanted_in_chunk(index).len() as u64)

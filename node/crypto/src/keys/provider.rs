@@ -174,7 +174,8 @@ mod tests {
     /// The expected values were computed with Python's `hmac` module.
     #[test]
     fn a_seed_gives_the_documented_key_and_id() {
-        let (domain, seed) = (DomainId([1; 16]), "correct horse battery staple".to_owned());
+        let domain = DomainId([1; 16]);
+        let seed = "correct horse battery staple".to_owned();
         let key = SeedKey::new(seed.into())
             .load(LoadRequest { domain, sealed: None })
             .unwrap()

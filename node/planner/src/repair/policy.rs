@@ -114,7 +114,8 @@ impl Policy {
             .filter(|replica| self.is_active(replica.backend))
             .collect();
         counted.sort_by_key(|replica| !self.is_reachable(replica.backend));
-        let (mut keepers, mut doubled) = (Vec::new(), Vec::new());
+        let mut keepers = Vec::new();
+        let mut doubled = Vec::new();
         for replica in counted {
             if self.shares_domain(replica.backend, &keepers) {
                 doubled.push(replica);

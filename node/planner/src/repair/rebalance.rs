@@ -58,8 +58,11 @@ impl Balance {
             // The heaviest reach the ceiling first, and the others share the rest.
             ordered.sort_by_key(|load| Reverse(weight(load)));
         }
-        let (mut left, mut weights) = (total, loads.iter().map(weight).sum::<u128>());
-        let (mut excess, mut lowest, mut highest) = (Vec::new(), 0.0_f64, 0.0_f64);
+        let mut left = total;
+        let mut weights = loads.iter().map(weight).sum::<u128>();
+        let mut excess = Vec::new();
+        let mut lowest = 0.0_f64;
+        let mut highest = 0.0_f64;
         for load in &ordered {
             let share = match strategy {
                 RoutingStrategy::Pack => left,
@@ -86,7 +89,8 @@ impl Balance {
 
     /// The bytes to move between pairs of backends, if no blob is held back by its size, bucket or failure domain.
     pub fn flows(&self) -> Vec<(Move, u64)> {
-        let (mut rest, mut flows) = (self.clone(), Vec::new());
+        let mut rest = self.clone();
+        let mut flows = Vec::new();
         while let Some((step, bytes)) = rest.candidates(1).into_iter().next() {
             rest.record(step, bytes);
             flows.push((step, bytes));

@@ -20,7 +20,8 @@ const CONCURRENCY: usize = 32;
 
 impl Encrypting {
     pub(super) async fn on_bucket(&self, request: Forward) -> Result<Response, Failure> {
-        let (bucket, is_get) = (request.bucket.clone(), request.method == Method::GET);
+        let bucket = request.bucket.clone();
+        let is_get = request.method == Method::GET;
         let response = self.provider.send(request).await?;
         if !is_get || response.status() != StatusCode::OK {
             return Ok(response);
@@ -81,7 +82,8 @@ impl Encrypting {
             );
             request
         };
-        let (response, request) = (self.provider.send(request()).await?, request());
+        let response = self.provider.send(request()).await?;
+        let request = request();
         match response.status() {
             StatusCode::OK => {}
             // Deleted meanwhile, or protected by a customer key.

@@ -318,7 +318,8 @@ impl Encrypting {
             .await
             .map_err(|_| ErrorCode::SlowDown)?
             .map_err(|_| TOO_LARGE)?;
-        let (object, options) = (body.collect(stored as usize).await?, Arc::clone(&self.options));
+        let object = body.collect(stored as usize).await?;
+        let options = Arc::clone(&self.options);
         let open = move || {
             CipherTime::decrypting(true).measure(|| options.keys.open_legacy(&wrapped, derivation, object))
         };

@@ -205,10 +205,8 @@ impl Encrypting {
         (request.source, request.body) = (None, source.into_body());
         let mut response = self.send_encrypted(request, wrapped, number).await?;
         if response.status().is_success() {
-            let (etag, now) = (
-                text(response.headers(), "etag").unwrap_or_default(),
-                jiff::Timestamp::now(),
-            );
+            let etag = text(response.headers(), "etag").unwrap_or_default();
+            let now = jiff::Timestamp::now();
             let result = format!(
                 "<CopyPartResult><LastModified>{now:.3}</LastModified><ETag>{etag}</ETag></CopyPartResult>"
             );

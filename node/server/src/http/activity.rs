@@ -259,7 +259,8 @@ mod tests {
     #[test]
     fn http2_bytes_do_not_start_head_timeout() {
         let activity = Activity::new(TIMEOUTS, Multiplexing::Streams);
-        let (one, two) = (activity.begin(), activity.begin());
+        let one = activity.begin();
+        let two = activity.begin();
         drop(one);
         assert_eq!(timeout_kind(&activity), None);
         drop(two);

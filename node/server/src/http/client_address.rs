@@ -18,7 +18,8 @@ pub(super) async fn read_proxy_header(stream: &mut (impl AsyncRead + Unpin)) -> 
     let mut header = vec![0; v2::PROTOCOL_PREFIX.len()];
     stream.read_exact(&mut header).await?;
     if header == v2::PROTOCOL_PREFIX {
-        let (kind, length) = (stream.read_u16().await?, stream.read_u16().await?);
+        let kind = stream.read_u16().await?;
+        let length = stream.read_u16().await?;
         header.extend([kind, length].into_iter().flat_map(u16::to_be_bytes));
         let start = header.len();
         header.resize(

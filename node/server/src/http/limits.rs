@@ -191,14 +191,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_request_waits_for_a_slot_of_its_own_pool() {
-        let (one, admission_wait) = (Some(1), Duration::from_secs(1));
+        let one = Some(1);
+        let admission_wait = Duration::from_secs(1);
         let limits = Limits::new(&RequestLimits {
             max_requests: one,
             max_reads: one,
             admission_wait,
             ..RequestLimits::default()
         });
-        let (_read, write) = (limits.admit(&Method::GET).await, limits.admit(&Method::PUT).await);
+        let _read = limits.admit(&Method::GET).await;
+        let write = limits.admit(&Method::PUT).await;
         assert!(write.is_ok() && limits.admit(&Method::HEAD).await.is_err());
         let finish = async {
             tokio::time::sleep(admission_wait / 2).await;

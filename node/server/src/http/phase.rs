@@ -127,7 +127,8 @@ mod tests {
 
     #[test]
     fn phase_decides_keep_alive() {
-        let (young, old) = (EVICTION_AGE / 2, EVICTION_AGE);
+        let young = EVICTION_AGE / 2;
+        let old = EVICTION_AGE;
         for (phase, ends) in [
             (Phase::Serving, [false, false]),
             (Phase::AtCapacity, [false, true]),

@@ -105,10 +105,12 @@ pub(super) async fn answer<S: S3Surface>(
     }
     let mut answered = Responder::Listener;
     let client = shared.routes.limits().client(peer, request.headers());
-    let (mut own, mut slot) = (shared.routes.answer(&request), None);
+    let mut own = shared.routes.answer(&request);
+    let mut slot = None;
     // Health checks and metrics are never limited.
     if own.is_none() {
-        let (limits, method) = (shared.routes.limits(), request.method().clone());
+        let limits = shared.routes.limits();
+        let method = request.method().clone();
         let admitted = match limits.check_rate(peer, request.headers()) {
             Ok(()) => limits.admit(&method).await,
             Err(rejection) => Err(rejection),
@@ -138,7 +140,8 @@ pub(super) async fn answer<S: S3Surface>(
             response.map(|body| AnswerBody::console(body, in_flight, counted))
         }
         (None, None) => {
-            let (id, status) = (shared.ids.next(), StatusCode::SERVICE_UNAVAILABLE);
+            let id = shared.ids.next();
+            let status = StatusCode::SERVICE_UNAVAILABLE;
             answered_for_the_surface(id, client, request.method(), status);
             let answer = shared.routes.s3_error(status, id, request.uri().path());
             answer.map(|body| AnswerBody::own(body, in_flight))

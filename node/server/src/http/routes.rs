@@ -225,10 +225,8 @@ impl Routes {
 
     /// The client of a request for the console; `None` for any other request.
     pub(super) fn console_client<B>(&self, peer: IpAddr, request: &Request<B>) -> Option<ConsoleClient> {
-        let (console, limits) = (
-            self.0.console.as_ref().filter(|_| self.has_console())?,
-            &self.0.limits,
-        );
+        let console = self.0.console.as_ref().filter(|_| self.has_console())?;
+        let limits = &self.0.limits;
         let rest = request.uri().path().strip_prefix(&console.path)?;
         ((rest.is_empty() || rest.starts_with('/')) && !self.0.names_a_bucket(request)).then(|| {
             ConsoleClient {

@@ -75,7 +75,8 @@ mod tests {
     #[test]
     fn tracks_oldest_pending_chunk() {
         let stream_stalls = Arc::<StreamStalls>::default();
-        let (one, two) = (stream_stalls.begin(), stream_stalls.begin());
+        let one = stream_stalls.begin();
+        let two = stream_stalls.begin();
         assert_eq!(stream_stalls.oldest(), None);
         one.chunk_sent();
         let first = stream_stalls.oldest().unwrap();

@@ -32,7 +32,8 @@ pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
 /// Ends a connection whose peer takes no data and answers no probe for five seconds. For protocols without heartbeats,
 /// whose requests would otherwise wait for their own timeout after a machine has lost its power or network.
 pub(super) fn detect_silence(stream: &TcpStream) -> io::Result<()> {
-    let (socket, probe) = (SockRef::from(stream), Duration::from_secs(2));
+    let socket = SockRef::from(stream);
+    let probe = Duration::from_secs(2);
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(probe).with_interval(probe / 2))?;
     socket.set_tcp_user_timeout(Some(Duration::from_secs(5)))
 }

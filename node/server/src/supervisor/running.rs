@@ -109,7 +109,8 @@ impl Running<'_> {
             }
         };
         self.report(&loaded);
-        let (lifecycle, node) = (Arc::clone(&self.lifecycle), loaded.config.node.clone());
+        let lifecycle = Arc::clone(&self.lifecycle);
+        let node = loaded.config.node.clone();
         let taken =
             tokio::task::spawn_blocking(move || lifecycle.reconfigure_node(&node).map_err(|error| error.0));
         if let Err(error) = taken.await.unwrap_or_else(|error| Err(error.to_string())) {

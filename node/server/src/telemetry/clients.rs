@@ -28,7 +28,8 @@ struct Series {
 
 impl Series {
     fn new(bucket: &str, user: &str) -> Arc<Self> {
-        let (bucket, user) = (bucket.to_owned(), user.to_owned());
+        let bucket = bucket.to_owned();
+        let user = user.to_owned();
         let [bytes_in, bytes_out] = ["in", "out"].map(|direction| {
             counter!(names::TRANSFER_BYTES, "direction" => direction, "bucket" => bucket.clone(), "user" => user.clone())
         });
@@ -64,10 +65,8 @@ impl ClientMetrics {
             counter!(names::ACCESS_DENIED, "bucket" => bucket.clone(), "user" => user.clone()).increment(1);
         }
         if self.labels.bucket || self.labels.user {
-            let (method, status) = (
-                names::METHODS[names::method_index(&record.method)],
-                status.to_string(),
-            );
+            let method = names::METHODS[names::method_index(&record.method)];
+            let status = status.to_string();
             let labels = [
                 ("method", method.to_owned()),
                 ("status_code", status),

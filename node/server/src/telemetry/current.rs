@@ -33,7 +33,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_is_current_while_its_work_runs_and_not_before_or_after() {
-        let (one, two) = (RequestId::new(1), RequestId::new(2));
+        let one = RequestId::new(1);
+        let two = RequestId::new(2);
         assert_eq!(current_request(), None);
         let seen = for_request(one, async {
             tokio::task::yield_now().await;

@@ -218,7 +218,8 @@ where
     ) -> FmtResult {
         // The line of the request itself names it, whoever writes it.
         let names_it = event.metadata().target() == ACCESS;
-        let (request, span) = (current_request().filter(|_| !names_it), raft_trace::ids());
+        let request = current_request().filter(|_| !names_it);
+        let span = raft_trace::ids();
         if request.is_none() && span.is_none() {
             return match self.format {
                 LogFormat::Json if names_it => access_json::format(writer, event),

@@ -51,7 +51,8 @@ impl TraceExport {
         let mut exporter = runtime.block_on(async { exporter(settings) })?;
         exporter.set_resource(&resource(node));
         let (queue, spans) = mpsc::channel(QUEUE);
-        let ((stop, stopping), (running, stopped)) = (oneshot::channel(), std_mpsc::channel());
+        let (stop, stopping) = oneshot::channel();
+        let (running, stopped) = std_mpsc::channel();
         std::thread::Builder::new()
             .name("trace-export".to_owned())
             .spawn(move || {

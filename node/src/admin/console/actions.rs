@@ -70,7 +70,8 @@ impl From<Done> for Reply {
 
 pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Done, Problem> {
     let form = &context.params;
-    let (name, is_on) = (form.text("name"), form.has("on"));
+    let name = form.text("name");
+    let is_on = form.has("on");
     let message = match action {
         "probe" => {
             let (node, admin) = context.authorize("ProbeBackend")?;

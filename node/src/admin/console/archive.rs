@@ -28,7 +28,8 @@ const OMISSIONS: &str = "NOT-INCLUDED.txt";
 type Sender = mpsc::Sender<Result<Bytes, Error>>;
 
 pub(super) async fn download(context: &ConsoleContext<'_>) -> Result<Reply, Problem> {
-    let (bucket, prefix) = (context.params.bucket()?, context.params.get("prefix"));
+    let bucket = context.params.bucket()?;
+    let prefix = context.params.get("prefix");
     if !context.can(Action::Read, &bucket, prefix) {
         return Err(Error::AccessDenied.into());
     }
@@ -72,7 +73,8 @@ struct Archive {
 
 impl Archive {
     async fn write(&self, sender: &Sender) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        let (pending, mut paths) = (Pending::default(), HashSet::new());
+        let pending = Pending::default();
+        let mut paths = HashSet::new();
         let mut zip = ZipWriter::new_stream(pending.clone());
         let flush = async || {
             let bytes = std::mem::take(&mut *pending.0.lock());

@@ -27,10 +27,8 @@ impl Chart<'_> {
             )
         };
         let line = self.points.iter().map(at).collect::<Vec<_>>().join(" ");
-        let (first, last) = (
-            self.points.first().copied().unwrap_or_default(),
-            self.points.last().copied().unwrap_or_default(),
-        );
+        let first = self.points.first().copied().unwrap_or_default();
+        let last = self.points.last().copied().unwrap_or_default();
         html! {
             figure {
                 figcaption { span { (self.title) } strong { (self.summary) } }

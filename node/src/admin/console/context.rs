@@ -69,7 +69,8 @@ impl ConsoleContext<'_> {
     where
         F: Future<Output = Result<tonic::Response<R>, Status>>,
     {
-        let ((node, admin), mut request) = (self.authorize(call)?, tonic::Request::new(message));
+        let (node, admin) = self.authorize(call)?;
+        let mut request = tonic::Request::new(message);
         request.extensions_mut().insert(admin);
         Ok(method(node, request).await?.into_inner())
     }

@@ -106,7 +106,9 @@ impl Console {
     }
 
     async fn route(&self, client: ConsoleClient, request: Request<Incoming>) -> Result<Reply, Problem> {
-        let (config, uri, method) = (self.config(), request.uri().clone(), request.method().clone());
+        let config = self.config();
+        let uri = request.uri().clone();
+        let method = request.method().clone();
         let Some(page) = uri
             .path()
             .strip_prefix(&config.path)
@@ -123,10 +125,8 @@ impl Console {
         if let Some((_, kind, text)) = ASSETS.iter().find(|(name, ..)| *name == page) {
             return Ok(reply(StatusCode::OK, kind, *text));
         }
-        let (params, is_read) = (
-            Params::parse(uri.query().unwrap_or_default().as_bytes())?,
-            method == Method::GET || method == Method::HEAD,
-        );
+        let params = Params::parse(uri.query().unwrap_or_default().as_bytes())?;
+        let is_read = method == Method::GET || method == Method::HEAD;
         match page {
             "login" if is_read => return Ok(html::login(StatusCode::OK, None)),
             "login" => return self.log_in(client, request).await,

@@ -24,12 +24,11 @@ pub(super) async fn forward(
     context: &ConsoleContext<'_>,
     request: Request<Incoming>,
 ) -> Result<Reply, Problem> {
-    let (params, (head, body)) = (&context.params, request.into_parts());
-    let (bucket, key, is_read) = (
-        params.bucket()?,
-        params.key()?,
-        head.method == Method::GET || head.method == Method::HEAD,
-    );
+    let params = &context.params;
+    let (head, body) = request.into_parts();
+    let bucket = params.bucket()?;
+    let key = params.key()?;
+    let is_read = head.method == Method::GET || head.method == Method::HEAD;
     let encode = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
     let query = [
         ("uploads", "uploads"),
@@ -139,11 +138,9 @@ async fn exists(context: &ConsoleContext<'_>) -> Result<Option<bool>, Problem> {
 
 /// Every object under the parameter `prefix`.
 pub(super) async fn folder(context: &ConsoleContext<'_>) -> Result<Vec<ListEntry>, Problem> {
-    let (bucket, prefix, mut entries) = (
-        context.params.bucket()?,
-        context.params.text("prefix"),
-        Vec::new(),
-    );
+    let bucket = context.params.bucket()?;
+    let prefix = context.params.text("prefix");
+    let mut entries = Vec::new();
     let mut request = ListObjects {
         bucket,
         prefix,

@@ -208,7 +208,8 @@ impl Console {
         else {
             return Ok(None);
         };
-        let (expires, id) = (MillisUtc(context.claims.expires_ms), context.claims.id);
+        let expires = MillisUtc(context.claims.expires_ms);
+        let id = context.claims.id;
         let has_ended = tables
             .query(move |tables| queries::is_logged_out(tables, expires, id))
             .await

@@ -15,7 +15,8 @@ pub(super) fn document() -> Result<Value, Status> {
             "default": {"description": "Failure", "content": content(error)},
         })
     };
-    let (mut paths, mut schemas) = (json!({}), json!({}));
+    let mut paths = json!({});
+    let mut schemas = json!({});
     for method in rpc::methods()? {
         let service = method.parent_service();
         paths[format!("{PREFIX}/v1/{}/{}", service.name(), method.name())]["post"] = json!({
@@ -99,7 +100,8 @@ mod tests {
     #[test]
     fn the_document_describes_calls_and_withholds_those_that_return_secrets() {
         let document = document().unwrap();
-        let (paths, schemas) = (&document["paths"], &document["components"]["schemas"]);
+        let paths = &document["paths"];
+        let schemas = &document["components"]["schemas"];
         assert!(
             paths["/admin/api/v1/Keys/ListKeys"]["post"]["description"]
                 .as_str()

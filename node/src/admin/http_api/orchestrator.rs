@@ -246,7 +246,8 @@ async fn drain(Extension(caller): Call, Path(name): Path<String>) -> Reply {
 }
 
 async fn convert(call: Call, decrypt: bool) -> Reply {
-    let (node, began) = (call.administrator.clone(), Instant::now());
+    let node = call.administrator.clone();
+    let began = Instant::now();
     let (job, done) = if decrypt {
         (JobId::DecryptExisting, "decrypted")
     } else {
@@ -274,7 +275,9 @@ async fn convert(call: Call, decrypt: bool) -> Reply {
 
 /// The leader rotates by itself, away from every earlier key, so `old_key_id` is only checked.
 async fn rotate(Extension(caller): Call, body: Bytes) -> Reply {
-    let (node, request, began) = (&caller.administrator, parse(&body)?, Instant::now());
+    let node = &caller.administrator;
+    let request = parse(&body)?;
+    let began = Instant::now();
     let old = request["old_key_id"].as_str().unwrap_or_default();
     let is_alias = ["config-", "file-"]
         .iter()

@@ -115,7 +115,8 @@ impl Transfers for Administrator {
         &self,
         request: Request<ListSkippedRequest>,
     ) -> Result<Response<SkippedList>, Status> {
-        let (service, ListSkippedRequest { bucket, id, from }) = (self.service()?, request.into_inner());
+        let service = self.service()?;
+        let ListSkippedRequest { bucket, id, from } = request.into_inner();
         let rows = service.query(move |tables| {
             let (key, _) = named(tables, &bucket, id)?;
             queries::skipped(tables, key.bucket, key.transfer, from, PAGE).map_err(fault)

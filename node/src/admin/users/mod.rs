@@ -37,7 +37,8 @@ const ATTEMPTS: usize = 10;
 #[tonic::async_trait]
 impl Users for Administrator {
     async fn list_users(&self, request: Request<ListUsersRequest>) -> Result<Response<UserList>, Status> {
-        let (service, after) = (self.service()?, request.into_inner().after);
+        let service = self.service()?;
+        let after = request.into_inner().after;
         let configured = service.configured_users().await?;
         let page =
             service.query(move |tables| list::page(tables, configured, after.as_deref()).map_err(fault));
@@ -45,11 +46,9 @@ impl Users for Administrator {
     }
 
     async fn create_user(&self, request: Request<UserChange>) -> Result<Response<User>, Status> {
-        let (admin, service, change) = (
-            authenticated_admin(&request)?,
-            self.service()?,
-            request.into_inner(),
-        );
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        let change = request.into_inner();
         let name = validate::new_name(&change.name)?;
         let exists = || Error::Refused(format!("user {name} exists already"));
         if service
@@ -85,11 +84,9 @@ impl Users for Administrator {
     }
 
     async fn update_user(&self, request: Request<UserChange>) -> Result<Response<User>, Status> {
-        let (admin, service, change) = (
-            authenticated_admin(&request)?,
-            self.service()?,
-            request.into_inner(),
-        );
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        let change = request.into_inner();
         let name = service.managed_user(&change.name).await?;
         let update = |user: &mut UserRecord| validate::apply(&change, user).map(|()| describe(&name, user));
         let user = service.edit_user(&name, update).await?;
@@ -98,7 +95,8 @@ impl Users for Administrator {
     }
 
     async fn delete_user(&self, request: Request<DeleteUserRequest>) -> Result<Response<User>, Status> {
-        let (admin, service) = (authenticated_admin(&request)?, self.service()?);
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
         let name = service.managed_user(&request.get_ref().name).await?;
 
         let buckets = service.query(|tables| queries::buckets_after(tables, None, usize::MAX).map_err(fault));
@@ -120,11 +118,9 @@ impl Users for Administrator {
         &self,
         request: Request<CreateAccessKeyRequest>,
     ) -> Result<Response<NewAccessKey>, Status> {
-        let (admin, service, request) = (
-            authenticated_admin(&request)?,
-            self.service()?,
-            request.into_inner(),
-        );
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        let request = request.into_inner();
         let name = service.managed_user(&request.user).await?;
         let limits = validate::key(request)?;
         let key = service
@@ -138,8 +134,8 @@ impl Users for Administrator {
         &self,
         request: Request<UpdateAccessKeyRequest>,
     ) -> Result<Response<UserAccessKey>, Status> {
-        let (admin, UpdateAccessKeyRequest { id, disabled }) =
-            (authenticated_admin(&request)?, request.into_inner());
+        let admin = authenticated_admin(&request)?;
+        let UpdateAccessKeyRequest { id, disabled } = request.into_inner();
         let key = self.service()?.edit_key(&id, |name, user, index| {
             user.keys[index].disabled = disabled;
             Ok(describe_key(name, user, &user.keys[index]))
@@ -153,7 +149,8 @@ impl Users for Administrator {
         &self,
         request: Request<RotateAccessKeyRequest>,
     ) -> Result<Response<NewAccessKey>, Status> {
-        let (admin, service) = (authenticated_admin(&request)?, self.service()?);
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
         let RotateAccessKeyRequest { id, grace_ms } = request.into_inner();
         let end = validate::expiry(SystemClock.now().0.saturating_add(grace_ms))?;
         let key = service.edit_key(&id, |_, user, index| {
@@ -183,7 +180,8 @@ impl Users for Administrator {
         &self,
         request: Request<DeleteAccessKeyRequest>,
     ) -> Result<Response<UserAccessKey>, Status> {
-        let (admin, id) = (authenticated_admin(&request)?, request.into_inner().id);
+        let admin = authenticated_admin(&request)?;
+        let id = request.into_inner().id;
         let key = self.service()?.edit_key(&id, |name, user, index| {
             let key = user.keys.remove(index);
             Ok(describe_key(name, user, &key))

@@ -194,7 +194,8 @@ fn count_unlisted(listed: &[Loss], now: &[Loss]) -> usize {
 }
 
 async fn all_losses(node: &mut AdminClient, without: Option<String>) -> Result<Vec<Loss>, CallError> {
-    let (mut losses, mut next) = (Vec::new(), Some(String::new()));
+    let mut losses = Vec::new();
+    let mut next = Some(String::new());
     while let Some(from) = next {
         let page = node
             .losses(ListLosses {

@@ -134,10 +134,8 @@ impl Node {
             ));
         }
         let write = || {
-            let (file, whole) = (
-                context_file().ok_or("HOME is not set")?,
-                |path: &Option<PathBuf>| path.as_ref().map(std::path::absolute).transpose(),
-            );
+            let file = context_file().ok_or("HOME is not set")?;
+            let whole = |path: &Option<PathBuf>| path.as_ref().map(std::path::absolute).transpose();
             let saved = Self {
                 addr: self.addr.clone(),
                 ca: whole(&self.ca)?,

@@ -69,7 +69,8 @@ impl KeysCommand {
                 if all {
                     buckets.extend(list(node).await?.buckets.into_iter().map(|key| key.bucket));
                 }
-                let (mut follower, total) = (Follower::new(), buckets.len() as u64);
+                let mut follower = Follower::new();
+                let total = buckets.len() as u64;
                 for (done, bucket) in (0..).zip(buckets) {
                     KeysClient::new(node.channel())
                         .rotate_bucket_key(RotateBucketKeyRequest { bucket })
@@ -113,7 +114,8 @@ async fn convert(
         action: JobAction::Run,
     })
     .await?;
-    let (mut client, mut follower) = (KeysClient::new(node.channel()), Follower::new());
+    let mut client = KeysClient::new(node.channel());
+    let mut follower = Follower::new();
     let line = |now: &Conversion| {
         format!(
             "{done} {} objects ({}); {} failed",
@@ -181,7 +183,8 @@ async fn list(node: &AdminClient) -> Result<KeyList, CallError> {
 }
 
 async fn follow(node: &AdminClient) -> Result<KeyList, CallError> {
-    let (mut follower, mut total) = (Follower::new(), 0);
+    let mut follower = Follower::new();
+    let mut total = 0;
     loop {
         let keys = follower.poll(async || list(node).await).await?;
         let left: u64 = keys.buckets.iter().map(|key| key.stale_data_keys).sum();
@@ -211,7 +214,8 @@ fn show(keys: &KeyList) -> String {
         "SAFE TO DROP",
     ]);
     for key in &keys.master_keys {
-        let (version, count) = (key.version.to_string(), key.bucket_keys.to_string());
+        let version = key.version.to_string();
+        let count = key.bucket_keys.to_string();
         table.add_row([
             &version,
             &key.id,
@@ -247,7 +251,8 @@ fn verdict(key: &MasterKey) -> String {
 fn show_buckets(buckets: &[BucketKey]) -> String {
     let mut table = table(&["BUCKET", ">KEY VERSION", "CREATED", ">DATA KEYS", ">TO REWRAP"]);
     for key in buckets {
-        let (current, stale) = (key.data_keys.to_string(), key.stale_data_keys.to_string());
+        let current = key.data_keys.to_string();
+        let stale = key.stale_data_keys.to_string();
         table.add_row([
             key.bucket.clone(),
             key.version.to_string(),

@@ -95,7 +95,8 @@ impl NodesCommand {
             }
             Self::Promote { name } => {
                 let told = format!("{name} is now a voter");
-                let (node_name, vote) = (name, Vote::Voter);
+                let node_name = name;
+                let vote = Vote::Voter;
                 node.set_vote(SetVote {
                     node: node_name,
                     vote,
@@ -106,7 +107,8 @@ impl NodesCommand {
             }
             Self::Demote { name } => {
                 let told = format!("{name} is now a learner");
-                let (node_name, vote) = (name, Vote::Learner);
+                let node_name = name;
+                let vote = Vote::Learner;
                 node.set_vote(SetVote {
                     node: node_name,
                     vote,

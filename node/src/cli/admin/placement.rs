@@ -57,7 +57,8 @@ impl RebalanceArgs {
             if !now.running {
                 break now;
             }
-            let (total, left) = (bytes_left(&plan), bytes_left(&now));
+            let total = bytes_left(&plan);
+            let left = bytes_left(&now);
             follower.show(total, left, format!("{} left to move", bytes(left)));
         };
         drop(follower);
@@ -86,7 +87,8 @@ fn is_balanced(plan: &Rebalance) -> bool {
 }
 
 fn show_plan(plan: &Rebalance) -> String {
-    let (imbalance, threshold) = (plan.imbalance * 100.0, plan.threshold * 100.0);
+    let imbalance = plan.imbalance * 100.0;
+    let threshold = plan.threshold * 100.0;
     let head = format!(
         "strategy {}, imbalance {imbalance:.1}%, threshold {threshold:.1}%",
         plan.strategy
@@ -143,7 +145,8 @@ pub(super) async fn verify(
     mut request: VerifyObjectRequest,
     form: OutputFormat,
 ) -> Result<ExitCode, AdminError> {
-    let (mut client, mut replicas) = (PlacementClient::new(node.channel()), Vec::new());
+    let mut client = PlacementClient::new(node.channel());
+    let mut replicas = Vec::new();
     loop {
         let page = client.verify_object(request.clone()).await?.into_inner();
         replicas.extend(page.replicas);

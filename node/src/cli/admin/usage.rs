@@ -134,7 +134,8 @@ fn budget_row(budget: &BudgetUsage) -> [String; 6] {
     let bar = budget.limit.map(|limit| {
         let cells =
             |amount: u64| BAR_WIDTH.min((amount as f64 / limit as f64 * BAR_WIDTH as f64).round() as usize);
-        let (used, committed) = (cells(budget.used), cells(budget.used + budget.granted));
+        let used = cells(budget.used);
+        let committed = cells(budget.used + budget.granted);
         let filled = "#".repeat(used) + &"+".repeat(committed - used);
         format!(
             "[{filled:.<BAR_WIDTH$}] {:3.0}%",

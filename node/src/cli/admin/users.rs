@@ -244,7 +244,8 @@ impl AccessKeysCommand {
 
 /// Fetches all pages.
 async fn list(client: &mut UsersClient<Channel>) -> Result<Vec<User>, Status> {
-    let (mut users, mut after) = (Vec::new(), None);
+    let mut users = Vec::new();
+    let mut after = None;
     loop {
         let page = client.list_users(ListUsersRequest { after }).await?.into_inner();
         users.extend(page.users);

@@ -38,7 +38,8 @@ impl Embedded<'_> {
             self.backends.len().min(COPIES as usize),
         );
         for (number, folder) in (1..).zip(self.backends) {
-            let (folder, shared) = (path(folder), self.nodes > 1);
+            let folder = path(folder);
+            let shared = self.nodes > 1;
             // Writing to a text cannot fail.
             let _ = writeln!(
                 text,

@@ -34,15 +34,14 @@ impl Job for AbortStaleUploads {
         if is_resting || !shared.metadata.tells_time() {
             return Ok(());
         }
-        let (view, before) = (
-            shared.metadata.local(),
-            MillisUtc(now().0.saturating_sub(millis(timeout))),
-        );
+        let view = shared.metadata.local();
+        let before = MillisUtc(now().0.saturating_sub(millis(timeout)));
         let stale = tokio::task::spawn_blocking(move || started_before(&view, before)).await??;
         let is_last_batch = stale.len() < BATCH;
         self.scanned = Some(Instant::now());
         for target in stale.into_iter().take_while(|_| !*stopped.borrow()) {
-            let (bucket, upload) = (target.bucket, target.upload);
+            let bucket = target.bucket;
+            let upload = target.upload;
             // A rejection means that the upload has ended meanwhile, or that a rebuild is pending.
             if shared
                 .metadata

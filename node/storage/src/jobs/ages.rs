@@ -86,7 +86,9 @@ mod tests {
 
     #[test]
     fn an_epoch_is_forgotten_with_its_row_and_for_its_backend_alone() {
-        let (ages, one, two) = (EntryAges::default(), BackendId(1), BackendId(2));
+        let ages = EntryAges::default();
+        let one = BackendId(1);
+        let two = BackendId(2);
         ages.swept(one, vec![EpochId(1), EpochId(2)]);
         ages.swept(two, vec![EpochId(1)]);
         assert_eq!(ages.swept(one, vec![EpochId(2)]).len(), 1);

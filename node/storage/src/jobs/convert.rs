@@ -65,7 +65,8 @@ impl<const ENCRYPT: bool> Job for Convert<ENCRYPT> {
 
     async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
         self.delay = Some(RETRY_AFTER);
-        let (job, record) = (Self::ID, shared.job_record(Self::ID)?);
+        let job = Self::ID;
+        let record = shared.job_record(Self::ID)?;
         let is_allowed = shared.keys.encrypts_all() == ENCRYPT;
         let Some(mut progress) = Progress::due(&record, None) else {
             let has_decrypted = !ENCRYPT && is_allowed && record.runs_requested > 0;
@@ -130,7 +131,8 @@ impl Run<'_> {
                     continue;
                 }
                 progress.finish();
-                let (objects, failed) = (progress.replicas, progress.walk.failed);
+                let objects = progress.replicas;
+                let failed = progress.walk.failed;
                 tracing::info!(
                     job = self.job.name(),
                     objects,
@@ -164,10 +166,8 @@ impl Run<'_> {
         progress: &mut Progress,
     ) -> Result<(), JobError> {
         let resumed = Some(progress.walk.after_key.clone()).filter(|key| !key.is_empty());
-        let (mut next, mut saved) = (
-            Some(resumed.map_or(VersionStart::Beginning, VersionStart::AfterKey)),
-            Instant::now(),
-        );
+        let mut next = Some(resumed.map_or(VersionStart::Beginning, VersionStart::AfterKey));
+        let mut saved = Instant::now();
         let metric = if self.encrypts {
             names::ENCRYPTED_EXISTING
         } else {
@@ -217,7 +217,8 @@ impl Run<'_> {
                     Err(error) => {
                         metrics::counter!(metric, "status" => "error").increment(1);
                         let key = Some(key.as_str()).filter(|_| self.shared.times.logs_object_keys);
-                        let (version, error) = (object.version, chain(&error));
+                        let version = object.version;
+                        let error = chain(&error);
                         tracing::warn!(bucket = %name, key, %version, error, "cannot convert an object");
                         self.pass
                             .hold("skipped: the object cannot be rewritten; see the leader's log", 1);
@@ -239,9 +240,12 @@ impl Run<'_> {
 
     /// Counts the open uploads that would become objects in the wrong form.
     async fn count_open_uploads(&self, bucket: BucketId, name: &BucketName) -> Result<u64, JobError> {
-        let (view, encrypts, name) = (self.shared.metadata.local(), self.encrypts, name.clone());
+        let view = self.shared.metadata.local();
+        let encrypts = self.encrypts;
+        let name = name.clone();
         let count = move || {
-            let (mut next, mut count) = (Some(UploadStart::Beginning), 0);
+            let mut next = Some(UploadStart::Beginning);
+            let mut count = 0;
             while let Some(start) = next {
                 let query = UploadsQuery {
                     bucket,
@@ -283,7 +287,8 @@ impl Run<'_> {
             return housekeeping(pace.run(|throttle| gateway.copy_external((bucket, key, object), throttle)))
                 .await;
         }
-        let (metadata, mut has_rewritten) = (&self.shared.metadata, false);
+        let metadata = &self.shared.metadata;
+        let mut has_rewritten = false;
         let mut bodies = StoredBody::all_of(&metadata.local(), object)?;
         // An object shows as encrypted if its first part is, so that part is encrypted last and decrypted first.
         if self.encrypts {

@@ -27,7 +27,8 @@ pub(super) async fn delete_attempts(
     pass: &Pass,
 ) -> Result<Vec<bool>, JobError> {
     let mut gone = vec![true; attempts.len()];
-    let (mut targets, mut owners) = (Vec::new(), Vec::new());
+    let mut targets = Vec::new();
+    let mut owners = Vec::new();
     // One listing that fails is enough for a batch: each may take a whole timeout.
     let mut lists = true;
     let mut versions = Versions::new();

@@ -76,7 +76,8 @@ fn export(account: &Account, reached: &mut HashMap<(String, String), usize>) -> 
     let Some(usage) = account.this_month()? else {
         return Ok(());
     };
-    let (used, backend) = (usage.client + usage.housekeeping, account.name().to_string());
+    let used = usage.client + usage.housekeeping;
+    let backend = account.name().to_string();
     for (name, amount) in [
         (names::USAGE_REQUESTS, used.requests()),
         (names::USAGE_EGRESS, used.egress),

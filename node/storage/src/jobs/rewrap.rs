@@ -90,7 +90,8 @@ impl Job for Rewrap {
             return Ok(());
         };
         self.failed.clear();
-        let (pass, mut saved) = (shared.begin_pass(JobId::Rewrap, None), None::<Instant>);
+        let pass = shared.begin_pass(JobId::Rewrap, None);
+        let mut saved = None::<Instant>;
         if !std::mem::replace(&mut progress.running, true) {
             tracing::info!("rewrapping of data keys started");
         }
@@ -101,7 +102,8 @@ impl Job for Rewrap {
             }
             let blobs = shared.blobs_after(progress.after(), REWRAPPED_KEYS).await?;
             JobId::Rewrap.count_scanned(blobs.len());
-            let (table, mut keys) = (shared.keys.refresh()?, Vec::new());
+            let table = shared.keys.refresh()?;
+            let mut keys = Vec::new();
             for (blob, content) in blobs
                 .iter()
                 .filter_map(|(blob, row)| Some((*blob, row.content.as_ref()?)))

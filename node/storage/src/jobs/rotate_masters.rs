@@ -73,7 +73,8 @@ impl Job for RotateMasters {
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         // Nodes report to the current leader only, so a new leader cannot yet tell that a node is down.
         let knows_who_is_down = self.leads_since.get_or_insert_with(Instant::now).elapsed() >= LIVE_WITHIN;
-        let (view, reports) = (shared.metadata.local(), shared.metadata.handle().reports());
+        let view = shared.metadata.local();
+        let reports = shared.metadata.handle().reports();
         let mut nodes = vec![shared.own_report().about];
         for (session, _) in queries::sessions(&view)?
             .into_iter()

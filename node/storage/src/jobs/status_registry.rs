@@ -200,7 +200,8 @@ mod tests {
 
     #[test]
     fn failures_double_the_rest_until_a_success_or_a_request_to_run() {
-        let (registry, backend) = (Arc::new(JobStatusRegistry::default()), BackendId(1));
+        let registry = Arc::new(JobStatusRegistry::default());
+        let backend = BackendId(1);
         let error = JobError::LevelTooLow(raft_types::Feature::Drains);
         let fail = || registry.begin(JobId::Sweep, Some(backend)).fail(&error);
         let rest = || {

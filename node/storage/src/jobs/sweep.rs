@@ -70,7 +70,8 @@ impl Job for Sweep {
             row.state.takes_replicas() && !row.is_abandoned()
         }) {
             if is_requested && let Some(attached) = turn.shared.usable_for(JobId::Sweep, backend) {
-                let (shared, stopped) = (turn.shared.clone(), turn.stopped.clone());
+                let shared = turn.shared.clone();
+                let stopped = turn.stopped.clone();
                 self.thorough.start(
                     backend,
                     async move { shared.sweep_ended(&attached, &stopped).await },

@@ -147,7 +147,8 @@ mod tests {
 
     #[test]
     fn only_a_listing_by_key_is_cut_to_the_lives_that_are_swept() {
-        let (counter, until) = (IncarnationCounter(1), IncarnationCounter(2));
+        let counter = IncarnationCounter(1);
+        let until = IncarnationCounter(2);
         let task = SweepTask {
             reach: SweepReach::Lives { until },
             ..SweepTask::ended_epochs(counter)

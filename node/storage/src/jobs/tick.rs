@@ -9,7 +9,8 @@ use tokio::time::{Instant, Sleep, sleep_until};
 /// this way share their wake-ups, which cost an idle node more than the work that follows them.
 pub fn next_tick(interval: Duration) -> Sleep {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
-    let (origin, now) = (*ORIGIN, Instant::now());
+    let origin = *ORIGIN;
+    let now = Instant::now();
     let since_tick = now.saturating_duration_since(origin).as_nanos() % interval.as_nanos().max(1);
     sleep_until(now + (interval - Duration::from_nanos(since_tick as u64)))
 }

@@ -61,7 +61,8 @@ pub(super) fn should_move(tables: &impl ReadTables, backends: &Backends) -> Resu
     let Some(keyring) = queries::keyring(tables)? else {
         return Ok(false);
     };
-    let (mut has_leaving, mut has_usable) = (false, false);
+    let mut has_leaving = false;
+    let mut has_usable = false;
     for (id, row) in queries::backends(tables)? {
         has_leaving |= is_leaving(row.state) && keyring.backends.contains(&id);
         has_usable |= row.state == BackendState::Active && backends.is_usable(id);

@@ -239,7 +239,8 @@ async fn write_copies(
             )
         });
     }
-    let (mut verified, mut last) = (Vec::new(), None);
+    let mut verified = Vec::new();
+    let mut last = None;
     loop {
         let next = if verified.is_empty() {
             writing.next().await

@@ -158,7 +158,8 @@ impl MasterKeys {
                 .as_ref()
                 .try_into()
                 .map_err(|_| ContentsError::Masters(version))?;
-            let (provider, sealed) = (record.provider.clone(), record.sealed.to_vec());
+            let provider = record.provider.clone();
+            let sealed = record.sealed.to_vec();
             let entry = MasterEntry {
                 version,
                 check: KeyCheck(WrappedKey(check)),
@@ -215,7 +216,8 @@ impl MasterKeys {
 
     /// Fails if `sources` have some keys, but not every key in use. A node without any key may run, unready.
     pub fn check(&self, sources: &MasterSources) -> Result<(), KeysError> {
-        let (held, versions) = (self.held_with(sources), self.versions()?);
+        let held = self.held_with(sources);
+        let versions = self.versions()?;
         let is_missing = |KnownMaster {
                               entry, bucket_keys, ..
                           }: &&KnownMaster| {
@@ -235,7 +237,8 @@ impl MasterKeys {
         let Some(service) = self.sources.load().service.clone() else {
             return Ok(false);
         };
-        let (versions, mut has_new) = (self.versions()?, false);
+        let versions = self.versions()?;
+        let mut has_new = false;
         for (
             position,
             KnownMaster {
@@ -343,7 +346,8 @@ impl MasterKeys {
     }
 
     async fn record(&self, entry: MasterEntry, id: String) -> Result<(), KeysError> {
-        let (check, sealed) = (entry.check.0.0.to_vec().into(), entry.sealed.into());
+        let check = entry.check.0.0.to_vec().into();
+        let sealed = entry.sealed.into();
         let put = PutMasterKey {
             version: entry.version.0,
             id,

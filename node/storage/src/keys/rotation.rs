@@ -56,7 +56,8 @@ impl BucketKeyState {
         bucket: BucketId,
         record: &BucketRecord,
     ) -> Result<Option<Self>, Fault> {
-        let (mut stale, mut state) = (0, None);
+        let mut stale = 0;
+        let mut state = None;
         for (key, row) in queries::bucket_keys(tables, Some(bucket))? {
             let current = queries::wrapped_blobs(tables, bucket, key.version)?;
             if Some(key.version) == record.key_version {
@@ -101,7 +102,8 @@ impl BucketKeys {
 
     /// Where the rotation to this node's configured key stands, given the reports of the live nodes.
     pub fn rotation(&self, nodes: &[About]) -> Result<Rotation, KeysError> {
-        let (versions, view) = (self.masters.versions()?, self.metadata.local());
+        let versions = self.masters.versions()?;
+        let view = self.metadata.local();
         let (Some((newest, earlier)), Some(primary)) = (versions.split_last(), self.masters.primary()) else {
             let is_agreed = nodes
                 .iter()
@@ -153,8 +155,10 @@ impl BucketKeys {
             (Rotation::Propose, _) => self.masters.propose(&versions).await,
             (Rotation::Rewrap, Some(newest)) => {
                 let (master, key) = self.masters.active(Some(&newest.entry))?;
-                let (contents, table) = (self.read_contents()?, self.refresh()?);
-                let (mut keys, mut replaced) = (Vec::new(), BTreeSet::new());
+                let contents = self.read_contents()?;
+                let table = self.refresh()?;
+                let mut keys = Vec::new();
+                let mut replaced = BTreeSet::new();
                 for old in contents
                     .keys
                     .iter()
@@ -173,7 +177,8 @@ impl BucketKeys {
                     );
                     replaced.insert(old.master.0);
                 }
-                let (count, replaced) = (keys.len(), replaced.into_iter().collect());
+                let count = keys.len();
+                let replaced = replaced.into_iter().collect();
                 let rewrap = RewrapBucketKeys {
                     master: master.version.0,
                     replaced,

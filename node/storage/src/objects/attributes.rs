@@ -44,7 +44,8 @@ impl Gateway {
         key: &str,
     ) -> Result<ObjectAttributes, Error> {
         let basis = self.decide(caller, guarded, Permission::PutObject, key, None)?;
-        let (request, record) = (caller.context(), &guarded.bucket.record);
+        let request = caller.context();
+        let record = &guarded.bucket.record;
         let mut attributes = request.attributes.clone();
         attributes.grants = self.checked_acl(attributes.grants, record.owner.as_str(), &guarded.documents)?;
         // WRITE in a bucket's ACL includes the tags and the ACL of the new object, but a Deny of them still holds.

@@ -113,7 +113,8 @@ impl ObjectBody {
         mut self,
         mut transform: impl FnMut(Bytes) -> Result<Bytes, Error> + Send + 'static,
     ) -> Self {
-        let (left, memory) = (self.left, self.memory.take());
+        let left = self.left;
+        let memory = self.memory.take();
         Self {
             first: None,
             rest: Some(self.map(move |piece| transform(piece?)).boxed()),
@@ -233,7 +234,8 @@ impl Reading {
                 let Some(piece) = self.pieces.pop_front() else {
                     return Ok(None);
                 };
-                let (length, opening) = (piece.range.end - piece.range.start, self.begin(piece));
+                let length = piece.range.end - piece.range.start;
+                let opening = self.begin(piece);
                 self.read_ahead(length).await?;
                 opening.await
             };
@@ -251,7 +253,8 @@ impl Reading {
             let Some(piece) = self.pieces.pop_front() else {
                 break;
             };
-            let (length, opening) = (piece.range.end - piece.range.start, self.begin(piece));
+            let length = piece.range.end - piece.range.start;
+            let opening = self.begin(piece);
             let prefetch = async move { Ok(opening.await?.prefetch().await) };
             self.ahead.push_back(Ahead {
                 stream: tokio::spawn(charged_as_caller(prefetch.in_current_span())),
@@ -266,11 +269,9 @@ impl Reading {
         if !self.keys.knows(&piece.content) {
             self.keys = self.source.keys.for_reading(&piece.content);
         }
-        let (reader, keys, uses_cache) = (
-            Arc::clone(&self.source.reader),
-            Arc::clone(&self.keys),
-            self.uses_cache,
-        );
+        let reader = Arc::clone(&self.source.reader);
+        let keys = Arc::clone(&self.keys);
+        let uses_cache = self.uses_cache;
         async move {
             if uses_cache {
                 return Ok(reader.open_cached(piece, keys.opener()).await?);

@@ -133,10 +133,8 @@ impl Gateway {
             name,
             owner: principal(&caller)?,
         };
-        let (change, names) = (
-            caller.context().new_bucket.clone(),
-            (request.name.as_str(), &**caller.user()),
-        );
+        let change = caller.context().new_bucket.clone();
+        let names = (request.name.as_str(), &**caller.user());
         // A key that may only write cannot tag what it creates, or open it to others.
         let tags = &caller.context().new_bucket_tags;
         let has_grants = change.grants.as_ref().is_some_and(|grants| !grants.is_empty());

@@ -161,7 +161,8 @@ impl Gateway {
         } = self
             .authorized(&view, &caller, &resource.bucket, resource.permission, "")
             .await?;
-        let (name, owner) = (resource.bucket.as_str(), bucket.record.owner.as_str());
+        let name = resource.bucket.as_str();
+        let owner = bucket.record.owner.as_str();
         match self
             .configuring(
                 &view,

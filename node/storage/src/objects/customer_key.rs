@@ -176,10 +176,8 @@ impl Decryptor {
                 self.bodies.pop_front();
                 continue;
             }
-            let (length, mut cipher) = (
-                (size - self.offset).min(rest.len() as u64),
-                self.key.cipher(counter),
-            );
+            let length = (size - self.offset).min(rest.len() as u64);
+            let mut cipher = self.key.cipher(counter);
             let (own, later) = rest.split_at_mut(length as usize);
             cipher.seek(self.offset);
             cipher.apply_keystream(own);

@@ -58,7 +58,8 @@ impl Source {
         key: &ObjectKey,
         throttle: Throttle,
     ) -> Result<Option<u64>, RewriteError> {
-        let (metadata, store) = (&self.gateway.parts.metadata, self.store().await?);
+        let metadata = &self.gateway.parts.metadata;
+        let store = self.store().await?;
         let view = metadata.view(metadata.barrier()).await?;
         let Some(object) = queries::current(view.tables(), self.bucket, key)? else {
             return Ok(None);

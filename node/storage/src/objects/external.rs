@@ -160,10 +160,8 @@ impl External {
         let Content::External(transfer) = object.content else {
             return Ok(None);
         };
-        let (row, origin) = (
-            queries::transfer(tables, bucket, transfer)?,
-            queries::origin(tables, bucket, key.as_str())?,
-        );
+        let row = queries::transfer(tables, bucket, transfer)?;
+        let origin = queries::origin(tables, bucket, key.as_str())?;
         let dangling = || Fault::Dangling {
             table: Table::Origins,
             id: format!("bucket {bucket}, transfer {transfer}"),
@@ -198,10 +196,8 @@ impl External {
         let Some(range) = node_backend::ByteRange::new(offset, length) else {
             return Ok(stream::empty().boxed());
         };
-        let (store, key) = (
-            self.source.store().await?,
-            self.source.spec.store_key(self.key.as_str()),
-        );
+        let store = self.source.store().await?;
+        let key = self.source.spec.store_key(self.key.as_str());
         let body = store.get(&key, &self.tag, range).await;
         if body
             .as_ref()

@@ -117,7 +117,8 @@ impl Access {
         if *unusable == revision {
             return Err(unavailable());
         }
-        let (settings, tables) = (Arc::clone(&self.settings), view.tables().clone());
+        let settings = Arc::clone(&self.settings);
+        let tables = view.tables().clone();
         let read = tokio::task::spawn_blocking(move || settings.read(&tables)).await;
         // The thread panicked, or the process is going down.
         match read.map_err(|_| Error::Internal)? {

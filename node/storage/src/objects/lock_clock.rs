@@ -76,7 +76,9 @@ mod tests {
 
     #[test]
     fn a_jump_of_the_wall_clock_is_not_followed() {
-        let (clock, start, secs) = (LockClock::default(), Instant::now(), Duration::from_secs);
+        let clock = LockClock::default();
+        let start = Instant::now();
+        let secs = Duration::from_secs;
         let at = |elapsed, wall| {
             clock
                 .estimate(secs(1000), secs(wall), start + secs(elapsed))

@@ -61,10 +61,9 @@ impl Gateway {
                 (self.clone(), caller, request),
                 |view, (gateway, caller, request)| {
                     let guarded = gateway.guarded(view.tables(), caller, &request.bucket)?;
-                    let (attributes, bucket) = (
-                        gateway.authorize_write(view.tables(), caller, &guarded, request.key.as_str())?,
-                        guarded.bucket,
-                    );
+                    let attributes =
+                        gateway.authorize_write(view.tables(), caller, &guarded, request.key.as_str())?;
+                    let bucket = guarded.bucket;
                     check_algorithm(view.tables(), request.checksum.map(|(algorithm, _)| algorithm))?;
                     gateway.check_uploads(view.tables(), &bucket, 1)?;
                     let backends = gateway.place(view.tables(), &bucket, 0)?.first_choice();
@@ -358,7 +357,8 @@ impl Gateway {
             } => (bucket, target, listed),
             AcceptedComplete::Before(completed) => return Ok(completed),
         };
-        let (upload, size) = (target.upload, listed.size);
+        let upload = target.upload;
+        let size = listed.size;
         let command = Command::CompleteUpload(Box::new(commands::CompleteUpload {
             target,
             listed: listed.bits,
@@ -417,7 +417,8 @@ impl Gateway {
                 .binary_search_by_key(&number, |part| part.number)
                 .is_ok()
         };
-        let (of, begun) = ((bucket.id, &bucket.record), (target.upload, record.initiated));
+        let of = (bucket.id, &bucket.record);
+        let begun = (target.upload, record.initiated);
         sealed::check_one_form(view.tables(), of, begun, is_listed)?;
         Ok(AcceptedComplete::Now {
             bucket,

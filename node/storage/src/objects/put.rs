@@ -174,10 +174,8 @@ impl Gateway {
         length: u64,
     ) -> Result<AcceptedPut, Error> {
         let guarded = self.guarded(view.tables(), caller, &request.bucket)?;
-        let (attributes, bucket) = (
-            self.authorize_write(view.tables(), caller, &guarded, request.key.as_str())?,
-            guarded.bucket,
-        );
+        let attributes = self.authorize_write(view.tables(), caller, &guarded, request.key.as_str())?;
+        let bucket = guarded.bucket;
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
         decide_early(view.tables(), &bucket, &key, &request.conditions)?;
         self.check_bucket_quota(view.tables(), &bucket, Some(&key), length)?;
@@ -210,11 +208,10 @@ impl Gateway {
             computed: of.computed,
         };
         // Reserve the body's memory before reading any of it.
-        let (writer, length) = (&self.parts.writer, body.length());
-        let (budget, needed) = (
-            &self.parts.budget,
-            writer.memory_for(length, route.width()) + of.source_memory,
-        );
+        let writer = &self.parts.writer;
+        let length = body.length();
+        let budget = &self.parts.budget;
+        let needed = writer.memory_for(length, route.width()) + of.source_memory;
         let plentiful = writer.retry_memory(length, &route);
         let memory;
         (memory, route.replay_bytes) =

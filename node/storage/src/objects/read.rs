@@ -243,7 +243,8 @@ impl Gateway {
                 return Err(absent(Error::NoSuchKey { marker }));
             }
             (Lookup::DeleteMarker(marker), Some(version)) => {
-                let (version, last_modified) = (version.clone(), translate::millis(marker.modified));
+                let version = version.clone();
+                let last_modified = translate::millis(marker.modified);
                 return Err(absent(Error::IsDeleteMarker {
                     version,
                     last_modified,

@@ -130,7 +130,8 @@ impl Gateway {
         throttle: Throttle,
     ) -> Result<bool, RewriteError> {
         let parts = &self.parts;
-        let (view, mut reads) = (parts.metadata.local(), Vec::new());
+        let view = parts.metadata.local();
+        let mut reads = Vec::new();
         for Piece { blob, length } in old.pieces {
             let row = queries::blob(&view, blob)?.filter(|row| row.is_live());
             let Some((content, replicas)) = row.and_then(|row| Some((row.content?, row.replicas))) else {

@@ -71,11 +71,13 @@ pub(super) fn check_one_form(
     upload: (UploadId, MillisUtc),
     is_listed: impl Fn(PartNumber) -> bool,
 ) -> Result<(), Error> {
-    let ((bucket, record), (upload, initiated)) = (bucket, upload);
+    let (bucket, record) = bucket;
+    let (upload, initiated) = upload;
     if record.key_version.is_none() || has_key_since(tables, bucket)?.is_some_and(|since| since < initiated) {
         return Ok(());
     }
-    let (mut clear, mut sealed) = (None, None);
+    let mut clear = None;
+    let mut sealed = None;
     let mut after = None;
     loop {
         let page = queries::list_parts(tables, upload, after, PARTS_PER_STEP).map_err(state_fault)?;

@@ -50,7 +50,8 @@ impl Attempts {
         written
             .running
             .extend(running.iter().map(|put| put.attempt.clone()));
-        let (verified, wanted) = (blob.replicas.len(), written.wanted as usize);
+        let verified = blob.replicas.len();
+        let wanted = written.wanted as usize;
         if verified < wanted {
             self.short.push(UnderReplicatedBlob {
                 blob: blob.blob,
@@ -100,7 +101,8 @@ async fn run_on(mut put: PutTask, metadata: &Metadata) -> bool {
         }
     };
     let Some(Ok(copy)) = ended else { return false };
-    let (blob, backend) = (copy.blob, copy.replica.backend);
+    let blob = copy.blob;
+    let backend = copy.replica.backend;
     match copy.add(metadata).await {
         // A blob that was deleted in the meantime is not under-replicated.
         Ok(Outcome::Done | Outcome::Rejected(Rejection::NoSuchBlob | Rejection::ReplicaExists)) => true,

@@ -156,7 +156,9 @@ impl ReadCache {
     ) -> Option<Cached> {
         let has_fetched = Arc::new(AtomicBool::new(false));
         let load = {
-            let (key, alive, has_fetched) = (key.clone(), self.alive.clone(), Arc::clone(&has_fetched));
+            let key = key.clone();
+            let alive = self.alive.clone();
+            let has_fetched = Arc::clone(&has_fetched);
             let disk = self.disk.clone().filter(|_| is_encrypted);
             // A copy-on-write file system needs free space even to overwrite allocated blocks.
             let space = self
@@ -317,7 +319,8 @@ mod tests {
 
     #[tokio::test]
     async fn evicted_entries_that_readers_hold_are_bounded() {
-        let (cache, mut held) = (ReadCache::new(20 * ENTRY, 2 * ENTRY), Vec::new());
+        let cache = ReadCache::new(20 * ENTRY, 2 * ENTRY);
+        let mut held = Vec::new();
         for number in 0..100 {
             held.extend(read(&cache, number, true).await);
         }

@@ -69,7 +69,8 @@ impl CheckedBody {
         if self.left > 0 || self.found.value() == self.expected.0 {
             return Ok(());
         }
-        let (found, expected) = (self.found.value(), self.expected.0);
+        let found = self.found.value();
+        let expected = self.expected.0;
         Err(self.corrupt(format!(
             "checksum mismatch: found {found:016x}, expected {expected:016x}"
         )))

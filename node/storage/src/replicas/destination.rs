@@ -86,7 +86,8 @@ impl Destination {
         physical: &PhysicalKey,
         stored: u64,
     ) -> Result<Self, BeginError> {
-        let (blob, key) = (physical.blob, backend.key(physical)?);
+        let blob = physical.blob;
+        let key = backend.key(physical)?;
         let address = AttemptAddress {
             backend: backend.id,
             incarnation: physical.incarnation.counter,

@@ -341,7 +341,8 @@ impl Epochs {
 
     /// Moves a claim from an ended epoch to the current one. Releases it first, because the quota may not fit it twice.
     async fn carry_over(self: &Arc<Self>, claim: &mut Claim) -> Result<(), EpochsError> {
-        let (backend, bytes) = (claim.backend(), claim.left());
+        let backend = claim.backend();
+        let bytes = claim.left();
         claim.release();
         let trimmed = claim
             .epoch()

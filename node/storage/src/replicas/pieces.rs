@@ -124,7 +124,8 @@ impl PieceOpener<'_> {
                 &old,
                 active,
             )?;
-            let (key_version, wrapped) = (KeyVersion(active.version.0), new.wrapped.0.to_vec().into());
+            let key_version = KeyVersion(active.version.0);
+            let wrapped = new.wrapped.0.to_vec().into();
             return Ok(Some(DataKey {
                 blob,
                 key_version,

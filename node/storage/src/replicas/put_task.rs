@@ -36,7 +36,8 @@ impl PutTask {
     where
         F: Future<Output = Result<VerifiedReplica, FailedReplica>> + Send + 'static,
     {
-        let (attempt, backend) = (destination.attempt.clone(), Arc::clone(&destination.backend));
+        let attempt = destination.attempt.clone();
+        let backend = Arc::clone(&destination.backend);
         let put = charged_as_caller(put(destination)).instrument(raft_trace::current());
         let task = tokio::spawn(async move {
             let _memory = memory;

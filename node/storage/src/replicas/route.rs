@@ -95,7 +95,8 @@ impl Route {
             };
             (replication.factor, replication.write_copies) = (factor, write_copies.min(factor));
         }
-        let (mut candidates, mut over_budget) = (Vec::new(), 0);
+        let mut candidates = Vec::new();
+        let mut over_budget = 0;
         for (candidate, row) in backends.survey(tables)? {
             if row.cordoned || own.is_some_and(|own| !own.allows(&row.name)) {
                 continue;

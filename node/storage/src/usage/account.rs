@@ -115,7 +115,8 @@ impl State {
 
     /// Records a charge, or with `refund` corrects one.
     fn book(&mut self, month: u32, purpose: Purpose, cost: Counts, refund: Counts) {
-        let (taken, returned) = (self.limited(cost), self.limited(refund));
+        let taken = self.limited(cost);
+        let returned = self.limited(refund);
         let month = self.months.entry(month).or_default();
         month.balance = month.balance + returned - taken;
         month.recent = month.recent + cost - refund;
@@ -193,7 +194,8 @@ impl Account {
         if state.settings.budgets.is_empty() {
             return true;
         }
-        let (settings, months) = (Arc::clone(&state.settings), state.months_at(SystemClock.now().0));
+        let settings = Arc::clone(&state.settings);
+        let months = state.months_at(SystemClock.now().0);
         let uncovered: Vec<_> = months.filter(|month| !state.covers(*month, cost)).collect();
         drop(state);
         uncovered.into_iter().all(|month| match self.seen(month) {
@@ -247,7 +249,8 @@ impl Account {
         let Some(metadata) = self.metadata.get() else {
             return Ok(None);
         };
-        let (view, session) = (metadata.local(), metadata.session().id());
+        let view = metadata.local();
+        let session = metadata.session().id();
         let Some((backend, _)) = queries::backend_by_name(&view, &self.name)? else {
             return Ok(None);
         };
@@ -333,7 +336,8 @@ impl Account {
             let mut state = self.state.lock();
             (session, settings) = (metadata.session(), Arc::clone(&state.settings));
             state.follow_session(session.id());
-            let (need, wish) = (state.limited(need), state.limited(wish));
+            let need = state.limited(need);
+            let wish = state.limited(wish);
             let own = state.months.entry(month).or_default();
             (own.balance, own.has_grant) = (Counts::default(), true);
             let limits = settings.budgets.iter().map(limit).collect();
@@ -383,7 +387,8 @@ impl Account {
                 return Ok(());
             };
             // Deciding on the local state first keeps refused requests out of the log.
-            let (settings, whole) = (self.settings(), |budget: &Budget| budget.limit);
+            let settings = self.settings();
+            let whole = |budget: &Budget| budget.limit;
             let recent = self.state.lock().months.entry(month).or_default().recent;
             let wish = recent + Counts::from_fn(|resource| cost[resource].saturating_mul(HEADROOM));
             let mut ask = Ask {

@@ -195,7 +195,8 @@ pub(super) fn remove_replica<T: ReadTables>(
     let blob = command.blob;
     let mut record = live(context, blob)?;
     let stored = record.content.as_ref().map_or(0, |content| content.stored);
-    let (mut others, mut found) = (0_u32, None);
+    let mut others = 0_u32;
+    let mut found = None;
     for replica in &mut record.replicas {
         if replica.address() == command.address {
             found = Some(replica);

@@ -75,13 +75,11 @@ pub(super) fn change_object<T: ReadTables>(
         bypasses_governance,
     } = command;
     let settings = bucket::open(context, bucket)?;
-    let (current_key, version_key) = (
-        CurrentKey {
-            bucket,
-            key: key.clone(),
-        },
-        VersionKey { bucket, key, version },
-    );
+    let current_key = CurrentKey {
+        bucket,
+        key: key.clone(),
+    };
+    let version_key = VersionKey { bucket, key, version };
     let current = context
         .get(&current_key)?
         .filter(|current| current.version == version);

@@ -27,13 +27,11 @@ pub(super) fn replace_blobs<T: ReadTables>(
         etag,
     } = command;
     let settings = bucket::open(context, bucket)?;
-    let (current_key, version_key) = (
-        CurrentKey {
-            bucket,
-            key: key.clone(),
-        },
-        VersionKey { bucket, key, version },
-    );
+    let current_key = CurrentKey {
+        bucket,
+        key: key.clone(),
+    };
+    let version_key = VersionKey { bucket, key, version };
     let current = context
         .get(&current_key)?
         .filter(|current| current.version == version);

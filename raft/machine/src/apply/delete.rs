@@ -92,7 +92,8 @@ fn delete_each<'k, T: ReadTables, Target: 'k>(
     delete: impl Fn(&mut Context<'_, '_, T>, &Place<'_>, &Target) -> Result<Gone, Stop>,
 ) -> Result<Outcome, Stop> {
     let transfers = queries::transfers_of(&*context.tx, id, bucket)?;
-    let (mut results, mut deleted) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut deleted = Vec::new();
     for (key, target) in targets {
         // A rejection stands before the first write of its target, so there is nothing to take back.
         results.push(match delete(context, &Place::new(id, bucket, key), target) {

@@ -124,7 +124,8 @@ fn settle<T: ReadTables>(
     floor: u64,
     settle: &Settle,
 ) -> Result<Outcome, Stop> {
-    let (session, seq) = (context.session, settle.seq);
+    let session = context.session;
+    let seq = settle.seq;
     if seq == own || seq < floor || seq - floor > limits::SEQ_WINDOW {
         return Err(Stop::malformed(format!(
             "number {seq} cannot be settled by number {own}"

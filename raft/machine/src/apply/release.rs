@@ -106,7 +106,9 @@ impl Walk {
             },
             ReleaseSubject::Manifest(upload) => self.manifest(context, *upload, record.after),
             ReleaseSubject::Upload(DeadUpload { bucket, upload }) => {
-                let (bucket, upload, listed) = (*bucket, *upload, Bytes::new());
+                let bucket = *bucket;
+                let upload = *upload;
+                let listed = Bytes::new();
                 self.parts(
                     context,
                     &Parts {

@@ -68,7 +68,8 @@ fn recall<T: ReadTables>(
     asking: &ReservationKey,
     occupancy: &Occupancy,
 ) -> Outcome {
-    let (backend, recalled) = (asking.backend, Some(context.index));
+    let backend = asking.backend;
+    let recalled = Some(context.index);
     let unasked = occupancy
         .idle_beside(asking.epoch)
         .filter(|(_, row)| row.recalled.is_none());

@@ -90,7 +90,8 @@ pub(super) fn rewrap_data_keys<T: ReadTables>(
         return Err(Stop::malformed("too many keys, or an empty one"));
     }
     for new in command.keys {
-        let (key, version) = (BlobKey { blob: new.blob }, new.key_version);
+        let key = BlobKey { blob: new.blob };
+        let version = new.key_version;
         if let Some(mut record) = context.get(&key)?
             && let Some(content) = &mut record.content
             && let Some(sealing) = content

@@ -60,7 +60,8 @@ pub(super) fn report<T: ReadTables>(
     usage.committed = usage.committed + extra;
     let counters = queries::backend_counters(&*context.tx, backend)?;
     usage.stored_bytes = counters.used();
-    let (at, used) = (context.now, usage.client + usage.housekeeping);
+    let at = context.now;
+    let used = usage.client + usage.housekeeping;
     usage
         .days
         .pop_if(|last| last.at.0 / DAY_MILLIS == at.0 / DAY_MILLIS);

@@ -368,7 +368,8 @@ pub(super) fn i15_sealing(world: &World) -> Vec<String> {
         let Some(sealing) = &content.frame.sealing else {
             continue;
         };
-        let (bucket, version) = (content.bucket, sealing.key_version);
+        let bucket = content.bucket;
+        let version = sealing.key_version;
         let stands = world.buckets.contains_key(&BucketKey { bucket });
         if stands && !world.keys.contains_key(&KeyVersionKey { bucket, version }) {
             found.push(format!(

@@ -119,7 +119,9 @@ pub(super) fn i8_manifests_and_parts(world: &World) -> Vec<String> {
         .filter(|(_, manifest)| manifest.references > 0)
     {
         let upload = key.manifest;
-        let (mut count, mut size, mut offsets) = (0_usize, 0_u64, Vec::new());
+        let mut count = 0_usize;
+        let mut size = 0_u64;
+        let mut offsets = Vec::new();
         while let Some(number) = listed::nth(&manifest.listed, count) {
             let Some(part) = world.parts.get(&PartKey { upload, number }) else {
                 found.push(format!("manifest {upload} lists missing part {number}"));

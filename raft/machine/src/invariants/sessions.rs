@@ -9,7 +9,8 @@ use super::World;
 pub(super) fn i6_outcomes_are_unsettled(world: &World) -> Vec<String> {
     let mut found = Vec::new();
     for key in world.outcomes.keys() {
-        let (session, seq) = (key.session, key.seq);
+        let session = key.session;
+        let seq = key.seq;
         let Some(record) = world.sessions.get(&SessionKey { session }) else {
             found.push(format!("outcome {seq} belongs to missing session {session}"));
             continue;
@@ -129,7 +130,8 @@ pub(super) fn i19_epochs_are_in_order(world: &World) -> Vec<String> {
 pub(super) fn i20_reservations(world: &World) -> Vec<String> {
     let mut found = Vec::new();
     for (key, row) in &world.reservations {
-        let (backend, epoch) = (key.backend, key.epoch);
+        let backend = key.backend;
+        let epoch = key.epoch;
         if !world.epochs.contains_key(&EpochKey { epoch }) {
             found.push(format!(
                 "backend {backend}: reservation held by missing epoch {epoch}"

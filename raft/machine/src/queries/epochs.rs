@@ -121,7 +121,8 @@ fn first_epoch<T: ReadTables>(
     has_come: impl Fn(&EpochRecord) -> bool,
 ) -> Result<rows::Rows<T::Cursor<'_>, EpochKey>, Fault> {
     let mut rows = rows::scan::<_, EpochKey>(tables, &KeyRange::of_table(Table::Epochs))?;
-    let (mut first, mut beyond) = (EpochId(0), counters(tables)?.epoch);
+    let mut first = EpochId(0);
+    let mut beyond = counters(tables)?.epoch;
     while first < beyond {
         let epoch = EpochId(first.0.midpoint(beyond.0));
         rows.seek(&EpochKey { epoch }.to_bytes())?;

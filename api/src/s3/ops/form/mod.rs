@@ -74,13 +74,11 @@ where
         BodyKind::Object,
         max_put.saturating_add(2 * MAX_FIELDS as u64),
     )?;
-    let (length, content_type) = (
-        spec.length(),
-        parts
-            .headers
-            .get(CONTENT_TYPE)
-            .and_then(|value| value.to_str().ok()),
-    );
+    let length = spec.length();
+    let content_type = parts
+        .headers
+        .get(CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok());
     let mut form = Form::new(content_type.unwrap_or_default(), service.bodies.open(spec, body))?;
     let mut fields = form.fields().await?;
     // The policy must name the bucket of the request, whatever the form says.
@@ -93,7 +91,8 @@ where
     let mut client = Client::of(&parts.headers, &parts.extensions);
     let (caller, sizes) = authenticate(service, &info, &fields, &mut client, record).await?;
 
-    let (map, query) = (as_headers(&fields)?, Query::parse(None)?);
+    let map = as_headers(&fields)?;
+    let query = Query::parse(None)?;
     let headers = Headers::new(&map, &query)?;
     check_amz_headers(&headers, &parts.method, info.operation, service.config.encryption)?;
     let mut context = request_context(info.operation, &headers, connection(parts), client)?;
@@ -255,7 +254,8 @@ fn respond<R>(
 impl<G: ObjectGateway> Upload<G> {
     /// A new view for each call, on which a revoked key is noticed.
     async fn view(&self) -> Result<G::View, Error> {
-        let (gateway, barrier) = (&self.service.gateway, self.service.gateway.begin(&self.info));
+        let gateway = &self.service.gateway;
+        let barrier = self.service.gateway.begin(&self.info);
         if self.caller.is_anonymous() {
             return gateway.identify_anonymous(barrier).await;
         }

@@ -91,7 +91,8 @@ impl<B: VerifiedBody> Form<B> {
 
     /// Reads up to the content of the file, and replaces `${filename}` in every field.
     pub(super) async fn fields(&mut self) -> Result<Fields, S3Error> {
-        let (mut fields, delimiter) = (Fields::new(), self.delimiter.clone());
+        let mut fields = Fields::new();
+        let delimiter = self.delimiter.clone();
         self.text_until(&delimiter).await?;
         loop {
             let head = self.text_until(b"\r\n\r\n").await?;
@@ -184,7 +185,8 @@ mod tests {
             "multipart/form-data; boundary=\"b\"",
             BODIES.copied(stream::iter(pieces), body.len() as u64, None),
         )?;
-        let (fields, mut file) = (form.fields().await?, Vec::new());
+        let fields = form.fields().await?;
+        let mut file = Vec::new();
         loop {
             let part = form.read_file(limit).await?;
             file.extend(&part);

@@ -49,7 +49,8 @@ pub(super) fn check(encoded: &str, fields: &Fields) -> Result<RangeInclusive<u64
     if expiration < jiff::Timestamp::now().as_millisecond().unsigned_abs() {
         return Err(denied("the policy has expired"));
     }
-    let (mut sizes, mut covered) = (0..=u64::MAX, Vec::new());
+    let mut sizes = 0..=u64::MAX;
+    let mut covered = Vec::new();
     for condition in &policy.conditions {
         let unknown = || invalid(format_args!("{condition} is not a condition"));
         let (operator, name, wanted) = match (

@@ -50,10 +50,8 @@ fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -
             &[("name", &backend.name), ("on", if is_on { "1" } else { "" })],
         )
     };
-    let (used, is_draining) = (
-        backend.stored_bytes + backend.garbage_bytes,
-        backend.state == BackendState::Draining,
-    );
+    let used = backend.stored_bytes + backend.garbage_bytes;
+    let is_draining = backend.state == BackendState::Draining;
     let consequence = format!(
         "{} replicas ({}) move from {} to the other backends, which costs requests and egress. No object is lost.",
         count(backend.replicas),
@@ -133,9 +131,8 @@ fn curve(usage: &BackendUsage, budget: &BudgetUsage) -> Markup {
         .first()
         .map_or(0.0, |first| time(first.at_ms.saturating_sub(86_400_000)));
     let now = (time(SystemClock.now().0), budget.used as f64);
-    let (limit, day) = (budget.limit.map(|limit| limit as f64), |at| {
-        moment(at).chars().take(10).collect::<String>()
-    });
+    let limit = budget.limit.map(|limit| limit as f64);
+    let day = |at| moment(at).chars().take(10).collect::<String>();
     let chart = Chart {
         title: &budget.name,
         summary: format!(

@@ -25,8 +25,10 @@ pub(super) struct Browser<'a> {
 }
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    let (browser, params) = (Browser::open(context).await?, &context.params);
-    let (bucket, prefix) = (browser.bucket.as_str(), params.get("prefix"));
+    let browser = Browser::open(context).await?;
+    let params = &context.params;
+    let bucket = browser.bucket.as_str();
+    let prefix = params.get("prefix");
     let (rows, next) = if browser.can(Action::List, prefix) {
         browser.list(prefix).await?
     } else {
@@ -262,7 +264,8 @@ impl<'a> Browser<'a> {
     }
 
     fn controls(&self, folder: &str) -> Markup {
-        let (here, bucket) = ([("prefix", folder)], self.bucket.as_str());
+        let here = [("prefix", folder)];
+        let bucket = self.bucket.as_str();
         html! {
             @if self.can(Action::Write, folder) {
                 label.button.primary { "Upload files" input.hidden type="file" multiple; }

@@ -16,7 +16,8 @@ use crate::objects::{CreateBuckets, may_use};
 const PAGE: u32 = 200;
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    let (after, key) = (context.params.optional("after"), context.caller.access_key());
+    let after = context.params.optional("after");
+    let key = context.caller.access_key();
     let (buckets, next) = if context.may("ListBuckets") {
         let page = context
             .call(

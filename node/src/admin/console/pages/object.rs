@@ -21,11 +21,10 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let browser = Browser::open(context).await?;
     let object = context.params.object()?;
     let (info, details) = context.store.head(&object).await?;
-    let (key, version) = (context.params.get("key"), context.params.get("version"));
-    let (here, kind) = (
-        [("key", key), ("version", version)],
-        info.metadata.content_type.as_deref().unwrap_or_default(),
-    );
+    let key = context.params.get("key");
+    let version = context.params.get("version");
+    let here = [("key", key), ("version", version)];
+    let kind = info.metadata.content_type.as_deref().unwrap_or_default();
     let ObjectDetails {
         attributes,
         storage_class,

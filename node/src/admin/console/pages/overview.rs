@@ -23,7 +23,8 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             .iter()
             .filter(|node| matches!(node.role, Role::Leader | Role::Follower))
     };
-    let (total, up) = (voters().count(), voters().filter(|node| node.reachable).count());
+    let total = voters().count();
+    let up = voters().filter(|node| node.reachable).count();
     let survivable =
         |failures: Option<u32>| failures.map_or_else(|| "Unknown".to_owned(), |count| count.to_string());
     let content = html! {

@@ -42,7 +42,8 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             Err(Error::AccessDenied) => continue,
             settings => settings?,
         };
-        let (documents, lock) = (&bucket.documents, bucket.lock.map(lock_document));
+        let documents = &bucket.documents;
+        let lock = bucket.lock.map(lock_document);
         let is_public = match kind {
             Some(DocumentKind::Policy) => documents.policy.as_ref().is_some_and(|policy| policy.is_public()),
             Some(DocumentKind::Acl) => documents.grants.iter().any(|grant| grant.is_public()),

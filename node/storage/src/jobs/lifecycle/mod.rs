@@ -51,10 +51,8 @@ impl Job for Lifecycle {
             ..
         }: &mut Turn,
     ) -> Result<(), JobError> {
-        let (interval, record) = (
-            shared.backends.policy().automation.interval,
-            shared.job_record(JobId::Lifecycle)?,
-        );
+        let interval = shared.backends.policy().automation.interval;
+        let record = shared.job_record(JobId::Lifecycle)?;
         let is_resting = !*requested
             && self
                 .idle_since
@@ -68,14 +66,13 @@ impl Job for Lifecycle {
         {
             return Ok(());
         }
-        let (view, first) = (
-            shared.metadata.local(),
-            BucketName::new(&*progress.walk.after_bucket).ok(),
-        );
+        let view = shared.metadata.local();
+        let first = BucketName::new(&*progress.walk.after_bucket).ok();
         let buckets =
             tokio::task::spawn_blocking(move || queries::buckets_after(&view, first.as_ref(), usize::MAX))
                 .await??;
-        let (mut pass, mut saved) = (None, Instant::now());
+        let mut pass = None;
+        let mut saved = Instant::now();
         // Only a run that reaches its end puts them back.
         let baselines = self
             .baselines
@@ -105,10 +102,8 @@ impl Job for Lifecycle {
                 {
                     return Ok(());
                 }
-                let (view, pass) = (
-                    shared.metadata.local(),
-                    &*pass.get_or_insert_with(|| shared.begin_pass(JobId::Lifecycle, None)),
-                );
+                let view = shared.metadata.local();
+                let pass = &*pass.get_or_insert_with(|| shared.begin_pass(JobId::Lifecycle, None));
                 let (expired, scan) =
                     tokio::task::spawn_blocking(move || (scan.next_page(&view), scan)).await?;
                 let Some(expired) = expired? else {
@@ -164,7 +159,8 @@ async fn delete(
             );
         }
     };
-    let (bucket, mut versions) = (scan.bucket, Vec::new());
+    let bucket = scan.bucket;
+    let mut versions = Vec::new();
     for Expired { key, size, what, .. } in expired {
         match what {
             ExpiredItem::Current(_, target)

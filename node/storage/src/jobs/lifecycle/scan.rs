@@ -80,10 +80,8 @@ impl ExpiryScan {
         after: Bytes,
         now: u64,
     ) -> Result<Option<Self>, Fault> {
-        let (root, mut stored) = (
-            format!("{}/", record.name),
-            queries::bucket_documents(tables, bucket)?,
-        );
+        let root = format!("{}/", record.name);
+        let mut stored = queries::bucket_documents(tables, bucket)?;
         stored.retain(|document| document.kind == DocumentKind::Lifecycle);
         let documents = BucketDocuments::parse(record.name.as_str(), stored).unwrap_or_else(|error| {
             tracing::error!(bucket = %record.name, %error, "the stored lifecycle rules are invalid and are skipped");
@@ -149,8 +147,10 @@ impl ExpiryScan {
         if !self.keys.is_empty() {
             return self.next_keys(tables).map(Some);
         }
-        let (bucket, prefix, delimiter, mut expired) =
-            (self.bucket, self.prefix.clone(), Bytes::new(), Vec::new());
+        let bucket = self.bucket;
+        let prefix = self.prefix.clone();
+        let delimiter = Bytes::new();
+        let mut expired = Vec::new();
         if let Some(start) = self.versions.take() {
             let page = queries::list_versions(
                 tables,
@@ -278,10 +278,8 @@ impl ExpiryScan {
             VersionEntry::DeleteMarker(_) => (None, &[][..]),
         };
         // If the newer entries of this key were not seen, the version counts as replaced just now.
-        let (modified, (since, newer)) = (
-            entry.modified().0,
-            if is_new_key { (self.now, 0) } else { self.newer },
-        );
+        let modified = entry.modified().0;
+        let (since, newer) = if is_new_key { (self.now, 0) } else { self.newer };
         self.newer = (modified, if is_latest { 0 } else { newer + 1 });
         let expiry = |rule: &Rule| match size {
             _ if !rule.matches(key.as_str(), size, tags) => None,

@@ -190,7 +190,8 @@ async fn deliver_page(
             .map(|number| queries::events(&view, number))
             .collect::<Result<Vec<_>, Fault>>()
     };
-    let (rows, hasher) = (tokio::task::spawn_blocking(read).await??, RandomState::new());
+    let rows = tokio::task::spawn_blocking(read).await??;
+    let hasher = RandomState::new();
     let mut lanes = vec![Vec::new(); LANES as usize];
     for (number, row) in (first..)
         .zip(&rows)

@@ -67,7 +67,8 @@ pub(super) async fn deliver(
     report: impl Fn(Option<String>),
 ) {
     let labels = [("endpoint", label.to_owned()), ("event_type", kind.to_owned())];
-    let (mut backoff, mut retries) = (Duration::from_millis(500), 0);
+    let mut backoff = Duration::from_millis(500);
+    let mut retries = 0;
     loop {
         let started = Instant::now();
         let sent = tokio::time::timeout(webhook.timeout, post(client, webhook, body.clone())).await;

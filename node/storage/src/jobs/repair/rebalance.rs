@@ -41,9 +41,12 @@ pub struct RebalancePlan {
 impl RebalancePlan {
     /// Backends that are cordoned, draining or down neither give nor take.
     pub fn new(backends: &Backends, tables: &View) -> Result<Self, Fault> {
-        let (policy, mut survey) = (backends.policy(), backends.survey(tables)?);
+        let policy = backends.policy();
+        let mut survey = backends.survey(tables)?;
         survey.sort_by_key(|(candidate, _)| candidate.rank);
-        let (mut loads, mut bytes, mut replicas) = (Vec::new(), 0, 0);
+        let mut loads = Vec::new();
+        let mut bytes = 0;
+        let mut replicas = 0;
         let mut uses_capacity = false;
         for (candidate, row) in survey {
             let counters = queries::backend_counters(tables, candidate.backend)?;
@@ -211,7 +214,8 @@ impl Rebalance {
                 let record = queries::blob(&self.shared.metadata.local(), *blob)?;
                 let is_moved = record
                     .is_some_and(|record| record.replicas.iter().any(|replica| replica.backend == step.to));
-                let (strategy, status) = (self.strategy(), if is_moved { "success" } else { "error" });
+                let strategy = self.strategy();
+                let status = if is_moved { "success" } else { "error" };
                 metrics::counter!(names::REBALANCE_MOVED, "strategy" => strategy, "status" => status)
                     .increment(1);
                 if is_moved {

@@ -57,7 +57,8 @@ impl SafetyStop {
         let accepted = cursor.as_ref().try_into().map_or(0, u64::from_be_bytes);
         let since = now().0.saturating_sub(SUSPICION_WINDOW_MILLIS).max(accepted);
         self.suspicions.observe(rows, MillisUtc(since));
-        let (suspects, replicas) = (self.suspicions.count(), replicas(shared)?);
+        let suspects = self.suspicions.count();
+        let replicas = replicas(shared)?;
         let was_raised = std::mem::replace(&mut self.is_raised, self.suspicions.are_mass(replicas));
         if !self.is_raised {
             return Ok(());

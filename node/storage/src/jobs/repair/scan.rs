@@ -54,7 +54,9 @@ impl Scan {
         if self.burst >= BURST {
             tokio::time::sleep(std::mem::take(&mut self.burst)).await;
         }
-        let (context, lane, after) = (Arc::clone(&self.context), self.lane, self.after);
+        let context = Arc::clone(&self.context);
+        let lane = self.lane;
+        let after = self.after;
         let limit = context.settings().batch_size.max(1);
         let read = tokio::task::spawn_blocking(move || {
             let began = Instant::now();

@@ -63,7 +63,8 @@ impl RepairTask {
 
     /// Plans on the row and the policy as they are now: the step before may have taken minutes.
     async fn step(&mut self) -> Result<Flow, JobError> {
-        let (context, blob) = (Arc::clone(&self.context), self.blob);
+        let context = Arc::clone(&self.context);
+        let blob = self.blob;
         if !context.may_run() {
             return Ok(Flow::Break(None));
         }

@@ -117,7 +117,8 @@ impl Transfer<'_> {
         if attached.backend.capabilities().evidence == EvidenceSupport::None {
             return self.verify(address).await;
         }
-        let (found, stored) = (attached.backend.head(&key).await?.size, self.content.stored);
+        let found = attached.backend.head(&key).await?.size;
+        let stored = self.content.stored;
         if found == stored {
             return Ok(());
         }

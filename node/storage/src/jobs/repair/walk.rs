@@ -134,7 +134,8 @@ impl Walk {
         let cursor = self.shared.job_record(JobId::Replicate)?.cursor;
         let resumed = cursor.as_ref().try_into().ok().map(BlobId);
         let mut scan = Scan::new(&self.pool.context, Lane::Walk, resumed);
-        let (mut due, mut held) = (0, 0);
+        let mut due = 0;
+        let mut held = 0;
         let mut baseline = Some(Baseline::begin(&self.pool.context));
         let mut forecast = Forecast::new(resumed);
         let mut saved = Instant::now();

@@ -86,7 +86,8 @@ impl Context {
     fn policies_for(&self, view: &View, survey: Vec<(Candidate, BackendRecord)>) -> Result<Policies, Fault> {
         let settings = self.shared.backends.policy();
         let (mut backends, rows): (Vec<_>, Vec<_>) = survey.into_iter().unzip();
-        let (now, mut refusing) = (Instant::now(), Vec::new());
+        let now = Instant::now();
+        let mut refusing = Vec::new();
         for (candidate, row) in backends.iter_mut().zip(&rows) {
             let backend = candidate.backend;
             // Candidates tell the outlook for writes. A full backend still serves as a source.

@@ -196,10 +196,8 @@ fn backend_state(shared: &Shared, row: &TransferRecord) -> Result<Option<Backend
 
 /// Whether external content must become blobs.
 fn wants_copies(shared: &Shared, key: &TransferKey, row: &TransferRecord) -> Result<bool, Fault> {
-    let (policy, bucket) = (
-        shared.backends.policy(),
-        queries::bucket(&shared.metadata.local(), key.bucket)?,
-    );
+    let policy = shared.backends.policy();
+    let bucket = queries::bucket(&shared.metadata.local(), key.bucket)?;
     let own = bucket.and_then(|bucket| policy.buckets.get(&bucket.name)?.factor);
     Ok(row.spec.copies_all
         || own.unwrap_or(policy.replication.factor) > 1

@@ -25,8 +25,10 @@ impl BlobReader {
         let Some(cache) = &self.cache else {
             return Ok(stream);
         };
-        let (piece, map) = (&stream.piece, *stream.decoder.map());
-        let (size, chunk) = (piece.content.size, map.layout().chunk().bytes() as u64);
+        let piece = &stream.piece;
+        let map = *stream.decoder.map();
+        let size = piece.content.size;
+        let chunk = map.layout().chunk().bytes() as u64;
         let key = CacheKey {
             blob: piece.blob,
             range: piece.range.start / chunk * chunk..piece.range.end.next_multiple_of(chunk).min(size),
@@ -60,7 +62,8 @@ impl BlobReader {
 impl PieceStream {
     /// Reads the whole piece for the cache.
     async fn fill(mut self: Box<Self>, fill: Fill) -> Option<Filled> {
-        let (range, stored) = (&self.piece.range, self.decoder.map().stored());
+        let range = &self.piece.range;
+        let stored = self.decoder.map().stored();
         let mut plaintext = Vec::with_capacity((range.end - range.start) as usize);
         match fill {
             Fill::Decode(mut stored) => {
