@@ -19,7 +19,7 @@ pub(crate) type LegacyObjects = Mutex<Option<(Vec<Problem>, Option<Instant>)>>;
 
 impl AdminService {
     pub(super) async fn legacy_object_problems(&self, caller: Caller) -> Vec<Problem> {
-        let (Some(cache), Ok((_, settings))) = (&self.legacy_objects, self.agreement.present()) else {
+        let Some(cache) = &self.legacy_objects else {
             return Vec::new();
         };
         let mut cache = cache.lock().await;
@@ -33,6 +33,9 @@ impl AdminService {
         {
             return found.clone();
         }
+        let Ok((_, settings)) = self.agreement.present() else {
+            return Vec::new();
+        };
         let transfers = raft_machine::queries::transfers(&self.metadata.local()).unwrap_or_default();
         let attached = self.backends.all();
         let mut found = Vec::new();
