@@ -23,8 +23,8 @@ pub struct Accepted {
 impl Accepted {
     pub(super) fn new(socket: TcpStream) -> Self {
         Self {
-            // Unbuffered until the hand-over, which therefore loses no bytes.
-            socket: Some(BufReader::with_capacity(0, socket)),
+            // Every read bypasses a buffer of one byte, so the hand-over loses nothing.
+            socket: Some(BufReader::with_capacity(1, socket)),
             handed_over: false,
         }
     }
