@@ -101,7 +101,7 @@ impl History {
     }
 
     /// All sessions end but a new one.
-    fn reboot(&mut self) {
+    pub(super) fn reboot(&mut self) {
         if self.model.nodes().is_empty() {
             self.begin_life("node-1", DiskId([1; 16]));
         }

@@ -102,6 +102,8 @@ const GATED: &[&str] = &[
 impl History {
     /// Ends all declarations, legal holds, retentions and transfers, so that everything can be deleted.
     fn unlock(&mut self) {
+        // The history may have cancelled the next sequence numbers of its own sessions.
+        self.reboot();
         let undeclare = Command::ProposeSettings(self.next_settings(u8::MAX));
         assert_eq!(
             self.send_first(undeclare),
