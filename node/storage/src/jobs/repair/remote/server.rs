@@ -96,6 +96,8 @@ async fn execute(
         Ok(copy) => copy,
         Err(CopyError::Source(error)) if error.suggests_damage() => return Ok(None),
         Err(CopyError::Source(error) | CopyError::Target(error)) => return Err(error),
+        // A full quota or a drain is no reason to back off from this node.
+        Err(CopyError::Begin(error)) if error.is_of_the_backend() => return Ok(None),
         Err(CopyError::Begin(error)) => return Err(error.into()),
     };
     // If the leader has timed out, this fails and the attempt is discarded.

@@ -54,7 +54,7 @@ pub(super) enum Status {
     /// The new replica is confirmed on the target, but not committed.
     Written = 2,
     Done = 3,
-    /// The worker is healthy, but the source seems damaged or the commit was rejected.
+    /// The worker is healthy, but the source seems damaged, the target is over quota or draining, or the commit was rejected.
     Declined = 4,
 }
 

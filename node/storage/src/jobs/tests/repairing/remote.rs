@@ -4,10 +4,12 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use node_common::{ScrubMode, ScrubSettings};
+use node_common::{Budget, BudgetSettings, RebalanceSettings, ScrubMode, ScrubSettings};
+use node_planner::RoutingStrategy;
 use raft::PeerStream;
 use raft_types::NodeName;
 use raft_types::records::BackendState::{Active, Draining};
+use raft_types::records::{Limit, Resource};
 use tokio::sync::{mpsc, watch};
 
 use super::maintenance::run;
@@ -218,4 +220,76 @@ async fn a_broken_link_does_not_count_against_a_backend() {
         assert_eq!(present(&world, blob), [1]);
         world.finish().await;
     }
+}
+
+#[tokio::test]
+async fn a_budget_keeps_the_work_on_the_leader() {
+    let world = world(2, 1).await;
+    assign_owners(&world);
+    let mut limited = BudgetSettings::default();
+    limited.budgets.push(Budget {
+        name: "egress".to_owned(),
+        limit: Limit::new([Resource::Egress], 1 << 30),
+    });
+    for backend in 0..2 {
+        for (settings, worker) in [
+            (limited.clone(), None),
+            (BudgetSettings::default(), Some("owner-1")),
+        ] {
+            let name = world.attached.policy().backends[backend].name.clone();
+            world.change_policy(|policy| policy.budgets = [(name, settings)].into());
+            assert_eq!(selected(&world).as_deref(), worker);
+        }
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_full_quota_stops_the_copy_without_backoff() {
+    const QUOTA: u64 = 100_000;
+    let mut world = world(2, 1).await;
+    let _worker = Worker::start(&mut world).await;
+    let name = world.attached.policy().backends[1].name.clone();
+    world.attached.quotas().adopt(0, [(name, QUOTA)].into());
+    let blob = put(&world, "k", SMALL).await;
+    let reads = on_reads(&world, blob, 0, UNREACHABLE);
+    // The planner does not see reservations, so it still selects this target.
+    let upload = world
+        .epochs
+        .begin(BlobId([7; 16]), world.backends[1].id, QUOTA - 1);
+    let (ticket, _) = upload.await.unwrap();
+    set_factor(&world, 2);
+    world.jobs.replicate().await;
+    assert!(world.attempts_on(1).is_empty());
+
+    ticket.withdraw();
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, blob), [0, 1]);
+    assert_eq!(world.backends[0].script.fired(reads), 0);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn rebalancing_bypasses_the_leader() {
+    let mut world = world(2, 1).await;
+    let _worker = Worker::start(&mut world).await;
+    world.change_policy(|policy| {
+        policy.maintenance.rebalance = RebalanceSettings {
+            strategy: RoutingStrategy::Spread,
+            batch_size: 5,
+            concurrency: 2,
+            ..RebalanceSettings::default()
+        };
+    });
+    let blobs = put_many(&world, 4).await;
+    for blob in &blobs {
+        on_reads(&world, *blob, 0, UNREACHABLE);
+    }
+    let jobs = Jobs::start(world.take_jobs());
+    assert_eq!(run(&world, JobId::Rebalance).await.replicas, 2);
+    jobs.stop().await;
+    let mut placed = Vec::from_iter(blobs.iter().map(|blob| present(&world, *blob)));
+    placed.sort_unstable();
+    assert_eq!(placed, [[0], [0], [1], [1]]);
+    world.finish().await;
 }
