@@ -61,6 +61,11 @@ pub(super) trait Job: Send + Sized + 'static {
         async {}
     }
 
+    /// For stepped jobs: an instance for the next step, with this one's scan results but without its timers and backoff.
+    fn successor(&mut self) -> Option<Self> {
+        None
+    }
+
     /// Waits for the job's own tasks at shutdown.
     fn finish(self) -> impl Future<Output = ()> + Send {
         async {}
@@ -135,14 +140,21 @@ pub(super) async fn run<J: Job>(mut job: J, shared: Shared, stopped: watch::Rece
     job.finish().await;
 }
 
-pub(super) async fn run_once<J: Job>(mut job: J, shared: Shared, stopped: watch::Receiver<bool>) {
+/// Runs one step, and returns the job's [successor](Job::successor).
+pub(super) async fn run_once<J: Job>(
+    mut job: J,
+    shared: Shared,
+    stopped: watch::Receiver<bool>,
+) -> Option<J> {
     let mut turn = Turn::new(shared, stopped);
     if let Err(error) = take_turn(&mut job, &mut turn).await {
         error.report(J::SCOPE.name());
     }
     job.settle(&turn.shared).await;
     turn.backends.finish().await;
+    let successor = job.successor();
     job.finish().await;
+    successor
 }
 
 async fn take_turn<J: Job>(job: &mut J, turn: &mut Turn) -> Result<(), JobError> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -28,6 +29,7 @@ pub struct SteppedJob {
 
 impl SteppedJob {
     /// Runs one step of a new instance of the job, which has no backoff, and waits for the tasks that it starts.
+    /// Jobs that skip unchanged rows keep their scan results between steps.
     pub fn step(&self) -> BoxFuture<'static, ()> {
         (self.step)()
     }
@@ -79,8 +81,14 @@ impl Registry {
             return self.spawn(build(&self.inputs));
         }
         let inputs = self.inputs.clone();
-        let step =
-            move || runner::run_once(build(&inputs), inputs.shared.clone(), inputs.stopped.clone()).boxed();
+        let next = Arc::new(Mutex::new(None::<J>));
+        let step = move || {
+            let job = next.lock().take().unwrap_or_else(|| build(&inputs));
+            let next = Arc::clone(&next);
+            runner::run_once(job, inputs.shared.clone(), inputs.stopped.clone())
+                .map(move |successor| *next.lock() = successor)
+                .boxed()
+        };
         self.stepped.push(SteppedJob {
             name: J::SCOPE.name(),
             step: Arc::new(step),

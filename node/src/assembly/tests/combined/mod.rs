@@ -11,6 +11,7 @@ mod audit;
 mod clients;
 mod declarations;
 mod history;
+mod idle_jobs;
 mod live_transfers;
 mod model;
 mod node;

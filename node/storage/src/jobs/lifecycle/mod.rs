@@ -42,6 +42,13 @@ impl Job for Lifecycle {
         Ok(())
     }
 
+    fn successor(&mut self) -> Option<Self> {
+        Some(Self {
+            idle_since: None,
+            baselines: self.baselines.take(),
+        })
+    }
+
     async fn step(
         &mut self,
         Turn {

@@ -68,6 +68,17 @@ impl Job for Walk {
         self.step(turn).await
     }
 
+    fn successor(&mut self) -> Option<Self> {
+        Some(Self {
+            shared: self.shared.clone(),
+            pool: self.pool.successor(),
+            pause: Duration::ZERO,
+            due: Instant::now(),
+            rescued: None,
+            baseline: self.baseline.take(),
+        })
+    }
+
     async fn finish(mut self) {
         self.pool.finish().await;
     }

@@ -169,6 +169,15 @@ impl WorkerPool {
         }
     }
 
+    /// A pool without tasks or backoff that has seen the same policy.
+    pub(super) fn successor(&self) -> Self {
+        let context = &self.context;
+        Self {
+            policy: self.policy.clone(),
+            ..Self::new(context.job, &context.shared, &self.claims, &context.stopped)
+        }
+    }
+
     /// Whether the policy has changed since the last call, or an operator has `requested` a run. Either resets all
     /// backoffs.
     pub(super) fn take_news(&mut self, requested: bool) -> Result<bool, Fault> {

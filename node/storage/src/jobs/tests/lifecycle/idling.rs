@@ -16,7 +16,7 @@ use super::{
 };
 use crate::jobs::lifecycle::{Baselines, Lifecycle};
 use crate::jobs::runner::Job as _;
-use crate::jobs::tests::scanned_rows::{rows_of_step, turn};
+use crate::jobs::tests::scanned_rows::{rows_of_step, rows_when_stepped, turn};
 use crate::jobs::{ExpiryScan, JobId};
 use crate::testing::World;
 
@@ -192,5 +192,13 @@ async fn narrowed_scan_equals_full_scan() {
             "{key}"
         );
     }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn stepped_job_keeps_its_baselines() {
+    let world = unversioned().await;
+    settled(&world, &rule(TEMPORARY, CURRENT)).await;
+    assert_eq!(rows_when_stepped(&world, |_| Lifecycle::default()).await, [3, 0]);
     world.finish().await;
 }

@@ -6,7 +6,7 @@ use tokio::sync::watch;
 use super::*;
 use crate::jobs::repair::{Claims, Walk};
 use crate::jobs::runner::Job as _;
-use crate::jobs::tests::scanned_rows::rows_of;
+use crate::jobs::tests::scanned_rows::{rows_of, rows_when_stepped};
 
 const BLOBS: u64 = 110;
 /// The rows of a sample, at one row per page.
@@ -92,5 +92,18 @@ async fn idle_round_reports_blobs_awaiting_repair() {
     walk.finish().await;
     world.bring_up(1).await;
     world.jobs.repair().await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn stepped_job_keeps_its_baseline() {
+    let world = world(1, 1).await;
+    world.change_policy(|policy| policy.replication.batch_size = 1);
+    put_many(&world, BLOBS as usize).await;
+    let rows = rows_when_stepped(&world, |with| {
+        Walk::new(&with.shared, &with.claims, &with.stopped)
+    })
+    .await;
+    assert_eq!(rows, [BLOBS, SAMPLE]);
     world.finish().await;
 }
