@@ -69,6 +69,10 @@ impl Cluster {
     pub async fn prepare_over(count: usize, stores: &[&Store], extra: &str) -> Self {
         let mut cluster = Self::prepare(count, extra).await;
         cluster.set_stores(stores);
+        // At a node's default, the idle jobs of a debug build take a quarter of a core and starve other tests.
+        for node in &cluster.nodes {
+            node.configure("\n  interval: 20ms", "\n  interval: 100ms");
+        }
         cluster
     }
 

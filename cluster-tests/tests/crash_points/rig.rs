@@ -63,7 +63,6 @@ impl Rig {
         for number in 0..setup.nodes {
             let node = cluster.node(number);
             node.configure("server:\n", "server:\n  backend_timeout: 2s\n");
-            node.configure("interval: 20ms", "interval: 100ms");
             node.configure("second_sweep_after: 1ms", &sessions);
         }
         cluster.run_all().await;

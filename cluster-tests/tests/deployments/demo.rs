@@ -56,7 +56,7 @@ impl Demo {
     /// A demo that deletes garbage at once, for tests that delete or replace objects before the final audit.
     pub(crate) async fn start_collecting(home: &Path, ports: &Ports) -> Self {
         let (data, overlay) = (home.join("data"), home.join("overlay.yaml"));
-        std::fs::write(&overlay, "garbage: {min_age: 0s, interval: 20ms}").unwrap();
+        std::fs::write(&overlay, "garbage: {min_age: 0s, interval: 300ms}").unwrap();
         Self::run(command(&data, ports).arg("--config").arg(overlay), &data, ports).await
     }
 

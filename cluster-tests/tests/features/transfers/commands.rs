@@ -29,11 +29,13 @@ pub(crate) async fn with_bucket(size: usize, stores: &[&Store], extra: &str) -> 
     cluster
 }
 
-/// For tests with many objects. At the usual 20 ms, the idle jobs of a debug build take a quarter of a core.
+/// For tests with many objects, which need the CPU that idle jobs would take.
 pub(crate) async fn with_slow_ticks(size: usize, store: &Store, extra: &str) -> Cluster {
     let mut cluster = Cluster::prepare_over(size, &[store], extra).await;
     for node in 0..size {
-        cluster.node(node).configure("interval: 20ms", "interval: 300ms");
+        cluster
+            .node(node)
+            .configure("\n  interval: 100ms", "\n  interval: 300ms");
     }
     cluster.run_all().await;
     cluster.client(0).put("/bucket", "").await.expect(200);
