@@ -137,6 +137,7 @@ pub struct Loader {
     warnings: Vec<Warning>,
     /// A layer could not be read at all.
     incomplete: bool,
+    is_standalone: bool,
     environment: Variables,
 }
 
@@ -180,6 +181,7 @@ impl Loader {
             problems: Vec::new(),
             warnings: Vec::new(),
             incomplete: false,
+            is_standalone: false,
             environment: Box::new(process_environment),
         }
     }
@@ -231,6 +233,14 @@ impl Loader {
     #[must_use]
     pub fn environment(mut self, variables: impl Fn(&str) -> Option<String> + 'static) -> Self {
         self.environment = Box::new(move |name| variables(name).ok_or(EnvironmentError::Unset));
+        self
+    }
+
+    /// Marks the configuration as the one that `holdfast serve DIR` generates.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn standalone(mut self) -> Self {
+        self.is_standalone = true;
         self
     }
 
@@ -292,7 +302,9 @@ impl Loader {
         warnings.extend(more);
         if let Some(config) = &mut config {
             if problems.is_empty() {
-                problems = managed::complete(config, &root).err().unwrap_or_default();
+                problems = managed::complete(config, &root, self.is_standalone)
+                    .err()
+                    .unwrap_or_default();
             }
             problems.extend(too_long(config.cluster.document().len()));
             let around = look_around(config);

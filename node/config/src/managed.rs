@@ -58,6 +58,8 @@ pub struct FileSource {
     pub block_cache_size: Option<usize>,
     /// `server.header_v2`.
     pub header_v2: bool,
+    /// Whether `holdfast serve DIR` has generated the keys from the environment.
+    pub is_standalone: bool,
 }
 
 impl fmt::Debug for FileSource {
@@ -101,7 +103,7 @@ impl SavedCluster {
 }
 
 /// Completes `config` from `cluster.settings_file`, and records what its own file sets.
-pub(super) fn complete(config: &mut Config, tree: &Section) -> Result<(), Vec<Problem>> {
+pub(super) fn complete(config: &mut Config, tree: &Section, is_standalone: bool) -> Result<(), Vec<Problem>> {
     let root = RootKeys::from_section(tree);
     let key = &root.cluster.settings_file;
     let mut file = FileSource {
@@ -112,6 +114,7 @@ pub(super) fn complete(config: &mut Config, tree: &Section) -> Result<(), Vec<Pr
         data_dir_warning: crate::build::data_dir_warning(tree),
         block_cache_size: Some(*root.metadata.block_cache_size),
         header_v2: *root.server.header_v2,
+        is_standalone,
     };
     if let Some(path) = &file.settings_file
         && let Some(cluster) = &mut config.node.cluster

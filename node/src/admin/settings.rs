@@ -15,6 +15,7 @@ use super::{LONGEST_WAIT, LOOK_EVERY};
 use crate::config::SettingChange;
 use crate::lifecycle::chain;
 use crate::settings::agreement::SettingsError;
+use crate::settings::standalone::check_root;
 use crate::settings::validator::InvalidSettings;
 
 impl AdminService {
@@ -48,6 +49,7 @@ impl AdminService {
                 request.seen, present.revision
             )));
         }
+        check_root(&self.config.lock().cluster, &new).map_err(|why| Error::Refused(why.to_owned()))?;
         raft::failpoint::reach(&["cp_b4"]).await;
         self.agreement.validate(&new).map_err(refused)?;
         let changes = old

@@ -1,12 +1,12 @@
 //! `holdfast serve DIR`: builds the configuration of a single node from a directory and the environment.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use crate::config::{Loader, Problem};
+use crate::config::{Loader, Problem, Secret};
 use crate::lifecycle::AssembleError as Error;
 
 /// The variables of the access key and of its secret. The first pair with any value is used.
@@ -15,6 +15,9 @@ const KEY_PAIRS: [[&str; 2]; 3] = [
     ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"],
     ["MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"],
 ];
+/// Where Docker mounts secrets. Like MinIO, a relative `*_FILE` is looked up there first.
+const DOCKER_SECRETS: &str = "/run/secrets";
+const MAX_KEY_FILE_BYTES: u64 = 4096;
 const BUCKET_LISTS: [&str; 2] = ["HOLDFAST_BUCKETS", "MINIO_DEFAULT_BUCKETS"];
 
 /// Tells the directory apart from that of a configured node, whose users and backends this mode would replace.
@@ -25,6 +28,14 @@ const OBJECTS: &str = "objects";
 pub(super) struct Standalone {
     /// Refers to the key pair as `${VAR}`, so it holds no secret.
     config: String,
+    pair: [KeyVariable; 2],
+}
+
+/// The access key or its secret, with the variable that gave it.
+#[derive(Clone)]
+struct KeyVariable {
+    name: String,
+    value: Secret,
 }
 
 impl Standalone {
@@ -37,12 +48,18 @@ impl Standalone {
             .into_iter()
             .find_map(|list| Some((list, variable(list)?)))
             .unwrap_or_default();
+        if names.contains(':') {
+            return Err(format!(
+                "{list}: a suffix such as `:public` is not supported; remove it, and set a bucket policy with an S3 client"
+            )
+            .into());
+        }
         let buckets: Vec<_> = names
             .split([',', ';', ' '])
             .filter(|name| !name.is_empty())
             .map(|name| json!({"name": literal(name)}))
             .collect();
-        let [key, secret] = pair.map(|name| format!("${{{name}}}"));
+        let [key, secret] = pair.each_ref().map(|part| format!("${{{}}}", part.name));
         let config = json!({
             "server": {"listen_addr": address},
             "data_dir": format!("{root}/{METADATA}"),
@@ -54,11 +71,12 @@ impl Standalone {
         });
         let node = Self {
             config: config.to_string(),
+            pair,
         };
         if let Err(problems) = node.loader().load() {
             let lines: Vec<_> = problems
                 .iter()
-                .map(|problem| describe(problem, pair, list))
+                .map(|problem| describe(problem, &node.pair, list))
                 .collect();
             return Err(lines.join("\n").into());
         }
@@ -66,16 +84,24 @@ impl Standalone {
     }
 
     pub(super) fn loader(&self) -> Loader {
-        Loader::new().text("the environment", &self.config)
+        let pair = self.pair.clone();
+        let lookup = move |name: &str| match pair.iter().find(|part| part.name == name) {
+            Some(part) => Some(part.value.expose().to_owned()),
+            None => variable(name),
+        };
+        Loader::new()
+            .text("the environment", &self.config)
+            .environment(lookup)
+            .standalone()
     }
 }
 
 /// Names the variable or flag behind a problem, instead of the generated key.
-fn describe(problem: &Problem, [key, secret]: [&str; 2], bucket_list: &str) -> String {
+fn describe(problem: &Problem, [key, secret]: &[KeyVariable; 2], bucket_list: &str) -> String {
     let source = match problem.path.as_str() {
         "server.listen_addr" => "--address".to_owned(),
-        "users[0].access_key_id" => key.to_owned(),
-        "users[0].secret_access_key" => secret.to_owned(),
+        "users[0].access_key_id" => key.name.clone(),
+        "users[0].secret_access_key" => secret.name.clone(),
         path if path.starts_with("buckets[") => {
             path.trim_end_matches(".name").replace("buckets", bucket_list)
         }
@@ -94,20 +120,55 @@ fn literal(text: &str) -> String {
     text.replace('$', "$$")
 }
 
-fn key_pair() -> Result<[&'static str; 2], Error> {
-    let is_set = |name: &&str| variable(name).is_some();
+fn key_pair() -> Result<[KeyVariable; 2], Error> {
+    let is_set = |name: &&str| variable(name).is_some() || variable(&format!("{name}_FILE")).is_some();
     let pair = KEY_PAIRS
         .into_iter()
         .find(|pair| pair.iter().any(is_set))
         .unwrap_or(KEY_PAIRS[0]);
-    if pair.iter().all(is_set) {
-        return Ok(pair);
-    }
     let [key, secret] = pair;
+    if pair.iter().all(is_set) {
+        return Ok([key_variable(key)?, key_variable(secret)?]);
+    }
     Err(format!(
         "`serve DIR` needs both {key} and {secret}; generate each with `openssl rand -hex 20`, or use --config FILE"
     )
     .into())
+}
+
+/// Reads the variable `NAME`, or the file that `NAME_FILE` names.
+fn key_variable(name: &str) -> Result<KeyVariable, Error> {
+    let file_variable = format!("{name}_FILE");
+    let Some(path) = variable(&file_variable) else {
+        let value = std::env::var(name).map_err(|_| format!("{name}: must be UTF-8"))?;
+        return Ok(KeyVariable {
+            name: name.to_owned(),
+            value: Secret::new(value),
+        });
+    };
+    if variable(name).is_some() {
+        return Err(format!("both {name} and {file_variable} are set; unset one").into());
+    }
+    let value = read_key_file(Path::new(&path))
+        .map_err(|error| format!("{file_variable}: cannot read {path}: {error}"))?;
+    Ok(KeyVariable {
+        name: file_variable,
+        value,
+    })
+}
+
+fn read_key_file(path: &Path) -> io::Result<Secret> {
+    let mounted = Path::new(DOCKER_SECRETS).join(path);
+    let file = File::open(if mounted.is_file() {
+        mounted.as_path()
+    } else {
+        path
+    })?;
+    let text = io::read_to_string(file.take(MAX_KEY_FILE_BYTES + 1))?;
+    if text.len() as u64 > MAX_KEY_FILE_BYTES || text.trim().lines().count() != 1 {
+        return Err(io::Error::other("it must hold one line of at most 4 KiB"));
+    }
+    Ok(Secret::new(text.trim().to_owned()))
 }
 
 /// Creates the layout in a new or empty directory, and returns the directory's absolute path.

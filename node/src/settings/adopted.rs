@@ -21,8 +21,8 @@ use crate::objects::Access;
 use crate::replicas::Backends;
 use crate::settings::agreement::{Agreed, Agreement, SettingsError};
 use crate::settings::buckets::{self, BucketsError};
-use crate::settings::storage_policy;
 use crate::settings::validator::unshared;
+use crate::settings::{standalone, storage_policy};
 
 /// How often a node looks whether the settings are others: one lookup.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -123,7 +123,8 @@ impl Adopted {
         };
         texts.file = file.clone();
         self.adopt(&texts).await?;
-        let is_in_step = file.file.is_managed() && self.settings_status.load().drift.is_empty();
+        let is_partial = file.file.is_managed() || file.file.is_standalone;
+        let is_in_step = is_partial && self.settings_status.load().drift.is_empty();
         Ok(if is_in_step { Agreed::Own } else { agreed })
     }
 
@@ -158,11 +159,14 @@ impl Adopted {
         // They were made before the settings were offered. One may have been deleted in between, by who owned it.
         buckets::ensure(&self.agreement.metadata, &present).await?;
         let source = &texts.file.file;
-        // Only the keys that a managed file sets can differ.
-        let partial = source
-            .is_managed()
-            .then(|| present.with_keys(&source.cluster_keys).ok())
-            .flatten();
+        // Only the keys that a managed file or the environment sets can differ.
+        let partial = if source.is_managed() {
+            present.with_keys(&source.cluster_keys).ok()
+        } else if source.is_standalone {
+            present.edited(|json| standalone::overlay(json, source)).ok()
+        } else {
+            None
+        };
         let drift = present.changes_to(partial.as_ref().unwrap_or(&texts.file))?;
         let later = texts.started_with.changes_to(&present)?;
         let later = later.into_iter().filter(|change| change.at_restart);

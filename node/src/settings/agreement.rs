@@ -121,6 +121,9 @@ impl Agreement {
             self.check_backends(own)?;
             return Ok(Agreed::Own);
         }
+        if own.file.is_standalone {
+            return Box::pin(self.reach_standalone(&own.file)).await;
+        }
         tracing::warn!(
             file = %fingerprint,
             cluster = %present.fingerprint,
@@ -214,7 +217,7 @@ impl Agreement {
         Ok(self.rules.validate(new, nodes)?)
     }
 
-    fn check_backends(&self, settings: &ClusterSettings) -> Result<(), SettingsError> {
+    pub(super) fn check_backends(&self, settings: &ClusterSettings) -> Result<(), SettingsError> {
         match unnamed(&self.metadata.local(), settings)? {
             Some(unnamed) => Err(unnamed.into()),
             None => Ok(()),

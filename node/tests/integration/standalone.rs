@@ -10,12 +10,14 @@ use tempfile::TempDir;
 const KEY: (&str, &str) = ("HOLDFAST_ACCESS_KEY", "someone");
 const SECRET: (&str, &str) = ("HOLDFAST_SECRET_KEY", "canary-${of}-the-tests");
 
-/// Returns the console's first page.
+/// Returns the console's first page, followed by that of the bucket `photos`.
 fn log_in(address: SocketAddr, key: &str) -> String {
     let mut curl = Command::new("curl");
     curl.args(["--noproxy", "*", "--location", "--cookie", ""]);
     curl.args(["--data", &format!("access_key={key}&secret_key={}", SECRET.1)]);
     curl.arg(format!("http://{address}/ui/login"));
+    curl.args(["--next", "--noproxy", "*", "--cookie", ""]);
+    curl.arg(format!("http://{address}/ui/browse?bucket=photos"));
     String::from_utf8(curl.output().unwrap().stdout).unwrap()
 }
 
@@ -54,6 +56,53 @@ fn buckets_survive_a_restart() {
     }
 }
 
+#[test]
+fn key_files_rotate_after_an_apply() {
+    let folder = TempDir::new().unwrap();
+    let manager = Manager::in_folder(&folder);
+    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let start = |key: &str| {
+        fs::write(path("user"), key).unwrap();
+        fs::write(path("password"), format!("{}\n", SECRET.1)).unwrap();
+        let address = free_address();
+        let mut command = holdfast(&["serve", &path("data"), "--address", &address.to_string()]);
+        command.env("NOTIFY_SOCKET", path("notify"));
+        command.env("MINIO_ROOT_USER_FILE", path("user"));
+        command.env("MINIO_ROOT_PASSWORD_FILE", path("password"));
+        let running = Running::spawn(command.env("HOLDFAST_BUCKETS", "photos"));
+        manager.until("READY=1");
+        (running, log_in(address, key))
+    };
+    let settings = |arguments: &[&str]| {
+        let metadata = path("data/metadata");
+        let mut line = vec!["admin", "--data-dir", metadata.as_str(), "settings"];
+        line.extend_from_slice(arguments);
+        let (code, printed, errors) = output(&line);
+        assert_eq!(code, Some(0), "{errors}");
+        printed
+    };
+
+    let (mut running, page) = start("first-key");
+    assert!(page.contains("Enable versioning"), "{page}");
+    assert!(!page.contains("Delete bucket"), "{page}");
+    let shown = settings(&["show"]);
+    let entry = shown.lines().find(|line| line.contains("photos")).unwrap();
+    let edited = shown.replace(entry, "  - {name: photos, versioning: enabled}");
+    fs::write(path("settings.yaml"), edited).unwrap();
+    settings(&["apply", &path("settings.yaml")]);
+    running.signal("TERM");
+    running.end();
+
+    let (_running, page) = start("second-key");
+    assert!(page.contains("Versions and deleted"), "{page}");
+    assert!(!page.contains("Suspend versioning"), "{page}");
+    let shown = settings(&["show"]);
+    assert!(
+        shown.contains("second-key") && !shown.contains("first-key"),
+        "{shown}"
+    );
+}
+
 fn refusal(folder: &TempDir, environment: &[(&str, &str)]) -> String {
     let mut command = holdfast(&[
         "serve",
@@ -79,6 +128,18 @@ fn errors_name_the_variable() {
         (
             vec![KEY, SECRET, ("HOLDFAST_BUCKETS", "good,x")],
             "HOLDFAST_BUCKETS[1]: is not a valid",
+        ),
+        (
+            vec![KEY, SECRET, ("HOLDFAST_BUCKETS", "good:public")],
+            "HOLDFAST_BUCKETS: a suffix",
+        ),
+        (
+            vec![KEY, ("HOLDFAST_SECRET_KEY_FILE", "/dev/zero")],
+            "at most 4 KiB",
+        ),
+        (
+            vec![KEY, SECRET, ("HOLDFAST_SECRET_KEY_FILE", "/dev/null")],
+            "unset one",
         ),
     ] {
         let message = refusal(&folder, &environment);

@@ -102,6 +102,9 @@ fn user(section: &UserKeys, seen: &mut Seen, findings: &mut Diagnostics) -> Opti
             "is empty and the user cannot create buckets; list a bucket, or `*` for all",
         );
     }
+    if let (AllowedBuckets::Named(names), BucketCreation::Denied) = (&allowed, creation) {
+        check_scopes(section, names, findings);
+    }
     let credential = credential(&section.access_key_id, &section.secret_access_key, seen, findings)?;
     let (name, path) = match section.name.as_deref() {
         Some(name) => (name, section.name.path()),
@@ -123,6 +126,20 @@ fn user(section: &UserKeys, seen: &mut Seen, findings: &mut Diagnostics) -> Opti
         Err(invalid) => {
             findings.problem(path, invalid_name(&invalid));
             None
+        }
+    }
+}
+
+/// Only warns, because the cluster may hold a policy, an ACL or an ownership that gives the access.
+fn check_scopes(section: &UserKeys, allowed: &[BucketName], findings: &mut Diagnostics) {
+    for scope in section.scopes.value().unwrap_or_default() {
+        let (bucket, _) = crate::split_scope(&scope);
+        if allowed.iter().all(|name| name.as_str() != bucket) {
+            let message = format!(
+                "bucket {bucket} is not in allowed_buckets, and a scope grants no access; add it there, unless the \
+                 user owns it or has access through a policy or ACL"
+            );
+            findings.warning(section.scopes.path(), message);
         }
     }
 }

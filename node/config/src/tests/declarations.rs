@@ -77,6 +77,7 @@ fn problems_name_key_and_cause() {
         .collect();
     for (yaml, expected) in [
         (bucket("versioning: never"), "one of enabled, suspended"),
+        (bucket("versioning: true"), "one of enabled, suspended"),
         (bucket("policy: '{'"), "not JSON"),
         (
             bucket("policy: {Statement: []}"),
@@ -125,6 +126,19 @@ fn each_key_needs_level_6() {
     }
     let plain = minimal(&bucket(&format!("credentials: [{{{KEY}}}]")));
     assert!(plain.config.cluster.features_v2().is_empty());
+}
+
+#[test]
+fn scope_without_access_warns() {
+    for (allowed, warns) in [("other", true), ("Photos", false), ("'*'", false)] {
+        let user = format!("users: [{{{KEY}, allowed_buckets: [{allowed}], scopes: [photos/a]}}]");
+        let found = warnings(&format!("{MINIMAL}{user}")).join("\n");
+        assert_eq!(
+            found.contains("photos is not in allowed_buckets"),
+            warns,
+            "{found}"
+        );
+    }
 }
 
 #[test]

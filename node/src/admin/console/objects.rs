@@ -1,6 +1,7 @@
 //! Actions on buckets and objects, with the rights of the user's access key.
 
 use api::port::{BucketName, Error, ListEntry, ListObjects, Versioning, WriteConditions};
+use api::s3::ErrorCode;
 use http::header::{
     CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, IF_RANGE, RANGE,
 };
@@ -238,8 +239,11 @@ async fn delete_bucket(context: &ConsoleContext<'_>, bucket: &BucketName) -> Res
     match context.store.delete_bucket(bucket).await {
         Ok(()) => Ok(Done::message("Bucket deleted.").then("buckets".to_owned())),
         Err(Error::AccessDenied) => {
-            let why = "Only its owner can delete a bucket, and not while the configuration file lists it.";
+            let why = "Only its owner can delete a bucket.";
             Err(Problem::new(StatusCode::FORBIDDEN, why))
+        }
+        Err(Error::Refused(refusal)) if refusal.code == ErrorCode::AccessDenied => {
+            Err(Problem::new(StatusCode::FORBIDDEN, refusal.message))
         }
         Err(error) => Err(error.into()),
     }

@@ -11,6 +11,7 @@ use raft_types::{Command, DiskId, FeatureLevel, NodeId, NodeName, Outcome};
 use crate::assembly::gauges::drifted;
 use crate::config::{ClusterSettings, Loader};
 use crate::settings::agreement::{Agreed, Agreement, SettingsError};
+use crate::settings::standalone::check_root;
 use crate::settings::validator::{InvalidSettings, SettingsValidator, validate_level};
 use crate::testing::{Fate, World, bytes};
 
@@ -336,4 +337,47 @@ async fn only_a_node_that_is_alone_seals_the_settings_anew_under_another_secret(
     assert!(matches!(refused, Err(SettingsError::Secret(_))), "{refused:?}");
     assert_eq!(kept(&world), before);
     world.finish().await;
+}
+
+fn environment(key: &str, secret: &str, bucket: &str) -> ClusterSettings {
+    let config = serde_json::json!({
+        "backends": [{"name": "disk", "path": "/srv/holdfast"}],
+        "users": [{"name": "root", "access_key": key, "secret_key": secret, "allowed_buckets": ["*"]}],
+        "buckets": [{"name": bucket}],
+    });
+    let loader = Loader::new().text("test", &config.to_string()).standalone();
+    loader.load().unwrap().config.cluster
+}
+
+#[tokio::test]
+async fn standalone_rotates_after_an_apply() {
+    let world = World::new().await;
+    let node = agreement(&world, first(&world));
+    node.reach(&environment("ann", "old-secret", "one"))
+        .await
+        .unwrap();
+    let apply = node.edit(|json| json["buckets"][0]["versioning"] = "enabled".into());
+    Box::pin(apply).await.unwrap();
+    for key in ["ann", "bob"] {
+        let own = environment(key, "new-$${secret}", "two");
+        node.reach(&own).await.unwrap();
+        let (revision, present) = node.present().unwrap();
+        assert_eq!(present.users.len(), 1);
+        let root = &present.users[0].credential;
+        assert_eq!(root.access_key_id, key);
+        assert_eq!(root.secret_access_key.expose(), "new-${secret}");
+        assert_eq!(present.buckets.len(), 2);
+        assert_eq!(present.declared_buckets.len(), 1);
+        node.reach(&own).await.unwrap();
+        assert_eq!(node.revision().unwrap(), revision);
+    }
+}
+
+#[test]
+fn standalone_keeps_its_root_user() {
+    let own = environment("ann", "secret-of-ann", "one");
+    assert!(check_root(&own, &environment("ann", "secret-of-ann", "two")).is_ok());
+    assert!(check_root(&own, &environment("ann", "other-secret", "one")).is_err());
+    assert!(check_root(&own, &ann()).is_err());
+    assert!(check_root(&ann(), &bob()).is_ok());
 }

@@ -185,6 +185,13 @@ impl Gateway {
             .authorized(&view, &caller, &bucket, Permission::DeleteBucket, "")
             .await?
             .bucket;
+        if self.policy().is_configured(bucket.as_str()) {
+            return Err(Error::refused(
+                ErrorCode::AccessDenied,
+                "This bucket is declared in the server's configuration. An operator can remove it from `buckets` or \
+                 HOLDFAST_BUCKETS, and make you its owner with `holdfast admin buckets set-owner`.",
+            ));
+        }
         let UsableBucket { id, record } = owned_bucket(&*self.policy(), &caller, usable)?;
         self.remember_bucket_name(&view, &record).await?;
         drop(view);

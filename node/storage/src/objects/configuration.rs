@@ -95,6 +95,27 @@ pub(super) async fn unless_declared(view: &RequestView, command: Command) -> Res
     Ok(command)
 }
 
+/// Gives a policy the text of the declared one if both are the same JSON, because the state machine compares texts.
+async fn match_declared_policy(
+    view: &RequestView,
+    bucket: BucketId,
+    old: &BucketDocuments,
+    new: &mut BucketDocument,
+) -> Result<(), Error> {
+    let (DocumentKind::Policy, Some(stored)) = (new.kind, old.text(new.kind)) else {
+        return Ok(());
+    };
+    let declaration = view.decide(bucket, |view, bucket| {
+        queries::declaration(view.tables(), *bucket).map_err(state_fault)
+    });
+    let is_declared = declaration.await?.1.kinds.contains(&new.kind);
+    let parse = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
+    if is_declared && parse(&new.text).is_some_and(|json| Some(json) == parse(stored)) {
+        stored.clone_into(&mut new.text);
+    }
+    Ok(())
+}
+
 fn not_finalized() -> Error {
     Error::refused(
         ErrorCode::NotImplemented,
@@ -154,13 +175,16 @@ impl Gateway {
         view: RequestView,
         caller: Caller,
         resource: Resource,
-        change: BucketChange,
+        mut change: BucketChange,
     ) -> Result<(), Error> {
         let Guarded {
             bucket, documents, ..
         } = self
             .authorized(&view, &caller, &resource.bucket, resource.permission, "")
             .await?;
+        if let Some(document) = &mut change.document {
+            match_declared_policy(&view, bucket.id, &documents, document).await?;
+        }
         let name = resource.bucket.as_str();
         let owner = bucket.record.owner.as_str();
         match self

@@ -2,9 +2,10 @@
 
 use api::port::Error;
 use node_backend::plain::Version;
+use raft::{Clock, SystemClock};
 use raft_machine::queries::{self, KeyWriter};
 use raft_machine::{Fault, ReadTables};
-use raft_types::records::{ObjectRecord, VersionEntry};
+use raft_types::records::{ObjectAttributes, ObjectRecord, RetentionMode, VersionEntry};
 use raft_types::{BucketId, ObjectKey};
 
 use super::external::Source;
@@ -22,6 +23,17 @@ impl Source {
             return Ok(false);
         };
         Ok(is_lost(&view, &object)? && queries::key_writer(&view, self.bucket, key)? != KeyWriter::Client)
+    }
+
+    /// The attributes for the replacement of the key's lost copy, whose original has the attributes `source`.
+    pub(super) fn repaired_attributes(
+        &self,
+        key: &ObjectKey,
+        source: &ObjectAttributes,
+    ) -> Result<ObjectAttributes, Fault> {
+        let lost = queries::current(&self.gateway.parts.metadata.local(), self.bucket, key)?;
+        let held = lost.and_then(|object| object.attributes().cloned());
+        Ok(inherit(held.unwrap_or_default(), source))
     }
 
     /// Fails if the copy of one of the store's `versions` is lost.
@@ -44,6 +56,23 @@ impl Source {
             return Err(RewriteError::Impossible(LOST));
         }
         Ok(())
+    }
+}
+
+/// Keeps the lost copy's tags and lock, which the source can only tighten. The ACL is left out, because the commit
+/// would not notice that a client has just revoked it.
+fn inherit(lost: ObjectAttributes, source: &ObjectAttributes) -> ObjectAttributes {
+    let held = lost.retention.filter(|held| held.until > SystemClock.now());
+    let stricter = source.retention.filter(|new| {
+        held.is_none_or(|held| {
+            new.until >= held.until && (new.mode == held.mode || new.mode == RetentionMode::Compliance)
+        })
+    });
+    ObjectAttributes {
+        tags: lost.tags,
+        retention: stricter.or(held),
+        legal_hold: lost.legal_hold || source.legal_hold,
+        ..ObjectAttributes::default()
     }
 }
 
@@ -77,4 +106,35 @@ pub(super) fn is_lost(tables: &impl ReadTables, object: &ObjectRecord) -> Result
         }
     }
     Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_types::MillisUtc;
+    use raft_types::records::Retention;
+    use raft_types::records::RetentionMode::{Compliance, Governance};
+
+    use super::*;
+
+    fn locked(mode: RetentionMode, end: u64) -> ObjectAttributes {
+        let until = MillisUtc((1 << 50) + end);
+        ObjectAttributes {
+            retention: Some(Retention { mode, until }),
+            legal_hold: true,
+            ..ObjectAttributes::default()
+        }
+    }
+
+    #[test]
+    fn a_repair_never_weakens_a_lock() {
+        for (lost, source) in [
+            (locked(Governance, 1), ObjectAttributes::default()),
+            (locked(Governance, 2), locked(Compliance, 1)),
+            (locked(Compliance, 1), locked(Governance, 2)),
+        ] {
+            assert_eq!(inherit(lost.clone(), &source), lost);
+        }
+        let stricter = locked(Compliance, 2);
+        assert_eq!(inherit(locked(Governance, 1), &stricter), stricter);
+    }
 }

@@ -33,6 +33,7 @@ mod external;
 mod footer;
 mod gateway;
 mod granted;
+mod hidden_keys;
 mod list;
 mod lock_clock;
 mod lost_copies;

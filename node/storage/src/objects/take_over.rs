@@ -191,9 +191,20 @@ impl Source {
         opened: Opened,
         throttle: Throttle,
     ) -> Result<TakenOver, RewriteError> {
-        let attributes = attributes_of(&opened.details);
-        let object = self.planned_version(&state, &found, &opened.details.head, attributes.clone())?;
         let key = &found.key;
+        let head = &opened.details.head;
+        // An unchanged original is copied again only if its copy is lost.
+        let is_repair =
+            state.external.is_none() && state.has_tag(head) && state.is_at(version, found.modified);
+        let at_source = attributes_of(&opened.details);
+        let attributes = || {
+            if is_repair {
+                self.repaired_attributes(key, &at_source)
+            } else {
+                Ok(at_source.clone())
+            }
+        };
+        let object = self.planned_version(&state, &found, head, attributes()?)?;
         let copy = ObjectCopy {
             source: self,
             key,
@@ -224,7 +235,8 @@ impl Source {
             WrittenCopy::Parts(ref upload) => CopiedContent::Parts(upload.parts.clone()),
         };
         found.object.etag = etag;
-        found.object.headers.get_or_insert_default().attributes = attributes.stored();
+        // Read again, because a client may have changed them during the copy.
+        found.object.headers.get_or_insert_default().attributes = attributes()?.stored();
         let copied = CopiedOriginal {
             tag: found.tag,
             object: found.object,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::port::{ByteRange, Error};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use node_backend::plain::{Details, Entry, History, PlainStore, ScanPage, ScanQuery, Version};
+use node_backend::plain::{Details, History, PlainStore, ScanPage, ScanQuery, Version};
 use node_backend::{Reply, backoff};
 use node_common::chain;
 use raft_machine::queries::{self, KeyWriter, Lookup, VersionListEntry, VersionStart, VersionsQuery};
@@ -31,17 +31,17 @@ const CONCURRENCY: usize = 8;
 const RETRIES: u32 = 6;
 const LONGEST_DELAY: Duration = Duration::from_secs(30);
 
-const MISSING: &str = "it is not in the bucket; run the transfer again";
-const CHANGED: &str = "the bucket holds other content; `migrate --update` takes over changes of the source";
-const OTHER_BYTES: &str = "its bytes differ from the bucket's; upload the right ones with an S3 client";
+pub(super) const MISSING: &str = "it is not in the bucket; run the transfer again";
+pub(super) const CHANGED: &str =
+    "the bucket holds other content; `migrate --update` takes over changes of the source";
+pub(super) const OTHER_BYTES: &str =
+    "its bytes differ from the bucket's; upload the right ones with an S3 client";
 const MISSING_VERSION: &str =
     "the bucket lacks one of its versions or delete markers, which was not copied yet or was deleted since";
 const NOT_COPIED: &str = "its bytes are only at the source; migrate again, or import with --copy";
-const HIDDEN: &str = "the source does not list it, so it was not copied; copy it by name with an S3 client";
-const HIDDEN_VERSIONS: &str = "the source does not list it, so its noncurrent versions cannot be found; if you do not \
-    need them, remove it from the hidden keys";
-const UNREADABLE: &str = "it cannot be read from the bucket; check the backends with `holdfast admin status`, and if \
-    they are up, upload it from the source with an S3 client";
+const UNREADABLE: &str = "it cannot be read from the bucket; check the backends with `holdfast admin status`. If \
+    `holdfast admin backends lost` lists it, run `migrate --update` or upload it with an S3 client, or, with \
+    --versions, migrate into a new bucket";
 const SAME_SIZE: &str =
     "the bucket's version has its size, but is neither newer nor known to be its copy; pass --bytes";
 
@@ -74,7 +74,7 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    fn count(&mut self, key: String, verdict: Result<Verdict, RewriteError>) {
+    pub(super) fn count(&mut self, key: String, verdict: Result<Verdict, RewriteError>) {
         match verdict {
             Ok(verdict) => {
                 self.superseded += u64::from(verdict.is_superseded);
@@ -96,15 +96,15 @@ impl Comparison {
 pub(super) struct Verdict {
     pub(super) pairs: Vec<Pair>,
     /// Whether a client's write or delete stands in for a version of the source.
-    is_superseded: bool,
+    pub(super) is_superseded: bool,
 }
 
 /// A version at the source and its counterpart in the bucket.
 pub(super) struct Pair {
     pub(super) source: Version,
     pub(super) copy: Box<ObjectRecord>,
-    is_proven: bool,
-    is_lost: bool,
+    pub(super) is_proven: bool,
+    pub(super) is_lost: bool,
 }
 
 impl Verifier {
@@ -144,40 +144,7 @@ impl Verifier {
         Ok(comparison)
     }
 
-    /// Compares objects that the source does not list, named `BUCKET/KEY`. Ignores those outside the transfer.
-    pub async fn hidden(&self, names: &[String]) -> Comparison {
-        let mut comparison = Comparison::default();
-        for name in names {
-            if let Some((bucket, key)) = name.split_once('/')
-                && self.store.bucket_name() == Some(bucket)
-                && key.starts_with(&self.spec.prefix)
-            {
-                let verdict = self.check_hidden(key).await;
-                comparison.count(key.to_owned(), verdict);
-            }
-        }
-        comparison
-    }
-
-    async fn check_hidden(&self, key: &str) -> Result<Verdict, RewriteError> {
-        let head = match retried(|| self.store.head(key)).await {
-            Err(error) if error.is_not_found() => return Err(Impossible(HIDDEN_VERSIONS)),
-            head => head?,
-        };
-        let history = History::from(Entry {
-            key: key.to_owned(),
-            size: head.size,
-            tag: Some(head.tag),
-            modified_ms: head.modified_ms,
-        });
-        match self.check(&history).await {
-            Err(Impossible(MISSING | CHANGED)) => Err(Impossible(HIDDEN)),
-            Ok(_) if self.spec.copies_versions => Err(Impossible(HIDDEN_VERSIONS)),
-            verdict => verdict,
-        }
-    }
-
-    async fn check(&self, history: &History) -> Result<Verdict, RewriteError> {
+    pub(super) async fn check(&self, history: &History) -> Result<Verdict, RewriteError> {
         let name = history.key.strip_prefix(self.spec.prefixes().1);
         // The folder marker of a stripped prefix stands for the bucket itself.
         if name == Some("") && history.versions.iter().all(|version| version.size == 0) {
@@ -206,10 +173,9 @@ impl Verifier {
                 return Err(Impossible(LOST));
             }
             if self.reads_bytes {
-                match Box::pin(self.read_both(&key, pair)).await {
-                    Err(RewriteError::Failed(_)) => return Err(Impossible(UNREADABLE)),
-                    result => result?,
-                }
+                // Bytes first, so that a difference in the metadata does not mask damage.
+                let details = self.check_bytes(&key, pair).await?;
+                self.check_metadata(&key, &details, &pair.copy)?;
                 pair.is_proven = true;
             } else if self.store.is_local() {
                 // The tag of a file is its size and time.
@@ -236,7 +202,15 @@ impl Verifier {
         check_headers(key, &source.head, copy)
     }
 
-    async fn read_both(&self, key: &ObjectKey, pair: &Pair) -> Result<(), RewriteError> {
+    /// Returns the source's metadata if both sides have the same bytes.
+    pub(super) async fn check_bytes(&self, key: &ObjectKey, pair: &Pair) -> Result<Details, RewriteError> {
+        match Box::pin(self.read_both(key, pair)).await {
+            Err(RewriteError::Failed(_)) => Err(Impossible(UNREADABLE)),
+            result => result,
+        }
+    }
+
+    async fn read_both(&self, key: &ObjectKey, pair: &Pair) -> Result<Details, RewriteError> {
         let store_key = self.spec.store_key(key.as_str());
         let source = retried(|| self.store.open_object(&store_key, pair.source.id.as_deref())).await?;
         let metadata = &self.gateway.parts.metadata;
@@ -246,7 +220,6 @@ impl Verifier {
         let Lookup::Object(object) = queries::lookup(view.tables(), bucket, key, Some(&name))? else {
             return Err(Impossible(MISSING));
         };
-        self.check_metadata(key, &source.details, &object)?;
         let size = object.size;
         let range = ByteRange {
             offset: 0,
@@ -258,7 +231,7 @@ impl Verifier {
         let copy = handle.open(range).await?;
         let is_same = source.body.length() == size && have_same_bytes(source.body, copy, None).await?;
         if is_same {
-            Ok(())
+            Ok(source.details)
         } else {
             Err(Impossible(OTHER_BYTES))
         }

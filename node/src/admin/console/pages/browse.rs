@@ -6,6 +6,7 @@ use api::port::{
     Versioning,
 };
 use maud::{Markup, html};
+use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::Action;
 
 use crate::admin::console::context::{ConsoleContext, Problem};
@@ -13,6 +14,7 @@ use crate::admin::console::html::{
     Page, action, badge, checkbox, destructive, dialog, empty, input, name, next_page, table, url,
 };
 use crate::admin::console::objects::folder_of;
+use crate::admin::service::fault;
 use crate::human::{bytes, moment};
 
 const PAGE: u32 = 100;
@@ -39,8 +41,10 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     } else {
         &["Name", ">Size", "Modified", ""]
     };
+    let service = context.console.administrator.service()?;
+    let is_versioning_declared = declares_versioning(&service.metadata.local(), bucket).map_err(fault)?;
     let content = html! {
-        header.heading { (browser.breadcrumbs(folder_of(prefix))) div.controls { (browser.controls(folder_of(prefix))) } }
+        header.heading { (browser.breadcrumbs(folder_of(prefix))) div.controls { (browser.controls(folder_of(prefix), is_versioning_declared)) } }
         section.card data-upload=[browser.can(Action::Write, folder_of(prefix)).then(|| url("", &[("bucket", bucket), ("prefix", folder_of(prefix))]))] {
             form.filters action="browse" role="search" {
                 input type="hidden" name="bucket" value=(bucket);
@@ -57,6 +61,16 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         }
     };
     Ok(Page::new(format!("{bucket}/{prefix}"), content))
+}
+
+fn declares_versioning(tables: &impl ReadTables, bucket: &str) -> Result<bool, Fault> {
+    let Ok(bucket) = raft_types::BucketName::new(bucket) else {
+        return Ok(false);
+    };
+    let Some((id, _)) = queries::bucket_by_name(tables, &bucket)? else {
+        return Ok(false);
+    };
+    Ok(queries::declaration(tables, id)?.versioning.is_some())
 }
 
 impl<'a> Browser<'a> {
@@ -263,7 +277,7 @@ impl<'a> Browser<'a> {
         }
     }
 
-    fn controls(&self, folder: &str) -> Markup {
+    fn controls(&self, folder: &str, is_versioning_declared: bool) -> Markup {
         let here = [("prefix", folder)];
         let bucket = self.bucket.as_str();
         html! {
@@ -280,10 +294,13 @@ impl<'a> Browser<'a> {
             }
             @if folder.is_empty() { a.button href=(self.url("properties", &[])) { "Properties" } }
             @if folder.is_empty() && self.can(Action::Write, "") && self.can(Action::Delete, "") {
-                @if self.versioning == Some(Versioning::Enabled) {
+                @if is_versioning_declared { (badge("", "Versioning is set in the configuration")) }
+                @else if self.versioning == Some(Versioning::Enabled) {
                     (destructive("Suspend versioning", &self.url("versioning", &[]), "Objects written from now on are lost when they are overwritten or deleted. Existing versions are kept."))
                 } @else { (action("Enable versioning", &self.url("versioning", &[("on", "1")]))) }
-                (destructive("Delete bucket", &self.url("delete-bucket", &[]), &format!("The bucket “{bucket}” and its incomplete uploads are deleted. It must hold no objects or versions.")))
+                @if !self.context.policy.is_configured(bucket) {
+                    (destructive("Delete bucket", &self.url("delete-bucket", &[]), &format!("The bucket “{bucket}” and its incomplete uploads are deleted. It must hold no objects or versions.")))
+                }
             }
         }
     }

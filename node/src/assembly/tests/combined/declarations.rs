@@ -94,6 +94,24 @@ fn clients_can_only_repeat_it() {
 }
 
 #[test]
+fn policies_are_compared_as_json() {
+    let world = declared();
+    for (user, expected) in [("*", true), ("guest", false)] {
+        let policy: Value = serde_json::from_str(readable_by(user).as_str().unwrap()).unwrap();
+        let response = world.send("PUT /site?policy=", &[], format!("{policy:#}").as_bytes());
+        assert_eq!(response.status < 300, expected, "{response:?}");
+    }
+}
+
+#[test]
+fn refused_deletion_names_the_declaration() {
+    let world = declared();
+    let response = world.send("DELETE /other", &[], b"");
+    assert_eq!(response.status, 403);
+    assert!(response.text().contains("HOLDFAST_BUCKETS"), "{response:?}");
+}
+
+#[test]
 fn conflicts_refuse_the_reload() {
     let mut world = World::new(0);
     world

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
+use bytes::Bytes;
 use node_backend::plain::{
-    Details, Directory, Head, History, ListQuery, Page, PlainStore, Retention, ScanPage, ScanQuery,
+    BucketDocument, Details, Directory, Head, History, ListQuery, Page, PlainStore, Retention, ScanPage,
+    ScanQuery,
 };
 use node_backend::{ByteRange, Error, ErrorKind, Operation, ReadBody, Reply};
 use parking_lot::Mutex;
@@ -34,6 +36,7 @@ struct TestStore {
     heads: AtomicUsize,
     /// The tags, lock and user metadata of every object.
     details: Mutex<Details>,
+    versioning: Mutex<Option<Bytes>>,
 }
 
 impl PlainStore for TestStore {
@@ -91,6 +94,19 @@ impl PlainStore for TestStore {
     fn delete<'a>(&'a self, key: &'a str, tag: &'a str) -> Reply<'a, ()> {
         self.directory.delete(key, tag)
     }
+
+    fn bucket_name(&self) -> Option<&str> {
+        Some("old")
+    }
+
+    fn buckets(&self) -> Reply<'_, Option<Vec<String>>> {
+        Box::pin(async { Ok(Some(vec!["old".to_owned(), "other".to_owned()])) })
+    }
+
+    fn document(&self, document: BucketDocument) -> Reply<'_, Option<Bytes>> {
+        let versioning = self.versioning.lock().clone();
+        Box::pin(async move { Ok(versioning.filter(|_| document == BucketDocument::Versioning)) })
+    }
 }
 
 #[derive(Debug)]
@@ -127,6 +143,7 @@ impl Fixture {
             directory: Directory::new(store_name(), folder.path().to_owned()),
             heads: AtomicUsize::new(0),
             details: Mutex::default(),
+            versioning: Mutex::default(),
         });
         let mut world = World::new().await;
         let parts = Arc::get_mut(&mut world.jobs.shared.gateway.parts).unwrap();
@@ -223,9 +240,8 @@ impl Fixture {
         self.world.metadata.execute(command).await.unwrap();
     }
 
-    /// The reasons of all differences that a verification finds without reading bytes.
-    async fn differences(&self) -> String {
-        let verifier = Verifier {
+    fn verifier(&self, reads_bytes: bool) -> Verifier {
+        Verifier {
             gateway: self.world.gateway.clone(),
             store: Arc::<TestStore>::clone(&self.store),
             transfer: TransferKey {
@@ -233,9 +249,19 @@ impl Fixture {
                 transfer: self.source.transfer,
             },
             spec: self.source.spec.clone(),
-            reads_bytes: false,
-        };
-        let page = Box::pin(verifier.page("")).await.unwrap();
+            reads_bytes,
+        }
+    }
+
+    /// Why one line of the hidden keys is a difference; empty if it is none.
+    async fn hidden(&self, line: &str) -> String {
+        let page = Box::pin(self.verifier(false).hidden(&[line.to_owned()])).await;
+        page.differences.into_iter().map(|row| row.reason).collect()
+    }
+
+    /// The reasons of all differences that a verification finds without reading bytes.
+    async fn differences(&self) -> String {
+        let page = Box::pin(self.verifier(false).page("")).await.unwrap();
         page.differences.into_iter().map(|row| row.reason).collect()
     }
 
@@ -442,5 +468,59 @@ async fn a_lost_noncurrent_copy_is_reported() {
     fixture.lose("k").await;
     fixture.world.put("k", &"client".into()).await.unwrap();
     assert_eq!(fixture.start().await.skipped, 1);
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn a_repair_keeps_the_tags() {
+    let mut fixture = Fixture::migration().await;
+    fixture.source.spec.updates = true;
+    fixture.store.details.lock().tags = vec![("mine".to_owned(), "1".to_owned())];
+    fixture.write("k", "text");
+    fixture.start().await;
+    fixture.store.details.lock().tags.clear();
+    fixture.lose("k").await;
+    assert_eq!(fixture.start().await.copied.objects, 1);
+    assert!(fixture.differences().await.contains("the copy has a tag"));
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn tags_do_not_mask_wrong_bytes() {
+    let fixture = Fixture::migration().await;
+    fixture.write("k", "AAAA");
+    fixture.start().await;
+    fixture.write("k", "AAAB");
+    fixture.store.details.lock().tags = vec![("new".to_owned(), "1".to_owned())];
+    let page = Box::pin(fixture.verifier(true).page("")).await.unwrap();
+    assert!(page.differences[0].reason.contains("bytes differ"), "{page:?}");
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn hidden_keys_are_compared() {
+    let fixture = Fixture::migration().await;
+    fixture.start().await;
+    fixture.write("k", "text");
+    assert!(fixture.hidden("old/k").await.contains("was not copied"));
+    for wrong in ["", "test"] {
+        fixture.world.put("k", &wrong.into()).await.unwrap();
+        assert!(fixture.hidden("old/k").await.contains("other content"));
+    }
+    fixture.world.put("k", &"text".into()).await.unwrap();
+    assert_eq!(fixture.hidden("old/k").await, "");
+
+    for status in ["<Status>Enabled</Status>", "<Status>Suspended</Status>"] {
+        *fixture.store.versioning.lock() = Some(status.into());
+        assert!(fixture.hidden("old/k").await.contains("noncurrent versions"));
+    }
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn hidden_keys_name_a_bucket() {
+    let fixture = Fixture::migration().await;
+    assert_eq!(fixture.hidden("other/dir/f").await, "");
+    assert!(fixture.hidden("dir/f").await.contains("names no bucket"));
     fixture.finish().await;
 }
