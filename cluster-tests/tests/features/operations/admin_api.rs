@@ -44,7 +44,9 @@ async fn the_api_serves_grpc_calls_and_the_orchestrators_endpoints_to_the_token_
     client.put("/bucket", "").await.expect(200);
     client.put("/bucket/key", "body").await.expect(200);
     let call = |request: &str, body: &str| curl(address, TOKEN, request, body);
-    assert_eq!(call("GET /status", "").1, Value::Null);
+    let (code, refusal) = call("GET /status", "");
+    assert_eq!(code, 404);
+    assert!(refusal["error"].as_str().unwrap().contains("admin_api.token"));
 
     cluster
         .node(0)
