@@ -89,7 +89,7 @@ mod tests {
         assert_eq!(
             stream_stalls.oldest(),
             Some(second),
-            "the first offers anew, and is the younger one"
+            "the second stream now has the oldest pending chunk"
         );
         drop(two);
         assert!(stream_stalls.oldest().unwrap() >= second);

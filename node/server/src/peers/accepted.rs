@@ -11,7 +11,7 @@ use super::socket::READ_BUFFER;
 
 /// An accepted connection.
 ///
-/// A socket is watched by the runtime on which it was made, whoever reads it. Left with the one that serves S3,
+/// A socket stays registered with the runtime that accepted it. If that were the S3 runtime,
 /// each message of a peer would have to wake a thread there first, and heartbeats would wait behind bodies.
 #[derive(Debug)]
 pub struct Accepted {
@@ -29,7 +29,7 @@ impl Accepted {
         }
     }
 
-    /// Lets the runtime of whoever uses it next watch it from then on, and buffers its reads. Call it only once.
+    /// On its next use, registers the socket with the current runtime and starts buffering reads. Call it only once.
     pub(super) fn hand_over(&mut self) {
         self.handed_over = true;
     }
