@@ -38,3 +38,12 @@ impl std::fmt::Debug for ImportedKey {
             .finish_non_exhaustive()
     }
 }
+
+/// Omits the keys, which can hold a client secret.
+impl std::fmt::Debug for SignOnChange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SignOnChange")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}

@@ -15,7 +15,8 @@ const TOPICS_CODE: &str = "src/admin/wire/holdfast.admin.v1.topics.rs";
 /// The generator names its output after the protobuf package.
 const OUTPUT: &str = "holdfast.admin.v1.rs";
 /// Messages that contain secrets. They implement `Debug` by hand.
-const SECRET: [&str; 6] = [
+const SECRET: [&str; 7] = [
+    "holdfast.admin.v1.SignOnChange",
     "holdfast.admin.v1.ImportedKey",
     "holdfast.admin.v1.Invitation",
     "holdfast.admin.v1.RecoveryKit",
@@ -25,7 +26,8 @@ const SECRET: [&str; 6] = [
 ];
 
 /// The files whose messages are `#[non_exhaustive]`, so that they can get more fields. List every new file here.
-const EXTENSIBLE: [&str; 4] = [
+const EXTENSIBLE: [&str; 5] = [
+    "proto/sign_on.proto",
     "proto/tenants.proto",
     "proto/transfer_runs.proto",
     "proto/accounts.proto",

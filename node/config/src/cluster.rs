@@ -90,6 +90,10 @@ pub struct ClusterSettings {
     /// The limits of the access keys that have any.
     #[doc(hidden)]
     pub key_scopes: BTreeMap<String, crate::KeyScope>,
+    /// The issuers and roles of single sign-on.
+    #[doc(hidden)]
+    pub oidc: crate::OidcSettings,
+    pub(super) has_oidc_keys: bool,
     pub(super) has_declaration_keys: bool,
     pub(super) has_level_6_keys: bool,
     /// Features that are needed because a key is present, whatever its value.
@@ -239,6 +243,7 @@ impl ClusterSettings {
         let declares = self.has_declaration_keys || !self.key_scopes.is_empty();
         let mut features = Vec::from_iter(is_needed.then_some(FeatureV2::ManagedSettings));
         features.extend(declares.then_some(FeatureV2::Declarations));
+        features.extend(self.has_oidc_keys.then_some(FeatureV2::SingleSignOn));
         features
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use node_common::{ScrubMode, Shortage};
 use node_planner::RoutingStrategy;
-use raft_types::records::Versioning;
+use raft_types::records::{AdminRole, Versioning};
 
 use super::backend_secrets::CredentialSource;
 use super::cluster::{BackendType, EncryptionMode, Sharing};
@@ -185,6 +185,7 @@ field_types! {
 }
 
 field_types! {
+    AdminRole { "viewer" => Viewer, "operator" => Operator, "admin" => Admin } else Viewer;
     BackendType { "fs" => Fs, "s3" => S3, "memory" => Memory, "node" => Node } else Fs;
     CredentialSource { "static" => Static, "default_chain" => DefaultChain } else Static;
     LogFormat { "json" => Json, "text" => Text, "console" => Text } else Json;

@@ -31,6 +31,7 @@ mod managed;
 mod master_key;
 mod nearest;
 mod node;
+mod oidc;
 mod peers;
 mod places;
 mod problem;
@@ -78,6 +79,7 @@ pub use node_common::{
     Shortage, UsageFlush,
 };
 pub use node_planner::RoutingStrategy;
+pub use oidc::{ClaimCondition, IssuerSettings, OidcSettings, RoleSettings};
 pub use peers::{DiscoveryConfig, JoinConfig, PeerConfig, TokenSource};
 pub use places::Places;
 pub use problem::{Problem, Problems, Warning};

@@ -46,6 +46,7 @@ mod sample;
 mod servers;
 mod service;
 mod settings;
+mod sign_on;
 mod status;
 mod tenants;
 #[cfg(test)]

@@ -14,7 +14,7 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "GetActivity", "GetBackendUsage", "GetConversion", "GetGarbage", "GetLogLevel", "GetRebalance", "GetRebuild",
         "GetSettings", "GetStatus", "GetUpgrade", "ListBackends", "ListBuckets", "ListClientUsage", "ListDrains",
         "ListIncidents", "ListJobs", "ListKeys", "ListQuarantines", "ListTransfers", "ListUsers", "GetHealth",
-        "ListRuns",
+        "ListRuns", "GetSignOn",
     ]),
     (AdminRole::Operator, &[
         "ChangeBackend", "CheckVault", "ControlJob", "Cordon", "DismissIncident", "ListFindings", "ListLogLines",
@@ -29,6 +29,7 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "CutOverTransfer", "EstimateRun", "StartRun", "VerifyTransfer",
         "CopyBucket", "ImportUser", "ListRemoteBuckets",
         "ConfirmRecoveryKit", "GetRecoveryKit", "InviteMachine", "RenewAdminCertificate", "RetireMachine",
+        "AddIssuer", "AddRole", "RemoveIssuer", "RemoveRole", "RevokeRoleSessions", "UpdateIssuer", "UpdateRole",
         "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner",
     ]),
 ];

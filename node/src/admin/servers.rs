@@ -10,6 +10,7 @@ use api::admin::proto::cluster_server::ClusterServer;
 use api::admin::proto::keys_server::KeysServer;
 use api::admin::proto::logging_server::LoggingServer;
 use api::admin::proto::placement_server::PlacementServer;
+use api::admin::proto::sign_on_server::SignOnServer;
 use api::admin::proto::tenants_server::TenantsServer;
 use api::admin::proto::transfer_runs_server::TransferRunsServer;
 use api::admin::proto::transfers_server::TransfersServer;
@@ -44,6 +45,7 @@ fn services(administrator: &Administrator) -> Routes {
         .add_service(TransferRunsServer::new(administrator.clone()))
         .add_service(TransfersServer::new(administrator.clone()))
         .add_service(UsageServer::new(administrator.clone()))
+        .add_service(SignOnServer::new(administrator.clone()))
         .add_service(TenantsServer::new(administrator.clone()))
         .add_service(UsersServer::new(administrator.clone()));
     super::roles::guarded(with_admin_service(administrator.clone(), topics))

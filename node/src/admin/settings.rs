@@ -85,7 +85,7 @@ impl AdminService {
     }
 
     /// The current settings and the node that proposed them.
-    async fn present(&self) -> Result<(SettingsRecord, String), Error> {
+    pub(super) async fn present(&self) -> Result<(SettingsRecord, String), Error> {
         self.query(|tables| {
             let present = queries::settings(tables).map_err(fault)?;
             let present =

@@ -22,6 +22,7 @@ use crate::identity_access::names::{self, NameError};
 use crate::metadata::Metadata;
 use crate::objects::{Granted, ReadGranted};
 use crate::settings::buckets::{self, BucketsError};
+use crate::settings::role_stamps;
 use crate::settings::used_backends::{UnnamedBackends, dropped_early, unnamed};
 use crate::settings::validator::{InvalidSettings, SettingsValidator, validate_level};
 
@@ -318,7 +319,7 @@ impl Agreement {
         let grants = Grants::with_users(settings, tables, &self.secret)?;
         Ok(Granted {
             revision: revision.max(queries::revision(tables, Table::Principals)?),
-            policy: Arc::new(grants),
+            policy: Arc::new(grants.with_sessions(Arc::clone(&self.secret))),
         })
     }
 
@@ -351,7 +352,9 @@ impl Agreement {
 pub(crate) fn open(row: &SettingsRecord, secret: &ClusterSecret) -> Result<ClusterSettings, SettingsError> {
     let opened = secret.open(Purpose::Settings, &row.fingerprint.0, &row.content);
     let document = opened.map_err(SettingsError::Secret)?;
-    Ok(ClusterSettings::read(std::str::from_utf8(&document)?)?)
+    let mut settings = ClusterSettings::read(std::str::from_utf8(&document)?)?;
+    role_stamps::assign(&mut settings.oidc, &row.roles, secret);
+    Ok(settings)
 }
 
 impl ReadGranted for Agreement {

@@ -8,6 +8,7 @@ use raft_types::records::{BucketDocument, DocumentKind, Versioning};
 use raft_types::{Command, FeatureV2};
 
 use super::agreement::{Agreement, SettingsError};
+use super::role_stamps;
 use super::validator::InvalidSettings;
 use crate::config::ClusterSettings;
 use crate::identity_access::Grants;
@@ -39,10 +40,13 @@ impl Agreement {
         settings: &ClusterSettings,
     ) -> Result<Command, Fault> {
         let buckets = settings.declared_buckets.clone();
-        if buckets.is_empty() || !queries::has_feature_v2(&self.metadata.local(), FeatureV2::Declarations)? {
+        let roles = role_stamps::digests(&settings.oidc, &self.secret);
+        let is_plain = buckets.is_empty() && roles.is_empty();
+        if is_plain || !queries::has_feature_v2(&self.metadata.local(), FeatureV2::Declarations)? {
             return Ok(Command::ProposeSettings(proposal));
         }
-        let command = ProposeDeclarations::new(proposal, buckets);
+        let mut command = ProposeDeclarations::new(proposal, buckets);
+        command.roles = roles;
         Ok(Command::ProposeDeclarations(Box::new(command)))
     }
 }

@@ -77,6 +77,8 @@ pub enum FeatureV2 {
     EncryptionRules,
     /// The settings may limit their keys, and declare the versioning and documents of buckets.
     Declarations,
+    /// The settings may name OpenID Connect issuers and roles.
+    SingleSignOn,
 }
 
 impl FeatureV2 {
@@ -88,6 +90,7 @@ impl FeatureV2 {
         Self::StableEventCursors,
         Self::EncryptionRules,
         Self::Declarations,
+        Self::SingleSignOn,
     ];
 
     /// The first level that enables the feature.
@@ -99,7 +102,8 @@ impl FeatureV2 {
             | Self::LiveTransfers
             | Self::StableEventCursors
             | Self::EncryptionRules
-            | Self::Declarations => FeatureLevel(6),
+            | Self::Declarations
+            | Self::SingleSignOn => FeatureLevel(6),
         }
     }
 
@@ -119,6 +123,7 @@ impl FeatureV2 {
             Self::Declarations => {
                 "scoped keys, and bucket versioning, policies, CORS and lifecycle rules in the settings"
             }
+            Self::SingleSignOn => "single sign-on and temporary credentials",
         }
     }
 }

@@ -89,6 +89,9 @@ pub const SETTINGS_SIZE: usize = 512 * 1024;
 /// Buckets with a declared configuration. One command writes two rows for each, in the old and the new settings.
 pub const DECLARED_BUCKETS: usize = 200;
 
+/// Single sign-on roles in the settings.
+pub const ROLES: usize = 256;
+
 /// All declared documents, in bytes: they travel in one command with the settings.
 pub const DECLARED_SIZE: usize = 384 * 1024;
 

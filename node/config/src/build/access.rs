@@ -45,8 +45,9 @@ pub(super) fn build(
         .filter_map(|section| user(section, &mut seen, findings))
         .collect();
     own_names(&seen, findings);
-    let has_other_clients =
-        *root.pass_through.accept_master_credentials || *root.pass_through.allow_any_client;
+    let has_other_clients = *root.pass_through.accept_master_credentials
+        || *root.pass_through.allow_any_client
+        || !root.oidc.roles.is_empty();
     if seen.access_keys.is_empty() && !has_other_clients && findings.problems.is_empty() {
         findings.warning(
             root.users.path(),
@@ -89,7 +90,7 @@ fn buckets(
 }
 
 fn user(section: &UserKeys, seen: &mut Seen, findings: &mut Diagnostics) -> Option<UserSettings> {
-    let allowed = allowed(section, findings);
+    let allowed = allowed(&section.allowed_buckets, findings);
     let creation = match (*section.create_buckets, &allowed) {
         (Some(true), _) | (None, AllowedBuckets::All) => BucketCreation::Allowed,
         _ => BucketCreation::Denied,
@@ -166,14 +167,14 @@ fn has_problem_below(findings: &Diagnostics, section: &UserKeys) -> bool {
             .any(|problem| problem.path.starts_with(section.allowed_buckets.path()))
 }
 
-fn allowed(section: &UserKeys, findings: &mut Diagnostics) -> AllowedBuckets {
-    let texts = section.allowed_buckets.as_deref().unwrap_or_default();
+pub(super) fn allowed(entry: &Entry<Option<Vec<String>>>, findings: &mut Diagnostics) -> AllowedBuckets {
+    let texts = entry.as_deref().unwrap_or_default();
     if texts.iter().any(|text| text == EVERY_BUCKET) {
         return AllowedBuckets::All;
     }
     let mut names = Vec::new();
     for (index, text) in texts.iter().enumerate() {
-        let path = format!("{}[{index}]", section.allowed_buckets.path());
+        let path = format!("{}[{index}]", entry.path());
         if text.contains('*') {
             findings.problem(
                 path,

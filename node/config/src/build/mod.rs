@@ -11,6 +11,7 @@ mod declarations;
 mod key_scopes;
 mod maintenance;
 mod node;
+mod oidc;
 mod pass_through;
 mod peers;
 mod remotes;
@@ -162,6 +163,8 @@ fn cluster(
         has_declaration_keys: declarations::needs_feature(root),
         declared_buckets: declarations::build(root, findings),
         key_scopes: key_scopes::build(root, findings),
+        has_oidc_keys: oidc::needs_feature(root),
+        oidc: oidc::build(root, findings),
         replaced,
         disk_reserve: *root.disk_reserve,
         background: maintenance::background(root, findings),

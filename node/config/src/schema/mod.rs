@@ -21,6 +21,7 @@ mod later;
 pub(super) mod limits;
 pub(super) mod maintenance;
 pub(super) mod metadata;
+pub(super) mod oidc;
 pub(super) mod pass_through;
 pub(super) mod server;
 pub(super) mod storage;
@@ -43,6 +44,7 @@ use self::later::DatabaseKeys;
 use self::limits::{DegradedKeys, RateLimitKeys};
 use self::maintenance::{BackgroundKeys, CleanupKeys, HousekeepingKeys, IntegrityKeys, RebalanceKeys};
 use self::metadata::MetadataKeys;
+use self::oidc::OidcKeys;
 use self::pass_through::{AccountKeys, PassThroughKeys};
 use self::server::UiKeys;
 use self::server::{AdminApiKeys, ServerKeys};
@@ -365,6 +367,8 @@ section! {
         buckets: List<BucketKeys> = key(Form::Sections(BucketKeys::KEYS)).live();
         /// Users and the buckets they can access.
         users: List<UserKeys> = key(Form::Sections(UserKeys::KEYS)).live();
+        /// Single sign-on for people and workloads, with OpenID Connect.
+        oidc: OidcKeys = key(Form::Section(OidcKeys::KEYS));
         /// Deny all anonymous requests, refuse new public policies and ACLs, and ignore existing ones.
         block_public_access: bool = key(Form::Flag).default("false").live();
         /// Storage backends for object data; at least one is required, unless all buckets are passed through.

@@ -6,6 +6,7 @@ mod declarations;
 mod differences;
 mod examples;
 mod files;
+mod oidc;
 mod peers;
 mod print;
 mod problems;

@@ -8,6 +8,7 @@ mod jobs;
 mod local;
 mod questions;
 mod settings;
+mod sign_on;
 mod status;
 mod upgrade;
 mod users;

@@ -85,7 +85,7 @@ impl Fixture {
     }
 }
 
-fn request<T>(message: T) -> Request<T> {
+pub(super) fn request<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.extensions_mut().insert(Admin::Local { user: None });
     request

@@ -24,6 +24,7 @@ mod rebuild;
 mod reference;
 mod settings;
 mod show;
+mod sign_on;
 mod status;
 mod table;
 mod transfers;
@@ -118,6 +119,12 @@ enum AdminCommand {
     /// Manage access keys. A change holds on every node when the command returns.
     #[command(subcommand)]
     AccessKeys(users::AccessKeysCommand),
+    /// Manage the OpenID Connect providers for single sign-on. They are part of the cluster settings.
+    #[command(subcommand)]
+    Issuers(sign_on::IssuersCommand),
+    /// Manage the rights of people and workloads that sign on through an issuer, and end their sessions.
+    #[command(subcommand)]
+    Roles(sign_on::RolesCommand),
     /// List and rotate encryption keys.
     #[command(subcommand)]
     Keys(keys::KeysCommand),
@@ -325,6 +332,8 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
         AdminCommand::Buckets(command) => command.at(&way.open().await?, form).await?,
         AdminCommand::Users(command) => command.at(&way.open().await?, form).await?,
         AdminCommand::AccessKeys(command) => command.at(&way.open().await?, form).await?,
+        AdminCommand::Issuers(command) => command.at(&way.open().await?, form).await?,
+        AdminCommand::Roles(command) => command.at(&way.open().await?, form).await?,
         AdminCommand::Keys(command) => command.at(&mut way.open().await?, form).await?,
         AdminCommand::Import(arguments) => arguments.at(&way.open().await?, form).await?,
         AdminCommand::Migrate(arguments) => arguments.at(&way.open().await?, form).await?,

@@ -18,6 +18,7 @@ use raft_types::{
 use super::context::Context;
 use super::declaration;
 use super::numbered::required;
+use super::role;
 use super::session;
 use super::stop::Stop;
 use crate::fault::Fault;
@@ -192,6 +193,7 @@ pub(super) fn propose_settings<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: ProposeSettings,
     buckets: Vec<DeclaredBucket>,
+    roles: &[Digest],
 ) -> Result<Outcome, Stop> {
     if command.content.len() > limits::SETTINGS_SIZE {
         return Err(Stop::malformed("the settings are too long"));
@@ -221,6 +223,7 @@ pub(super) fn propose_settings<T: ReadTables>(
             taken: context.now,
             node: command.node,
             declarations,
+            roles: role::stamps(context, roles)?,
         };
         context.put(&SettingsKey, &record);
         context.changed(Table::Settings);

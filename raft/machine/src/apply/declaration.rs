@@ -27,11 +27,14 @@ pub(super) fn propose<T: ReadTables>(
     if command.buckets.len() > limits::DECLARED_BUCKETS {
         return Err(Stop::malformed("too many buckets are declared"));
     }
-    cluster::propose_settings(context, command.settings, command.buckets)
+    if command.roles.len() > limits::ROLES {
+        return Err(Stop::malformed("too many roles are declared"));
+    }
+    cluster::propose_settings(context, command.settings, command.buckets, &command.roles)
 }
 
-/// Configures `buckets`, and deletes the other documents that the current settings declare. Must precede every write
-/// or deletion of the settings row. Returns the declarations for the new row.
+/// Configures `buckets`, and deletes the other documents that the current settings declare. Must precede every
+/// replacement or deletion of the settings. Returns the declarations for the new row.
 pub(super) fn replace<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     buckets: Vec<DeclaredBucket>,

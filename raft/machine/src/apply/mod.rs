@@ -35,6 +35,7 @@ mod recovery;
 mod references;
 mod release;
 mod reservation;
+mod role;
 mod rotation;
 mod session;
 mod stop;

@@ -11,7 +11,7 @@ use super::stop::Stop;
 use super::{
     Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, configuration,
     convert, copy, declaration, delete, drain, events, job, keep_time, key, life, lock, member, rebuild,
-    release, reservation, rotation, session, transfer, upload, usage, user,
+    release, reservation, role, rotation, session, transfer, upload, usage, user,
 };
 use crate::effect::Applied;
 use crate::fault::Fault;
@@ -155,7 +155,7 @@ fn dispatch<T: ReadTables>(
     match command {
         Command::RegisterNode(command) => cluster::register_node(context, command),
         Command::RemoveNode(command) => cluster::remove_node(context, &command),
-        Command::ProposeSettings(command) => cluster::propose_settings(context, command, Vec::new()),
+        Command::ProposeSettings(command) => cluster::propose_settings(context, command, Vec::new(), &[]),
         Command::ProposeDeclarations(command) => declaration::propose(context, *command),
         Command::DismissIncident(command) => cluster::dismiss_incident(context, &command),
         Command::SetNodeVote(command) => member::set_vote(context, command),
@@ -182,6 +182,7 @@ fn dispatch<T: ReadTables>(
         Command::ClearBucketKey(command) => convert::clear_key(context, &command),
         Command::ChangeTransfer(command) => transfer::change(context, *command),
         Command::PutUser(command) => user::put(context, *command),
+        Command::RevokeRoleSessions(command) => role::revoke(context, &command),
         Command::PutFormerName(command) => user::put_former_name(context, command),
         Command::SetBucketOwner(command) => bucket::set_owner(context, command),
         Command::LogOut(command) => user::log_out(context, &command),

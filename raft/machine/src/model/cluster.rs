@@ -145,6 +145,7 @@ impl Model {
         if verdict == SettingsVerdict::Taken {
             self.settings = Some(SettingsRecord {
                 declarations: self.declare(buckets)?,
+                roles: Vec::new(),
                 revision: self.moment.index,
                 content: command.content.clone(),
                 fingerprint: offered,

@@ -2,17 +2,20 @@
 
 use super::ProposeSettings;
 use crate::codec::record;
+use crate::digest::Digest;
 use crate::names::BucketName;
 use crate::records::{BucketDocument, Versioning};
 
 record! {
-    /// Proposes settings and, if they are accepted, configures the buckets that they declare.
+    /// Proposes settings and, if they are accepted, configures their buckets and stamps their roles.
     #[non_exhaustive]
     pub struct ProposeDeclarations {
         /// The settings.
         1 => settings: ProposeSettings,
         /// At most [`limits::DECLARED_BUCKETS`](crate::limits::DECLARED_BUCKETS). Each must exist.
         2 => buckets: Vec<DeclaredBucket>,
+        /// The digests of the enabled roles; at most [`limits::ROLES`](crate::limits::ROLES).
+        3 => roles: Vec<Digest>,
     }
 }
 
@@ -20,7 +23,11 @@ impl ProposeDeclarations {
     /// The command for `settings`, which declare `buckets`.
     #[must_use]
     pub fn new(settings: ProposeSettings, buckets: Vec<DeclaredBucket>) -> Self {
-        Self { settings, buckets }
+        Self {
+            settings,
+            buckets,
+            roles: Vec::new(),
+        }
     }
 }
 
@@ -54,7 +61,7 @@ mod tests {
     use super::*;
     use crate::commands::SettingsProposal;
     use crate::records::DocumentKind;
-    use crate::{Command, Digest, NodeId, Record};
+    use crate::{Command, NodeId, Record};
 
     #[test]
     fn encoding_is_stable() {

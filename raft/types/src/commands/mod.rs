@@ -19,6 +19,7 @@ mod member;
 mod object;
 mod rebuild;
 mod reservation;
+mod role;
 mod session;
 mod transfer;
 mod upload;
@@ -57,6 +58,7 @@ pub use object::{
 };
 pub use rebuild::{AcceptRebuild, Adopt, AdoptBackend, AdoptBucket, BeginRebuild, ForgetRebuild, NewFinding};
 pub use reservation::{Reserve, TrimReservation};
+pub use role::RevokeRoleSessions;
 pub use session::{
     CloseEpoch, CloseSession, OpenEpoch, OpenSession, RecordSweep, SealEpoch, SealSession, Settle, SweepMark,
 };
@@ -240,6 +242,8 @@ choice! {
         173 => SetBucketOwner(SetBucketOwner),
         /// Proposes settings that declare the configuration of buckets.
         189 => ProposeDeclarations(Box<ProposeDeclarations>),
+        /// Ends the sessions of a single sign-on role.
+        174 => RevokeRoleSessions(RevokeRoleSessions),
     }
 }
 

@@ -14,6 +14,7 @@ mod object;
 mod queue;
 mod rebuild;
 mod reservation;
+mod role;
 mod session;
 mod transfer;
 mod upload;
@@ -47,6 +48,7 @@ pub use queue::{
 };
 pub use rebuild::{FindingKind, FindingRecord, RebuildRecord};
 pub use reservation::ReservationRecord;
+pub use role::RoleStamp;
 pub use session::{Closing, EpochRecord, Seal, SealCause, SessionRecord, Sweep, SweepPass};
 pub use transfer::{
     OriginRecord, Original, SkippedRecord, Tally, TransferPhase, TransferProgress, TransferRecord,

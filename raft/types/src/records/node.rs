@@ -4,7 +4,7 @@ use crate::codec::{numbered, record};
 use crate::digest::Digest;
 use crate::ids::{BootNonce, DiskId, NodeId, SessionId};
 use crate::names::NodeName;
-use crate::records::Declaration;
+use crate::records::{Declaration, RoleStamp};
 use crate::time::MillisUtc;
 
 numbered! {
@@ -72,7 +72,7 @@ record! {
 record! {
     /// The cluster-wide settings.
     pub struct SettingsRecord {
-        /// Index of the entry that took them.
+        /// Index of the entry that took them, or that last revoked a role's sessions.
         1 => revision: u64,
         /// The settings; opaque to the state machine.
         2 => content: Bytes,
@@ -84,5 +84,7 @@ record! {
         5 => node: NodeId,
         /// The bucket configuration that they declare. Empty below feature level 6.
         6 => declarations: Vec<Declaration>,
+        /// The stamps of the roles that they enable. Empty below feature level 6.
+        7 => roles: Vec<RoleStamp>,
     }
 }

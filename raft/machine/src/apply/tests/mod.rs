@@ -19,6 +19,7 @@ mod members;
 mod numbers;
 mod objects;
 mod reservations;
+mod roles;
 mod take_overs;
 mod transfers;
 mod uploads;
