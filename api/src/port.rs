@@ -33,6 +33,7 @@ mod multipart;
 mod name;
 mod object;
 mod operation;
+mod session;
 mod versions;
 
 use std::future::{Future, ready};
@@ -67,6 +68,7 @@ pub use object::{
     ObjectMetadata, PartSpan, PutObject, StoredObject, UnixMillis,
 };
 pub use operation::Operation;
+pub use session::{MAX_SESSION_TOKEN_BYTES, SESSION_KEY_PREFIX, Session, SessionError, SessionParent};
 pub use versions::{
     BucketSettings, DeleteVersion, ListVersions, ListedVersion, VersionContent, VersionPage, Versioning,
 };
@@ -123,6 +125,31 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         _barrier: Self::Barrier,
     ) -> impl Future<Output = Result<Self::View, Error>> + Send {
         async { Err(Error::AccessDenied) }
+    }
+
+    /// Opens the token of a temporary access key. The view must come from [`identify`](Self::identify), so that every
+    /// earlier revocation is known. The request's signature must still be verified with the session's secret.
+    ///
+    /// # Errors
+    /// The token is not that of this key, has expired, or was revoked.
+    fn open_session(
+        &self,
+        _view: &Self::View,
+        _access_key: &str,
+        _token: &str,
+    ) -> Result<Arc<Session>, SessionError> {
+        Err(SessionError::Invalid)
+    }
+
+    /// Checks on a later view that the caller's session, if it has one, is still valid.
+    ///
+    /// # Errors
+    /// It has expired or was revoked.
+    fn confirm_session(&self, view: &Self::View, caller: &Caller) -> Result<(), SessionError> {
+        if let Some(session) = caller.session() {
+            self.open_session(view, caller.access_key(), session.token.expose())?;
+        }
+        Ok(())
     }
 
     /// The documents of a bucket, without authorization; none if it does not exist.

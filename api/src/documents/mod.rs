@@ -8,6 +8,7 @@ mod acl;
 mod condition;
 mod condition_key;
 mod cors;
+mod edit;
 mod encryption;
 mod facts;
 mod lifecycle;
@@ -26,18 +27,19 @@ pub use access::{Ownership, PublicAccessBlock};
 pub(crate) use acl::grantee_text;
 pub use acl::{acl_document, canned_acl, grant_header, parse_acl};
 pub use condition_key::ConditionKey;
-pub use cors::Cors;
+pub use cors::{Cors, CorsFields};
+pub use edit::RuleEdit;
 pub(crate) use encryption::EncryptionRule;
 pub use facts::Facts;
 pub(crate) use lifecycle::TransitionMinimum;
-pub use lifecycle::{DAY_MILLIS, Lifecycle, Rule};
+pub use lifecycle::{DAY_MILLIS, Lifecycle, LifecycleFields, Rule};
 pub use lock::{
     legal_hold_document, lock_document, mode_name, parse_legal_hold, parse_lock, parse_retention,
     retention_document,
 };
 pub(crate) use lock::{legal_hold_status, retention_of};
 pub use permission::{Audience, Permission};
-pub use policy::{ClientStatements, Effect, Policy};
+pub use policy::{ClientStatements, Effect, MAX_SESSION_POLICY_BYTES, Policy, ServiceAction, SessionPolicy};
 pub(crate) use tagging::bucket_tags;
 pub use tagging::{MAX_BUCKET_TAGS, MAX_OBJECT_TAGS, parse_tag_header, parse_tags, tags_document};
 

@@ -8,6 +8,8 @@ use zeroize::Zeroizing;
 
 use super::context::RequestContext;
 use super::operation::Operation;
+use super::session::Session;
+use crate::documents::SessionPolicy;
 
 /// What an access key stands for.
 #[derive(Debug)]
@@ -28,6 +30,7 @@ pub struct SecretKey(Zeroizing<String>);
 pub struct Caller {
     credential: Arc<Credential>,
     context: Arc<RequestContext>,
+    session: Option<Arc<Session>>,
 }
 
 /// No access key is empty, so this credential matches no grant.
@@ -96,7 +99,46 @@ impl Caller {
         Self {
             credential,
             context: Arc::clone(&NO_CONTEXT),
+            session: None,
         }
+    }
+
+    /// A caller proved by a signature made with the secret of `session`.
+    #[must_use]
+    pub fn of_session(session: Arc<Session>) -> Self {
+        Self {
+            credential: Arc::clone(&session.credential),
+            context: Arc::clone(&NO_CONTEXT),
+            session: Some(session),
+        }
+    }
+
+    /// Its session, if it has temporary credentials.
+    #[must_use]
+    pub fn session(&self) -> Option<&Arc<Session>> {
+        self.session.as_ref()
+    }
+
+    /// The policy that narrows its session.
+    #[must_use]
+    pub fn session_policy(&self) -> Option<&SessionPolicy> {
+        self.session.as_ref()?.policy.as_ref()
+    }
+
+    /// The ids under which its rights are looked up: its access key, or the parent key or roles of its session. One of
+    /// them alone must allow a request. A temporary access key has no rights of its own.
+    pub fn grant_ids(&self) -> impl Iterator<Item = &str> {
+        let ids = match &self.session {
+            Some(session) => session.grant_ids.as_slice(),
+            None => std::slice::from_ref(&self.credential.access_key),
+        };
+        ids.iter().map(|id| &**id)
+    }
+
+    /// The credential that it was verified with.
+    #[must_use]
+    pub fn credential(&self) -> &Arc<Credential> {
+        &self.credential
     }
 
     /// The sender of a request without a signature.

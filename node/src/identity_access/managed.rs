@@ -4,9 +4,10 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use api::port::{Credential, Error, SecretKey};
+use bytes::Bytes;
 use governor::clock::Clock as _;
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
-use node_crypto::{ClusterSecret, Purpose};
+use node_crypto::{ClusterSecret, Purpose, SealError};
 use raft::{Clock, SystemClock};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::{AccessKeyRecord, Action, AdminRole, UserRecord};
@@ -17,7 +18,9 @@ use crate::config::{AllowedBuckets, BucketCreation, ClusterSettings, KeyScope, s
 
 #[derive(Debug)]
 pub(super) struct KeyLimits {
-    expires: Option<MillisUtc>,
+    pub(super) expires: Option<MillisUtc>,
+    /// As it is stored; empty for a key of the configuration. Sessions are bound to it.
+    pub(super) sealed_secret: Bytes,
     actions: Vec<Action>,
     scopes: Vec<String>,
     pub(super) role: Option<AdminRole>,
@@ -46,6 +49,19 @@ pub(crate) fn key_status(user: &UserRecord, key: &AccessKeyRecord) -> &'static s
     }
 }
 
+/// Seals the secrets of a user's disabled keys again. The new salt keeps their sessions revoked once they are enabled.
+pub(crate) fn end_disabled_sessions(user: &mut UserRecord, secret: &ClusterSecret) -> Result<(), SealError> {
+    for key in user.keys.iter_mut().filter(|key| key.disabled || user.disabled) {
+        // A key of another cluster secret has no sessions.
+        if let Ok(opened) = secret.open(Purpose::UserSecrets, key.id.as_bytes(), &key.secret) {
+            key.secret = secret
+                .seal(Purpose::UserSecrets, key.id.as_bytes(), &opened)?
+                .into();
+        }
+    }
+    Ok(())
+}
+
 impl Grants {
     /// The grants of these settings and of the managed users in `tables`.
     pub(crate) fn with_users(
@@ -54,6 +70,7 @@ impl Grants {
         secret: &ClusterSecret,
     ) -> Result<Self, Fault> {
         let mut grants = Self::of(settings);
+        grants.add_roles(&settings.oidc);
         for (name, user) in queries::users(tables)? {
             grants.add_user(&name, user, secret);
         }
@@ -103,6 +120,7 @@ impl Grants {
                         .role
                         .filter(|_| key.actions.is_empty() && key.scopes.is_empty()),
                     expires: key.expires,
+                    sealed_secret: key.secret,
                     actions: key.actions,
                     scopes: key.scopes,
                     rate: rate.clone(),
@@ -121,6 +139,7 @@ impl Grant {
         }
         self.limits = Some(KeyLimits {
             expires: None,
+            sealed_secret: Bytes::new(),
             actions: scope.actions.clone(),
             scopes: scope.scopes.clone(),
             role: None,

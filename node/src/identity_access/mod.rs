@@ -1,20 +1,26 @@
-//! Maps access keys to their users and permissions, for the configured and the managed users.
+//! Maps access keys to their users and permissions, for configured users, managed users and sessions.
 
 #[cfg(test)]
 mod bucket_tests;
+mod federated;
 mod managed;
 pub(crate) mod names;
+mod sessions;
+mod token;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use api::port::{Credential, Error, SecretKey};
+use node_crypto::ClusterSecret;
 use raft_types::records::{Action, AdminRole};
 
-use crate::config::{AllowedBuckets, BucketCreation, ClusterSettings, CredentialSettings};
-use crate::objects::{AccessPolicy, CreateBuckets};
+use crate::config::{AllowedBuckets, BucketCreation, ClusterSettings, CredentialSettings, OidcSettings};
+use crate::objects::{AccessPolicy, CreateBuckets, SessionIssuer};
+pub(crate) use federated::oidc_settings;
 use managed::KeyLimits;
-pub(crate) use managed::key_status;
+pub(crate) use managed::{end_disabled_sessions, key_status};
+use sessions::SessionCache;
 
 /// Stands for the console's admin login, which may use every bucket. No access key contains a slash, and it has no
 /// credential, so no S3 request can name it.
@@ -31,6 +37,14 @@ pub struct Grants {
     /// Byte quotas by user name.
     quotas: HashMap<String, u64>,
     blocks_public_access: bool,
+    oidc: OidcSettings,
+    /// By grant id.
+    enabled_roles: HashMap<String, Grant>,
+    /// The buckets of every role, also of a disabled one, by grant id.
+    by_role: HashMap<String, AllowedBuckets>,
+    /// Seals session tokens. Without it, there are no sessions.
+    secret: Option<Arc<ClusterSecret>>,
+    opened: SessionCache,
 }
 
 #[derive(Debug)]
@@ -85,11 +99,21 @@ impl Grants {
             configured: configured.collect(),
             quotas: HashMap::new(),
             blocks_public_access: settings.blocks_public_access,
+            oidc: OidcSettings::default(),
+            enabled_roles: HashMap::new(),
+            by_role: HashMap::new(),
+            secret: None,
+            opened: SessionCache::default(),
         }
     }
 
+    /// The grant of an access key or a role.
+    fn grant(&self, id: &str) -> Option<&Grant> {
+        self.by_key.get(id).or_else(|| self.enabled_roles.get(id))
+    }
+
     fn limits(&self, access_key: &str) -> Option<&KeyLimits> {
-        self.by_key.get(access_key)?.limits.as_ref()
+        self.grant(access_key)?.limits.as_ref()
     }
 }
 
@@ -121,13 +145,12 @@ impl AccessPolicy for Grants {
     fn grants(&self, access_key: &str, bucket: &str) -> bool {
         access_key == CONSOLE_ADMIN
             || self
-                .by_key
-                .get(access_key)
+                .grant(access_key)
                 .is_some_and(|grant| includes(&grant.buckets, bucket))
     }
 
     fn create_buckets(&self, access_key: &str) -> CreateBuckets {
-        match self.by_key.get(access_key).map(|grant| grant.creation) {
+        match self.grant(access_key).map(|grant| grant.creation) {
             Some(BucketCreation::Allowed) => CreateBuckets::Allowed,
             None if access_key == CONSOLE_ADMIN => CreateBuckets::Allowed,
             Some(BucketCreation::Denied) | None => CreateBuckets::Denied,
@@ -139,7 +162,7 @@ impl AccessPolicy for Grants {
     }
 
     fn is_in_scope(&self, access_key: &str, bucket: &str, access: Option<(Action, &str)>) -> bool {
-        match self.by_key.get(access_key) {
+        match self.grant(access_key) {
             Some(grant) => grant
                 .limits
                 .as_ref()
@@ -171,14 +194,14 @@ impl AccessPolicy for Grants {
     }
 
     fn has_user(&self, name: &str) -> bool {
-        self.by_user.contains_key(name)
+        self.by_user.contains_key(name) || self.is_federated(name)
     }
 
     fn grantees(&self, bucket: &str) -> Vec<String> {
-        let granted = self
-            .by_user
-            .iter()
-            .filter(|(_, allowed)| matches!(allowed, AllowedBuckets::Named(_)) && includes(allowed, bucket));
+        let granted =
+            self.by_user.iter().chain(&self.by_role).filter(|(_, allowed)| {
+                matches!(allowed, AllowedBuckets::Named(_)) && includes(allowed, bucket)
+            });
         granted.map(|(user, _)| user.clone()).collect()
     }
 
@@ -196,6 +219,10 @@ impl AccessPolicy for Grants {
 
     fn admit(&self, access_key: &str) -> Result<(), Error> {
         self.limits(access_key).map_or(Ok(()), KeyLimits::admit)
+    }
+
+    fn sessions(&self) -> Option<&dyn SessionIssuer> {
+        Some(self)
     }
 }
 

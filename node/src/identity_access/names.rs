@@ -143,6 +143,7 @@ fn check_declared_bucket(
         after
             .by_user
             .get(user)
+            .or_else(|| after.by_role.get(user))
             .is_some_and(|allowed| includes(allowed, name.as_str()))
     };
     if let Some((_, BucketRecord { owner, .. })) = queries::bucket_by_name(view, name)? {

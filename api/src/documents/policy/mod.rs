@@ -1,7 +1,10 @@
-//! Bucket policies and their evaluation.
+//! Bucket and session policies, and their evaluation.
 
 mod parse;
 mod review;
+mod session;
+
+use std::cmp::Reverse;
 
 use serde::Deserialize;
 
@@ -10,6 +13,7 @@ use super::condition_key::Scope;
 use super::pattern::Pattern;
 use super::{ConditionKey, Facts, Invalid, Permission, invalid};
 use crate::s3::ErrorCode;
+pub use session::{MAX_SESSION_POLICY_BYTES, SessionPolicy};
 
 const ARN: &str = "arn:aws:s3:::";
 
@@ -28,6 +32,16 @@ pub enum Effect {
     Deny,
 }
 
+/// An action that only a session policy decides, because it concerns no existing bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ServiceAction {
+    /// `s3:CreateBucket`
+    CreateBucket,
+    /// `s3:ListAllMyBuckets`
+    ListAllMyBuckets,
+}
+
 /// The statements of a policy whose principals and conditions admit one client. A request finds them once, however
 /// many keys and permissions it needs.
 #[derive(Debug)]
@@ -40,6 +54,8 @@ struct Statement {
     /// User names, or `*`.
     principals: Selector,
     permissions: Vec<Permission>,
+    /// Empty in a bucket policy.
+    service_actions: Vec<ServiceAction>,
     has_unimplemented_action: bool,
     /// Without the `arn:aws:s3:::`.
     resources: Selector,
@@ -75,16 +91,18 @@ impl Statement {
     fn applies_to_operation(&self, permission: Permission, resource: &str, facts: &Facts<'_>) -> bool {
         let names_permission = self.permissions.contains(&permission.granted_by())
             || self.effect == Effect::Deny && self.permissions.contains(&permission);
+        names_permission && self.applies_to_resource(resource, facts)
+    }
+
+    fn applies_to_resource(&self, resource: &str, facts: &Facts<'_>) -> bool {
         let mut conditions = self
             .conditions
             .iter()
             .filter(|condition| condition.key.scope() != Scope::Client);
-        names_permission
-            && self
-                .patterns
-                .iter()
-                .any(|pattern| pattern.matches(resource, facts.user))
-                != self.resources.is_negated
+        self.patterns
+            .iter()
+            .any(|pattern| pattern.matches(resource, facts.user))
+            != self.resources.is_negated
             && conditions.all(|condition| self.holds(condition, facts))
     }
 
@@ -112,6 +130,13 @@ impl Statement {
     }
 }
 
+/// The effect and index of the first Deny, or else of the first Allow.
+fn strongest<'a>(applying: impl Iterator<Item = (usize, &'a Statement)>) -> Option<(Effect, usize)> {
+    applying
+        .map(|(index, statement)| (statement.effect, index))
+        .min_by_key(|(effect, _)| Reverse(*effect))
+}
+
 fn malformed<T>(why: &str) -> Result<T, Invalid> {
     invalid(ErrorCode::MalformedPolicy, format!("Invalid policy: {why:.400}."))
 }
@@ -123,7 +148,7 @@ impl Policy {
     ///
     /// It is malformed or uses something that is not supported.
     pub fn parse(text: &str, bucket: &str) -> Result<Self, Invalid> {
-        match parse::statements(text, bucket) {
+        match parse::statements(text, parse::Kind::Bucket(bucket)) {
             Ok(statements) => Ok(Self { statements }),
             Err(why) => malformed(&why),
         }
@@ -156,11 +181,26 @@ impl Policy {
         resource: &str,
         facts: &Facts<'_>,
     ) -> Option<Effect> {
-        let statements = client.0.iter().filter_map(|index| self.statements.get(*index));
-        statements
-            .filter(|statement| statement.applies_to_operation(permission, resource, facts))
-            .map(|statement| statement.effect)
-            .max()
+        self.deciding_statement(client, permission, resource, facts)
+            .map(|(effect, _)| effect)
+    }
+
+    /// Like [`evaluate_for`](Self::evaluate_for), with the index of the first statement that has the effect.
+    #[must_use]
+    pub fn deciding_statement(
+        &self,
+        client: &ClientStatements,
+        permission: Permission,
+        resource: &str,
+        facts: &Facts<'_>,
+    ) -> Option<(Effect, usize)> {
+        let numbered = client
+            .0
+            .iter()
+            .filter_map(|index| Some((*index, self.statements.get(*index)?)));
+        strongest(
+            numbered.filter(|(_, statement)| statement.applies_to_operation(permission, resource, facts)),
+        )
     }
 
     /// Whether any Deny names a permission, whatever its principals and conditions.

@@ -7,7 +7,7 @@ use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use super::{ARN, Effect, Selector, Statement};
+use super::{ARN, Effect, Selector, ServiceAction, Statement};
 use crate::documents::Permission;
 use crate::documents::condition::Condition;
 use crate::documents::pattern::{Pattern, check_variables};
@@ -24,7 +24,24 @@ const UNIMPLEMENTED_ACTIONS: &[&str] = &[
     "s3:RestoreObject",
 ];
 /// Actions that policies often name, although no bucket's policy decides them.
-const SERVICE_ACTIONS: &[&str] = &["s3:CreateBucket", "s3:ListAllMyBuckets"];
+const SERVICE_ACTIONS: &[(&str, ServiceAction)] = &[
+    ("s3:CreateBucket", ServiceAction::CreateBucket),
+    ("s3:ListAllMyBuckets", ServiceAction::ListAllMyBuckets),
+];
+
+/// What a policy is attached to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind<'a> {
+    Bucket(&'a str),
+    Session,
+}
+
+/// What an `Action` or `NotAction` selects.
+struct Actions {
+    permissions: Vec<Permission>,
+    service: Vec<ServiceAction>,
+    has_unimplemented: bool,
+}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
@@ -144,10 +161,11 @@ impl Selector {
     }
 }
 
-/// The permissions that an `Action` or `NotAction` selects, and whether it selects an unimplemented action.
-fn permissions(actions: &Selector) -> Result<(Vec<Permission>, bool), String> {
+fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, String> {
     let implemented = Permission::ALL.iter().map(|permission| permission.name());
-    let names = implemented.chain(UNIMPLEMENTED_ACTIONS.iter().chain(SERVICE_ACTIONS).copied());
+    let names = implemented
+        .chain(UNIMPLEMENTED_ACTIONS.iter().copied())
+        .chain(SERVICE_ACTIONS.iter().map(|(name, _)| *name));
     let mut is_named: BTreeMap<_, _> = names.map(|name| (name.to_ascii_lowercase(), false)).collect();
     for action in &actions.items {
         let pattern = Pattern::new(&action.to_ascii_lowercase());
@@ -165,19 +183,26 @@ fn permissions(actions: &Selector) -> Result<(Vec<Permission>, bool), String> {
         .iter()
         .copied()
         .filter(|permission| selects(permission.name()));
-    Ok((
-        permissions.collect(),
-        UNIMPLEMENTED_ACTIONS.iter().copied().any(selects),
-    ))
+    let service = SERVICE_ACTIONS
+        .iter()
+        .filter(|(name, _)| kind == Kind::Session && selects(name));
+    Ok(Actions {
+        permissions: permissions.collect(),
+        service: service.map(|(_, action)| *action).collect(),
+        has_unimplemented: UNIMPLEMENTED_ACTIONS.iter().copied().any(selects),
+    })
 }
 
 /// A resource without its ARN prefix.
-fn path<'r>(resource: &'r str, bucket: &str) -> Result<&'r str, String> {
+fn path<'r>(resource: &'r str, kind: Kind<'_>) -> Result<&'r str, String> {
     check_variables(resource)?;
     let path = if resource == "*" {
         Some("*")
     } else {
         resource.strip_prefix(ARN)
+    };
+    let Kind::Bucket(bucket) = kind else {
+        return path.ok_or_else(|| format!("the resource {resource} must start with {ARN}"));
     };
     let is_within =
         |path: &&str| Pattern::new(path.split('/').next().unwrap_or_default()).matches(bucket, None);
@@ -185,16 +210,25 @@ fn path<'r>(resource: &'r str, bucket: &str) -> Result<&'r str, String> {
         .ok_or_else(|| format!("the resource {resource} is not {ARN}{bucket} or within it"))
 }
 
-fn statement(raw: RawStatement, bucket: &str) -> Result<Statement, String> {
-    let principals = Selector::parse("Principal", (raw.principal, raw.not_principal), principals)?;
+fn statement(raw: RawStatement, kind: Kind<'_>) -> Result<Statement, String> {
+    let named = match (kind, (raw.principal, raw.not_principal)) {
+        (Kind::Bucket(_), named) => named,
+        (Kind::Session, (None, None)) => (Some(Value::from("*")), None),
+        (Kind::Session, _) => {
+            return Err(
+                "a session policy applies to its own session; remove Principal and NotPrincipal".to_owned(),
+            );
+        }
+    };
+    let principals = Selector::parse("Principal", named, principals)?;
     if principals.is_negated && raw.effect == Effect::Allow {
         return Err("NotPrincipal is allowed only with Deny".to_owned());
     }
     let actions = Selector::parse("Action", (raw.action, raw.not_action), texts)?;
-    let (permissions, has_unimplemented_action) = permissions(&actions)?;
+    let actions = selected_actions(&actions, kind)?;
     let mut resources = Selector::parse("Resource", (raw.resource, raw.not_resource), texts)?;
     for resource in &mut resources.items {
-        *resource = path(resource, bucket)?.to_owned();
+        *resource = path(resource, kind)?.to_owned();
     }
     let mut conditions = Vec::new();
     for (operator, keys) in raw.condition.into_iter().flat_map(|operators| operators.0) {
@@ -206,8 +240,9 @@ fn statement(raw: RawStatement, bucket: &str) -> Result<Statement, String> {
         sid: raw.sid,
         effect: raw.effect,
         principals,
-        permissions,
-        has_unimplemented_action,
+        permissions: actions.permissions,
+        service_actions: actions.service,
+        has_unimplemented_action: actions.has_unimplemented,
         patterns: resources
             .items
             .iter()
@@ -218,7 +253,7 @@ fn statement(raw: RawStatement, bucket: &str) -> Result<Statement, String> {
     })
 }
 
-pub(super) fn statements(text: &str, bucket: &str) -> Result<Vec<Statement>, String> {
+pub(super) fn statements(text: &str, kind: Kind<'_>) -> Result<Vec<Statement>, String> {
     let document: Document<'_> = serde_json::from_str(text).map_err(|error| error.to_string())?;
     if document
         .version
@@ -233,5 +268,5 @@ pub(super) fn statements(text: &str, bucket: &str) -> Result<Vec<Statement>, Str
         serde_json::from_str(list).map(|one| vec![one])
     };
     let raw = raw.map_err(|error| format!("in Statement: {error}"))?;
-    raw.into_iter().map(|raw| statement(raw, bucket)).collect()
+    raw.into_iter().map(|raw| statement(raw, kind)).collect()
 }

@@ -122,7 +122,7 @@ impl Statement {
             return Some("excludes every principal".to_owned());
         }
         if self.permissions.is_empty() {
-            return (!self.has_unimplemented_action)
+            return (!self.has_unimplemented_action && self.service_actions.is_empty())
                 .then(|| "names no action that a bucket policy decides".to_owned());
         }
         let mut permissions = self.permissions.clone();

@@ -68,7 +68,7 @@ impl RequestLog {
         })
     }
 
-    fn count(&self, record: &RequestRecord, status: u16) {
+    fn count(&self, record: &RequestRecord, details: &RequestDetails, status: u16) {
         let of_method = &self.by_method[names::method_index(&record.method)];
         if let Some(counter) = of_method
             .statuses
@@ -95,7 +95,10 @@ impl RequestLog {
             .and_then(position)
             .unwrap_or(Operation::ALL.len());
         let outcome = outcome(record.ending, status);
-        if let Some(counter) = self.by_operation.get(index).and_then(|of| of.get(outcome)) {
+        if let Some(action) = details.sts_action {
+            metrics::counter!(names::OPERATIONS, "operation" => action, "outcome" => OUTCOMES[outcome])
+                .increment(1);
+        } else if let Some(counter) = self.by_operation.get(index).and_then(|of| of.get(outcome)) {
             let name = record.operation.map_or("unknown", Operation::name);
             counter
                 .get_or_init(|| metrics::counter!(names::OPERATIONS, "operation" => name, "outcome" => OUTCOMES[outcome]))
@@ -200,7 +203,7 @@ impl RequestObserver for RequestLog {
 
     fn finished_with(&self, record: &RequestRecord, details: &RequestDetails) {
         let status = record.status.map_or(CLIENT_LEFT, |status| status.as_u16());
-        self.count(record, status);
+        self.count(record, details, status);
         let key = record
             .key
             .as_ref()
@@ -220,6 +223,10 @@ impl RequestObserver for RequestLog {
             .then_some("s3.PayloadHashMismatch")
             .or(record.unauthenticated.map(|_| "s3.AuthFailure"));
         event.into_iter().for_each(audit::count);
+        let session = record
+            .access_key
+            .as_deref()
+            .filter(|id| id.starts_with(api::port::SESSION_KEY_PREFIX));
         macro_rules! line {
             ($level:expr) => {
                 tracing::event!(
@@ -227,11 +234,12 @@ impl RequestObserver for RequestLog {
                     $level,
                     request_id = %record.id,
                     client = details.client.map(tracing::field::display),
-                    operation = record.operation.map(Operation::name),
+                    operation = record.operation.map(Operation::name).or(details.sts_action),
                     method = %record.method,
                     bucket = record.bucket.as_ref().map(|bucket| bucket.as_str()),
                     key,
                     user = record.user.as_deref(),
+                    session,
                     status,
                     error = record.error.map(|error| error.name()),
                     cause = details.unsupported.as_deref(),

@@ -1,6 +1,7 @@
 //! The `Users` service, and the access that follows from its changes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::admin::proto::users_server::Users;
 use api::admin::proto::{
@@ -8,12 +9,13 @@ use api::admin::proto::{
     NewAccessKey, RotateAccessKeyRequest, UpdateAccessKeyRequest, User, UserChange,
 };
 use api::port::admin::Admin;
+use api::port::{Caller, SessionError};
 use raft_types::records::{Action, AdminRole};
 use tonic::{Code, Request};
 
 use super::{admin_service, file};
 use crate::admin::Administrator;
-use crate::objects::{Access, AccessPolicy, CreateBuckets, ReadGranted};
+use crate::objects::{Access, AccessPolicy, CreateBuckets, ReadGranted, SessionRequest};
 use crate::settings::agreement::Agreement;
 use crate::testing::{Options, World};
 
@@ -156,6 +158,40 @@ async fn disabled_and_deleted_keys_are_rejected() {
     node.admin.delete_access_key(deletion).await.unwrap();
     assert!(!node.accepts(&key).await);
     assert!(node.accepts(&other).await);
+    node.world.finish().await;
+}
+
+#[tokio::test]
+async fn enabling_revives_no_session() {
+    let node = Fixture::new().await;
+    let key = node.create_key(unlimited()).await;
+    let terms = SessionRequest {
+        name: "job",
+        lifetime: Duration::from_secs(3600),
+        policy: None,
+    };
+    for (disables_user, disables_key) in [(false, false), (true, false), (false, true)] {
+        let before = node.policy().await;
+        let caller = Caller::verified(before.credential(&key.access_key_id).unwrap());
+        let session = before.assume_key(&caller, &terms).unwrap();
+        for disabled in [true, false] {
+            let of_user = UserChange {
+                disabled: Some(disabled && disables_user),
+                ..named(USER)
+            };
+            node.admin.update_user(request(of_user)).await.unwrap();
+            let of_key = UpdateAccessKeyRequest {
+                id: key.access_key_id.clone(),
+                disabled: disabled && disables_key,
+            };
+            node.admin.update_access_key(request(of_key)).await.unwrap();
+            let after = node.policy().await;
+            let opened = after.open_session(&session.credential.access_key, session.token.expose());
+            let expected = (disables_user || disables_key).then_some(SessionError::Revoked);
+            assert_eq!(opened.err(), expected);
+        }
+        assert!(node.accepts(&key).await);
+    }
     node.world.finish().await;
 }
 

@@ -2,6 +2,7 @@
 
 mod import;
 mod list;
+mod own;
 mod validate;
 
 use api::admin::authenticated_admin;
@@ -25,8 +26,9 @@ use tonic::{Request, Response, Status};
 use super::gateway::Administrator;
 use super::service::{AdminService, fault, no_outcome, require};
 use super::tenants::name_refused;
-use crate::identity_access::names;
+use crate::identity_access::{end_disabled_sessions, names};
 use list::{describe, describe_key};
+pub(super) use own::Account;
 
 /// Every node reads all users again after each change.
 const MAX_USERS: usize = 5_000;
@@ -240,6 +242,10 @@ impl AdminService {
             let revision = user.as_ref().map_or(0, |user| user.revision);
             let existed = user.is_some();
             let result = change(&mut user)?;
+            if let Some(user) = &mut user {
+                end_disabled_sessions(user, &self.agreement.secret)
+                    .map_err(|error| Error::Internal(error.to_string()))?;
+            }
             match (existed, user.is_some()) {
                 (false, true) => names::check_managed_user(&self.metadata, name.as_str()).await,
                 (true, false) => {

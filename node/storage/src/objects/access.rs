@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use api::documents::{Effect, ServiceAction};
 use api::port::{BucketName, Caller, Credential, Error};
 use raft_machine::{ReadTables, queries};
 use raft_types::BucketId;
 use raft_types::records::{Action, AdminRole, BucketRecord};
 
 use super::errors::state_fault;
+use super::sessions::{SessionIssuer, reveals_bucket, service_effect};
 use super::translate;
 
 /// Whether a user may create buckets.
@@ -20,6 +22,8 @@ pub enum CreateBuckets {
 }
 
 /// The permissions of the configured users. Implementations are immutable; a reload replaces the whole policy.
+///
+/// The rights of a caller are found under its [`grant_ids`](Caller::grant_ids), which take the place of `access_key`.
 pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
     /// The credential of an active access key.
     fn credential(&self, access_key: &str) -> Option<Arc<Credential>>;
@@ -87,6 +91,11 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
     fn admit(&self, _access_key: &str) -> Result<(), Error> {
         Ok(())
     }
+
+    /// `None` if temporary credentials are not supported.
+    fn sessions(&self) -> Option<&dyn SessionIssuer> {
+        None
+    }
 }
 
 /// A bucket that the caller may use.
@@ -101,8 +110,18 @@ pub struct UsableBucket {
 /// Whether the caller is granted access to the named bucket or owns it. `owner` is `None` for a missing bucket.
 pub fn may_use(policy: &dyn AccessPolicy, caller: &Caller, name: &str, owner: Option<&str>) -> bool {
     let is_owner = owner.is_some_and(|owner| owner == &**caller.user());
-    (is_owner || policy.grants(caller.access_key(), name))
-        && policy.is_in_scope(caller.access_key(), name, None)
+    let is_member = |id: &str| (is_owner || policy.grants(id, name)) && policy.is_in_scope(id, name, None);
+    caller.grant_ids().any(is_member) && reveals_bucket(caller, name)
+}
+
+/// Whether the caller may create a bucket of this name, if it is free.
+pub(super) fn may_create(policy: &dyn AccessPolicy, caller: &Caller, name: &str) -> bool {
+    let allows = |id: &str| {
+        policy.create_buckets(id) == CreateBuckets::Allowed
+            && policy.is_in_scope(id, name, Some((Action::Write, "")))
+    };
+    caller.grant_ids().any(allows)
+        && service_effect(caller, ServiceAction::CreateBucket, name) == Some(Effect::Allow)
 }
 
 /// The bucket, if the caller may use it.
@@ -148,8 +167,10 @@ pub fn owned_bucket(
 /// The error for a bucket that does not exist.
 pub(super) fn missing(policy: &dyn AccessPolicy, caller: &Caller, bucket: &BucketName) -> Error {
     // This leaks nothing: CreateBucket already tells such a user which names are free.
-    let may_create = policy.create_buckets(caller.access_key()) == CreateBuckets::Allowed
-        && policy.is_in_scope(caller.access_key(), bucket.as_str(), None);
+    let creates = |id: &str| {
+        policy.create_buckets(id) == CreateBuckets::Allowed && policy.is_in_scope(id, bucket.as_str(), None)
+    };
+    let may_create = caller.grant_ids().any(creates) && reveals_bucket(caller, bucket.as_str());
     if !caller.is_anonymous() && (may_create || may_use(policy, caller, bucket.as_str(), None)) {
         Error::NoSuchBucket
     } else {

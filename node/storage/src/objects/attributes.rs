@@ -12,6 +12,7 @@ use raft_types::{Command, Rejection};
 
 use super::authorize::{Basis, Guarded};
 use super::configuration::require_level;
+use super::decision::session_allows;
 use super::errors::{rejected, state_fault};
 use super::gateway::Gateway;
 use super::read::Seen;
@@ -51,6 +52,7 @@ impl Gateway {
         // WRITE in a bucket's ACL includes the tags and the ACL of the new object, but a Deny of them still holds.
         let is_included = |permission| {
             basis == Basis::Acl
+                && session_allows(caller, permission, record.name.as_str(), key)
                 && guarded
                     .documents
                     .policy

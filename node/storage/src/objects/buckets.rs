@@ -1,6 +1,6 @@
 //! Bucket operations.
 
-use api::documents::{BucketDocuments, Permission};
+use api::documents::{BucketDocuments, Effect, Permission, ServiceAction};
 use api::port::{
     BucketInfo, BucketList, BucketName, Caller, CreateBucket, Error, ListBuckets, Operation, Owner,
     WriteConditions,
@@ -8,12 +8,14 @@ use api::port::{
 use api::s3::ErrorCode;
 use raft_machine::queries;
 use raft_types::commands::{self, BucketTarget, DeleteBucket};
-use raft_types::records::{Action, BucketRecord};
+use raft_types::records::BucketRecord;
 use raft_types::{Command, Outcome, PrincipalName, Rejection};
 
-use super::access::{CreateBuckets, UsableBucket, may_use, owned_bucket};
+use super::access::{AccessPolicy, UsableBucket, may_create, may_use, owned_bucket};
+use super::decision::session_allows;
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
+use super::sessions::service_effect;
 use super::translate;
 use crate::metadata::RequestView;
 
@@ -27,6 +29,9 @@ impl Gateway {
         caller: &Caller,
         request: &ListBuckets,
     ) -> Result<BucketList, Error> {
+        if service_effect(caller, ServiceAction::ListAllMyBuckets, "") == Some(Effect::Deny) {
+            return Err(Error::AccessDenied);
+        }
         let policy = self.policy();
         let mut buckets = Vec::new();
         let mut after = request
@@ -64,6 +69,7 @@ impl Gateway {
             name.starts_with(&request.prefix)
                 && request.after.as_deref() < Some(name.as_str())
                 && may_use(&*policy, caller, name, None)
+                && caller.session().is_none()
                 && !policy.is_managed(caller.access_key())
         });
         let created = translate::millis(raft_types::MillisUtc(0));
@@ -90,12 +96,7 @@ impl Gateway {
         request: CreateBucket,
     ) -> Result<(), Error> {
         let policy = self.policy();
-        let denied = policy.create_buckets(caller.access_key()) == CreateBuckets::Denied
-            || !policy.is_in_scope(
-                caller.access_key(),
-                request.name.as_str(),
-                Some((Action::Write, "")),
-            );
+        let denied = !may_create(&*policy, &caller, request.name.as_str());
         let reserved = &self.parts.limits.reserved_buckets;
         let free = |name: &raft_types::BucketName| reserved.iter().all(|reserved| reserved != name.as_str());
         let Some(name) = translate::bucket_name(&request.name).filter(free) else {
@@ -135,18 +136,8 @@ impl Gateway {
         };
         let change = caller.context().new_bucket.clone();
         let names = (request.name.as_str(), &**caller.user());
-        // A key that may only write cannot tag what it creates, or open it to others.
         let tags = &caller.context().new_bucket_tags;
-        let has_grants = change.grants.as_ref().is_some_and(|grants| !grants.is_empty());
-        let lacks = |permission: Permission| {
-            !permission
-                .key_actions()
-                .iter()
-                .all(|action| policy.is_in_scope(caller.access_key(), names.0, Some((*action, ""))))
-        };
-        if (has_grants && lacks(Permission::PutBucketAcl))
-            || (!tags.is_empty() && lacks(Permission::PutBucketTagging))
-        {
+        if !may_configure_new(&*policy, &caller, request.name.as_str()) {
             return Err(Error::AccessDenied);
         }
         let configured = self
@@ -219,6 +210,25 @@ impl Gateway {
             created: translate::millis(guarded.bucket.record.created),
         })
     }
+}
+
+/// Whether the caller may give a new bucket the settings of its request. A key that may only write cannot open the
+/// bucket to others, and a session policy must allow each setting.
+fn may_configure_new(policy: &dyn AccessPolicy, caller: &Caller, name: &str) -> bool {
+    let request = caller.context();
+    let change = &request.new_bucket;
+    let is_in_session = |permission| session_allows(caller, permission, name, "");
+    let has = |permission: Permission| {
+        let is_in_scope = |id: &str| {
+            let mut actions = permission.key_actions().iter();
+            actions.all(|action| policy.is_in_scope(id, name, Some((*action, ""))))
+        };
+        caller.grant_ids().any(is_in_scope) && is_in_session(permission)
+    };
+    (change.grants.as_ref().is_none_or(Vec::is_empty) || has(Permission::PutBucketAcl))
+        && (request.new_bucket_tags.is_empty() || has(Permission::PutBucketTagging))
+        && (change.lock.is_none() || is_in_session(Permission::PutBucketObjectLockConfiguration))
+        && (change.document.is_none() || is_in_session(Permission::PutBucketOwnershipControls))
 }
 
 /// Applies only to new buckets, so that existing ones with such a name stay usable.

@@ -4,7 +4,7 @@ use api::documents::{Audience, BucketDocuments, Effect, Facts, Permission, Polic
 use api::port::{Caller, Error};
 use raft_types::records::{AclGrant, AclPermission, AdminRole, Grantee, ObjectRecord};
 
-use super::access::{AccessPolicy, may_use};
+use super::access::AccessPolicy;
 use super::authorize::Guarded;
 
 /// What has allowed a request.
@@ -14,6 +14,62 @@ pub(super) enum Basis {
     Membership,
     Policy,
     Acl,
+}
+
+/// The step that decides a request. Of a session's roles, the one with the greatest step counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Step {
+    /// Outside the actions or scopes of the key or role, or outside what anonymous clients can do.
+    KeyLimits,
+    ExpectedOwner,
+    SessionPolicy,
+    NoGrant,
+    /// The public access block voids the Allow that matches.
+    PolicyRestricted,
+    PolicyDeny,
+    Acl,
+    PolicyAllow,
+    Membership,
+    Exempt,
+}
+
+/// A decision with its reason.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Verdict {
+    pub(super) step: Step,
+    /// The index of the deciding statement, in the policy that the step evaluates.
+    pub(super) statement: Option<usize>,
+}
+
+impl Verdict {
+    fn of(step: Step) -> Self {
+        Self {
+            step,
+            statement: None,
+        }
+    }
+
+    fn by_statement(step: Step, index: usize) -> Self {
+        Self {
+            step,
+            statement: Some(index),
+        }
+    }
+
+    /// `None` if the request is denied.
+    pub(super) fn basis(self) -> Option<Basis> {
+        match self.step {
+            Step::Exempt | Step::Membership => Some(Basis::Membership),
+            Step::PolicyAllow => Some(Basis::Policy),
+            Step::Acl => Some(Basis::Acl),
+            Step::KeyLimits
+            | Step::ExpectedOwner
+            | Step::SessionPolicy
+            | Step::NoGrant
+            | Step::PolicyRestricted
+            | Step::PolicyDeny => None,
+        }
+    }
 }
 
 /// Whether a caller has one permission.
@@ -36,39 +92,119 @@ pub(super) fn block_in_force(users: &dyn AccessPolicy, documents: &BucketDocumen
 }
 
 pub(super) fn is_admin(users: &dyn AccessPolicy, caller: &Caller) -> bool {
-    users.is_operator(caller.access_key()) || users.role(caller.access_key()) == Some(AdminRole::Admin)
+    caller.grant_ids().any(|id| is_admin_grant(users, id))
+}
+
+fn is_admin_grant(users: &dyn AccessPolicy, grant: &str) -> bool {
+    users.is_operator(grant) || users.role(grant) == Some(AdminRole::Admin)
+}
+
+/// Whether the caller's session policy, if any, allows a permission on a new bucket or object.
+pub(super) fn session_allows(caller: &Caller, permission: Permission, bucket: &str, key: &str) -> bool {
+    session_denial(caller, permission, bucket, key, None).is_none()
+}
+
+fn session_denial(
+    caller: &Caller,
+    permission: Permission,
+    bucket: &str,
+    key: &str,
+    object: Option<&ObjectRecord>,
+) -> Option<Verdict> {
+    let policy = caller.session_policy()?;
+    let facts = facts(caller, permission, key, object);
+    match policy.deciding_statement(permission, &resource(permission, bucket, key), &facts) {
+        Some((Effect::Allow, _)) => None,
+        Some((Effect::Deny, index)) => Some(Verdict::by_statement(Step::SessionPolicy, index)),
+        None => Some(Verdict::of(Step::SessionPolicy)),
+    }
+}
+
+fn resource(permission: Permission, bucket: &str, key: &str) -> String {
+    if permission.is_on_object() {
+        [bucket, "/", key].concat()
+    } else {
+        bucket.to_owned()
+    }
+}
+
+fn facts<'a>(
+    caller: &'a Caller,
+    permission: Permission,
+    key: &'a str,
+    object: Option<&'a ObjectRecord>,
+) -> Facts<'a> {
+    Facts {
+        user: (!caller.is_anonymous()).then(|| &**caller.user()),
+        request: caller.context(),
+        prefix: (!permission.is_on_object()).then_some(key),
+        existing_tags: object.map_or(&[], ObjectRecord::tags),
+    }
 }
 
 impl Decision<'_> {
-    /// The first step that applies decides.
     pub(super) fn decide(&self) -> Result<Basis, Error> {
-        if !self.is_within_key_limits() || !self.has_expected_owner() {
-            return Err(Error::AccessDenied);
+        self.verdict().basis().ok_or(Error::AccessDenied)
+    }
+
+    /// Each role is decided alone, so that the actions of one never apply to the buckets of another.
+    pub(super) fn verdict(&self) -> Verdict {
+        if let Some(denial) = self.session_denial() {
+            return denial;
         }
-        if self.is_exempt_from_policy() {
-            return Ok(Basis::Membership);
+        let verdicts = self.caller.grant_ids().map(|grant| self.verdict_for(grant));
+        verdicts
+            .max_by_key(|verdict| verdict.step)
+            .unwrap_or(Verdict::of(Step::NoGrant))
+    }
+
+    /// The first step that applies decides.
+    fn verdict_for(&self, grant: &str) -> Verdict {
+        if !self.is_within_key_limits(grant) {
+            return Verdict::of(Step::KeyLimits);
+        }
+        if !self.has_expected_owner() {
+            return Verdict::of(Step::ExpectedOwner);
+        }
+        if self.is_exempt_from_policy(grant) {
+            return Verdict::of(Step::Exempt);
         }
         match self.policy_effect() {
-            Some(Effect::Deny) => Err(Error::AccessDenied),
-            _ if self.is_allowed_as_member() => Ok(Basis::Membership),
-            Some(Effect::Allow) if !self.is_policy_restricted() => Ok(Basis::Policy),
-            _ if self.is_allowed_by_acl() => Ok(Basis::Acl),
-            _ => Err(Error::AccessDenied),
+            Some((Effect::Deny, index)) => Verdict::by_statement(Step::PolicyDeny, index),
+            _ if self.is_allowed_as_member(grant) => Verdict::of(Step::Membership),
+            Some((Effect::Allow, index)) if !self.is_policy_restricted() => {
+                Verdict::by_statement(Step::PolicyAllow, index)
+            }
+            _ if self.is_allowed_by_acl() => Verdict::of(Step::Acl),
+            Some((Effect::Allow, index)) => Verdict::by_statement(Step::PolicyRestricted, index),
+            None => Verdict::of(Step::NoGrant),
         }
     }
 
+    /// Whether a Deny of the session policy or the bucket policy applies.
     pub(super) fn is_denied_by_policy(&self) -> bool {
-        !self.is_exempt_from_policy() && self.policy_effect() == Some(Effect::Deny)
+        if self
+            .session_denial()
+            .is_some_and(|denial| denial.statement.is_some())
+        {
+            return true;
+        }
+        let is_exempt = self
+            .caller
+            .grant_ids()
+            .any(|grant| self.is_exempt_from_policy(grant));
+        !is_exempt && matches!(self.policy_effect(), Some((Effect::Deny, _)))
     }
 
-    fn is_within_key_limits(&self) -> bool {
+    fn session_denial(&self) -> Option<Verdict> {
+        session_denial(self.caller, self.permission, self.bucket(), self.key, self.object)
+    }
+
+    fn is_within_key_limits(&self, grant: &str) -> bool {
         if self.caller.is_anonymous() {
             return self.permission.audience() == Audience::Anyone && !self.users.blocks_public_access();
         }
-        let is_in_scope = |access| {
-            self.users
-                .is_in_scope(self.caller.access_key(), self.bucket(), access)
-        };
+        let is_in_scope = |access| self.users.is_in_scope(grant, self.bucket(), access);
         let mut actions = self.permission.key_actions().iter();
         is_in_scope(None) && actions.all(|action| is_in_scope(Some((*action, self.key))))
     }
@@ -79,39 +215,29 @@ impl Decision<'_> {
     }
 
     /// No policy binds the console's admin login, locks an admin out of the configuration, or an owner out of the policy.
-    fn is_exempt_from_policy(&self) -> bool {
+    fn is_exempt_from_policy(&self, grant: &str) -> bool {
         use Permission::{DeleteBucketPolicy, GetBucketPolicy, PutBucketPolicy};
         let is_on_policy = matches!(
             self.permission,
             GetBucketPolicy | PutBucketPolicy | DeleteBucketPolicy
         );
-        self.users.is_operator(self.caller.access_key())
-            || self.permission.is_on_configuration() && is_admin(self.users, self.caller)
-            || is_on_policy && self.is_owner()
+        self.users.is_operator(grant)
+            || self.permission.is_on_configuration() && is_admin_grant(self.users, grant)
+            || is_on_policy && self.is_owner(grant)
     }
 
-    fn policy_effect(&self) -> Option<Effect> {
+    fn policy_effect(&self) -> Option<(Effect, usize)> {
         let policy = self.guarded.documents.policy.as_ref()?;
-        let is_on_object = self.permission.is_on_object();
-        let resource = if is_on_object {
-            format!("{}/{}", self.bucket(), self.key)
-        } else {
-            self.bucket().to_owned()
-        };
-        let facts = Facts {
-            user: self.user(),
-            request: self.caller.context(),
-            prefix: (!is_on_object).then_some(self.key),
-            existing_tags: self.object.map_or(&[], ObjectRecord::tags),
-        };
+        let resource = resource(self.permission, self.bucket(), self.key);
+        let facts = facts(self.caller, self.permission, self.key, self.object);
         let statements = self.guarded.statements.get_or_init(|| policy.for_client(&facts));
-        policy.evaluate_for(statements, self.permission, &resource, &facts)
+        policy.deciding_statement(statements, self.permission, &resource, &facts)
     }
 
-    fn is_allowed_as_member(&self) -> bool {
+    fn is_allowed_as_member(&self, grant: &str) -> bool {
         match self.permission.audience() {
-            Audience::Owners => self.is_owner(),
-            Audience::Users | Audience::Anyone => self.is_member(),
+            Audience::Owners => self.is_owner(grant),
+            Audience::Users | Audience::Anyone => self.is_member(grant),
         }
     }
 
@@ -144,13 +270,16 @@ impl Decision<'_> {
         })
     }
 
-    fn is_member(&self) -> bool {
-        self.user().is_some() && may_use(self.users, self.caller, self.bucket(), Some(self.owner()))
+    fn is_member(&self, grant: &str) -> bool {
+        self.user()
+            .is_some_and(|user| user == self.owner() || self.users.grants(grant, self.bucket()))
+            && self.users.is_in_scope(grant, self.bucket(), None)
     }
 
     /// In a bucket that the configuration names, every member counts as an owner.
-    fn is_owner(&self) -> bool {
-        self.is_member() && (self.user() == Some(self.owner()) || self.users.is_configured(self.bucket()))
+    fn is_owner(&self, grant: &str) -> bool {
+        self.is_member(grant)
+            && (self.user() == Some(self.owner()) || self.users.is_configured(self.bucket()))
     }
 
     fn user(&self) -> Option<&str> {

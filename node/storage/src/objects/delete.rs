@@ -32,7 +32,8 @@ impl Gateway {
         objects: Vec<DeleteVersion>,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
         let guarded = self.open_guarded(&view, &caller, &bucket).await?;
-        let is_costly = objects.len() > 1 && guarded.documents.policy.is_some();
+        let has_policy = guarded.documents.policy.is_some() || caller.session_policy().is_some();
+        let is_costly = objects.len() > 1 && has_policy;
         let gateway = self.clone();
         let requester = caller.clone();
         let check = move || {

@@ -10,8 +10,9 @@ use api::port::{
     CompletedObject, Copied, CopyObject, CopyPart, CreateBucket, CreateUpload, CreatedUpload, Credential,
     DeleteObject, DeleteVersion, DeletedObject, Error, FindObject, Found, Intent, ListBuckets, ListObjects,
     ListPage, ListParts, ListUploads, ListVersions, ObjectDescription, ObjectDetails, ObjectGateway,
-    Operation, PartPage, PutObject, RequestInfo, Resource, StorageClasses, StoredObject, StoredPart,
-    UploadPage, UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage, Versioning,
+    Operation, PartPage, PutObject, RequestInfo, Resource, Session, SessionError, StorageClasses,
+    StoredObject, StoredPart, UploadPage, UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage,
+    Versioning,
 };
 use api::s3::body::BodyResources;
 use raft_types::IncarnationCounter;
@@ -139,6 +140,16 @@ impl ObjectGateway for Gateway {
         Ok(self.identify(barrier, "").await?.0)
     }
 
+    fn open_session(
+        &self,
+        _view: &RequestView,
+        access_key: &str,
+        token: &str,
+    ) -> Result<Arc<Session>, SessionError> {
+        // `identify` has made the policy at least as new as the view.
+        self.policy().open_session(access_key, token)
+    }
+
     async fn bucket_documents(
         &self,
         view: &RequestView,
@@ -148,7 +159,8 @@ impl ObjectGateway for Gateway {
     }
 
     fn admit(&self, caller: &Caller) -> Result<(), Error> {
-        self.policy().admit(caller.access_key())
+        let policy = self.policy();
+        caller.grant_ids().try_for_each(|id| policy.admit(id))
     }
 
     async fn list_buckets(
