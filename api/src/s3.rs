@@ -16,6 +16,8 @@
 pub mod auth;
 pub mod body;
 pub mod proxy;
+#[doc(hidden)]
+pub mod sts;
 
 mod checksum;
 mod code;
@@ -30,6 +32,7 @@ mod percent;
 mod reply;
 mod request;
 mod service;
+mod signer;
 mod time;
 mod token;
 mod xml;

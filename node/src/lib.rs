@@ -27,6 +27,7 @@ mod human;
 pub mod identity_access;
 mod joining;
 mod master_keys;
+mod oidc;
 mod peering;
 mod rebuild;
 mod recovery;
@@ -34,6 +35,7 @@ mod renewal;
 mod restore;
 mod secret;
 mod settings;
+mod sts;
 
 pub use node_config as config;
 pub use node_config::tls;

@@ -9,12 +9,14 @@ use super::body::SpecError;
 use super::code::ErrorCode;
 use super::time::http_date;
 use crate::documents::Invalid;
-use crate::port::{self, BodyError, Condition};
+use crate::port::{self, BodyError, Condition, SessionError};
 
 /// A refused or failed request: what the error document says and which headers go with it.
 #[derive(Debug, Clone)]
 pub(crate) struct S3Error {
     code: ErrorCode,
+    /// Replaces the name of `code` in the document.
+    name: Option<&'static str>,
     message: Option<Cow<'static, str>>,
     details: Vec<(&'static str, String)>,
     headers: Vec<(HeaderName, HeaderValue)>,
@@ -36,6 +38,7 @@ impl S3Error {
     pub(crate) fn new(code: ErrorCode) -> Self {
         Self {
             code,
+            name: None,
             message: None,
             details: Vec::new(),
             headers: Vec::new(),
@@ -106,6 +109,17 @@ impl S3Error {
     #[must_use]
     pub(crate) fn code(&self) -> ErrorCode {
         self.code
+    }
+
+    /// Sends a code that the public [`ErrorCode`] lacks. The status, logs and metrics keep the general code.
+    pub(crate) fn named(mut self, name: &'static str) -> Self {
+        self.name = Some(name);
+        self
+    }
+
+    /// The text of `<Code>`.
+    pub(crate) fn name(&self) -> &'static str {
+        self.name.unwrap_or(self.code.name())
     }
 
     /// The text of `<Message>`.
@@ -224,6 +238,20 @@ impl From<port::Error> for S3Error {
 impl From<Invalid> for S3Error {
     fn from(Invalid { code, message }: Invalid) -> Self {
         Self::with_message(code, message)
+    }
+}
+
+impl From<SessionError> for S3Error {
+    fn from(error: SessionError) -> Self {
+        let with_code = |code| Self::with_message(code, error.to_string());
+        match &error {
+            SessionError::Invalid | SessionError::Revoked => with_code(ErrorCode::InvalidToken),
+            SessionError::Expired => with_code(ErrorCode::InvalidToken).named("ExpiredToken"),
+            SessionError::Denied(_) => with_code(ErrorCode::AccessDenied),
+            SessionError::Malformed(_) => with_code(ErrorCode::InvalidArgument).named("ValidationError"),
+            SessionError::Policy(_) => with_code(ErrorCode::MalformedPolicy).named("MalformedPolicyDocument"),
+            SessionError::Internal => ErrorCode::InternalError.into(),
+        }
     }
 }
 

@@ -37,8 +37,10 @@ pub struct RequestDetails {
     pub claimed_access_key: Option<String>,
     /// What the server signed, if the client's signature differs. Without the values of headers that hold secrets.
     pub canonical_request: Option<String>,
-    /// The message of a 501 response.
+    /// The message of a 501 response, or of an STS error.
     pub unsupported: Option<String>,
+    /// The action of an STS request, which has no [`Operation`]; `unknown` if it names none that is served.
+    pub sts_action: Option<&'static str>,
 }
 
 impl RequestDetails {
@@ -48,7 +50,7 @@ impl RequestDetails {
 
     fn note(&mut self, error: &S3Error, parts: &Parts, is_unauthenticated: bool) {
         let limited = |text: &str, limit| text.chars().take(limit).collect();
-        if error.code() == ErrorCode::NotImplemented {
+        if error.code() == ErrorCode::NotImplemented || self.sts_action.is_some() {
             self.unsupported = Some(limited(error.message(), Self::TEXT_CHARS));
         }
         if is_unauthenticated {
@@ -207,6 +209,14 @@ impl Watch {
     /// What is told.
     pub(crate) fn record(&mut self) -> &mut RequestRecord {
         &mut self.record
+    }
+
+    pub(crate) fn set_sts_action(&mut self, action: &'static str) {
+        self.details.sts_action = Some(action);
+    }
+
+    pub(crate) fn is_sts(&self) -> bool {
+        self.details.sts_action.is_some()
     }
 
     pub(crate) fn failed(&mut self, error: &S3Error, parts: &Parts) {

@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -17,7 +17,8 @@ use http_body::Body;
 use raft_trace::Instrument as _;
 
 use super::auth::{
-    AuthConfig, AuthError, AuthRequest, PayloadMode, SigningKeys, VerifiedAuth, parse, parse_version_two,
+    AuthConfig, AuthError, AuthRequest, PayloadMode, SigningKeys, VerifiedAuth, parse_ignoring_token,
+    parse_version_two,
 };
 use super::body::BodyResources;
 use super::code::ErrorCode;
@@ -32,8 +33,12 @@ use super::request::{
     Headers, Query, Target, bucket_of_host, check_amz_headers, echo_customer_key, guard, host,
     refuse_blocked_key, request_context, route,
 };
-use super::xml::{DECLARATION, ErrorContext, error as error_document};
-use crate::port::{BucketName, Caller, Client, Connection, ObjectGateway, Operation, RequestId, RequestInfo};
+use super::signer::{refused_session, session_token};
+use super::sts::{self, TokenService};
+use super::xml::{self, DECLARATION, ErrorContext, error as error_document};
+use crate::port::{
+    BucketName, Caller, Client, Connection, ObjectGateway, Operation, RequestId, RequestInfo, SecretKey,
+};
 
 /// The S3 front end of one node. Cheap to clone; every connection has one.
 ///
@@ -54,6 +59,7 @@ pub(crate) struct Inner<G> {
     signing_keys: SigningKeys,
     observer: Arc<dyn RequestObserver>,
     ids: RequestIds,
+    sts: OnceLock<Arc<dyn TokenService>>,
 }
 
 /// The request extension of [`S3Service::handle_as`].
@@ -111,10 +117,19 @@ impl<G: ObjectGateway> S3Service<G> {
             signing_keys: SigningKeys::new(),
             observer,
             ids: RequestIds::new(),
+            sts: OnceLock::new(),
         };
         Self {
             inner: Arc::new(inner),
         }
+    }
+
+    /// Also serves STS on `POST /`. Only the first call has an effect.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_sts(self, tokens: Arc<dyn TokenService>) -> Self {
+        self.inner.sts.get_or_init(|| tokens);
+        self
     }
 
     /// The gateway behind this front end.
@@ -152,7 +167,7 @@ impl<G: ObjectGateway> S3Service<G> {
         // A panic fails only this request. Its state is discarded and its connection closed.
         let mut extra = HeaderMap::new();
         let answering =
-            AssertUnwindSafe(self.inner.answer(&parts, body, watch.record(), &mut extra)).catch_unwind();
+            AssertUnwindSafe(self.inner.answer(&parts, body, &mut watch, &mut extra)).catch_unwind();
         let outcome = match answering.await {
             Ok(outcome) => outcome,
             Err(_) => Err(S3Error::new(ErrorCode::InternalError).close()),
@@ -185,7 +200,7 @@ impl<G: ObjectGateway> Inner<G> {
         self: &Arc<Self>,
         parts: &Parts,
         body: Tracked<B>,
-        record: &mut RequestRecord,
+        watch: &mut Watch,
         extra: &mut HeaderMap,
     ) -> Result<Reply<G::ReadBody>, S3Error>
     where
@@ -195,6 +210,10 @@ impl<G: ObjectGateway> Inner<G> {
         guard(parts)?;
         let host = host(parts)?;
         let target = Target::parse(parts.uri.path(), host, self.config.domain.as_deref())?;
+        if let Some(tokens) = self.sts.get().filter(|_| sts::is_request(parts, &target)) {
+            return Box::pin(sts::answer(self, &**tokens, parts, body, watch)).await;
+        }
+        let record = watch.record();
         record.bucket = target.bucket().cloned();
         record.key = target.key().cloned();
         let query = Query::of_request(&parts.method, parts.uri.query())?;
@@ -226,12 +245,17 @@ impl<G: ObjectGateway> Inner<G> {
                 .gateway
                 .identify(self.gateway.begin(&info), caller.access_key())
                 .await?;
+            self.gateway
+                .confirm_session(&view, caller)
+                .map_err(|error| refused_session(error, record))?;
             if caller.context().client.auth_type.is_some() {
                 client.clone_from(&caller.context().client);
             }
             (view, caller.clone(), PayloadMode::Unsigned)
         } else {
+            let token = session_token(parts, &query).map_err(|error| refused(&error, record))?;
             let auth = parse_auth(
+                parse_ignoring_token,
                 parts,
                 &target,
                 &query,
@@ -241,7 +265,7 @@ impl<G: ObjectGateway> Inner<G> {
             );
             let auth = auth.map_err(|error| refused(&error, record))?;
             let (view, caller, verified) = self
-                .authenticate(&auth, &info, record)
+                .authenticate(&auth, token, &info, record)
                 .instrument(raft_trace::span!("authenticate"))
                 .await?;
             auth.describe(&mut client);
@@ -322,9 +346,17 @@ impl<G: ObjectGateway> Inner<G> {
     async fn authenticate(
         &self,
         auth: &AuthRequest<'_>,
+        token: Option<&str>,
         info: &RequestInfo,
         record: &mut RequestRecord,
     ) -> Result<(G::View, Caller, VerifiedAuth), S3Error> {
+        if token.is_some() {
+            let access_key = auth
+                .access_key()
+                .ok_or_else(|| refused(&AuthError::SessionToken, record))?;
+            let verify = |secret: &SecretKey| auth.verify(Some(secret), &self.signing_keys);
+            return self.verify_signer(info, access_key, token, verify, record).await;
+        }
         let Some(access_key) = auth.access_key() else {
             if !may_be_anonymous(info.operation) {
                 record.unauthenticated = Some(MISSING_CREDENTIALS);
@@ -379,8 +411,9 @@ pub(super) fn connection(parts: &Parts) -> Connection {
     parts.extensions.get().copied().unwrap_or_default()
 }
 
-/// Parses the signature of a request, in version 2 too if that is allowed.
+/// Parses the signature of a request with `parse`, or as version 2 if that is allowed.
 pub(super) fn parse_auth<'r>(
+    parse: impl FnOnce(&'r Parts, &AuthConfig, SystemTime) -> Result<AuthRequest<'r>, AuthError>,
     parts: &'r Parts,
     target: &Target,
     query: &Query<'_>,
@@ -423,7 +456,7 @@ pub(super) fn finish<R>(
             framing = Framing::Doubtful;
         }
         watch.failed(&error, parts);
-        refusal(parts, &error, watch.record(), host_id)
+        refusal(parts, &error, &mut watch, host_id)
     });
     watch.record().status = Some(reply.status);
     reply.headers.insert(REQUEST_ID, id_header(id));
@@ -439,7 +472,7 @@ pub(super) fn finish<R>(
 }
 
 /// The answer that tells an error.
-fn refusal<R>(parts: &Parts, error: &S3Error, record: &RequestRecord, host_id: &str) -> Reply<R> {
+fn refusal<R>(parts: &Parts, error: &S3Error, watch: &mut Watch, host_id: &str) -> Reply<R> {
     let mut reply = Reply::empty(error.code().status());
     for (name, value) in error.headers() {
         reply.headers.insert(name.clone(), value.clone());
@@ -447,6 +480,8 @@ fn refusal<R>(parts: &Parts, error: &S3Error, record: &RequestRecord, host_id: &
     if parts.method == Method::HEAD {
         return reply;
     }
+    let is_sts = watch.is_sts();
+    let record = watch.record();
     let context = ErrorContext {
         bucket: record.bucket.as_ref(),
         key: record.key.as_ref(),
@@ -454,7 +489,11 @@ fn refusal<R>(parts: &Parts, error: &S3Error, record: &RequestRecord, host_id: &
         request_id: record.id,
         host_id,
     };
-    let document = error_document(error, &context);
+    let document = if is_sts {
+        xml::sts::error(error, record.id)
+    } else {
+        error_document(error, &context)
+    };
     reply
         .headers
         .insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
@@ -462,7 +501,7 @@ fn refusal<R>(parts: &Parts, error: &S3Error, record: &RequestRecord, host_id: &
     reply
 }
 
-const MISSING_CREDENTIALS: &str = "missing_credentials";
+pub(super) const MISSING_CREDENTIALS: &str = "missing_credentials";
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 const STALE: HeaderName = HeaderName::from_static("x-holdfast-stale-seconds");

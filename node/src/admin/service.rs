@@ -38,6 +38,7 @@ pub(crate) struct AdminService {
     pub(crate) backup: Backup,
     pub(crate) reader: Arc<BlobReader>,
     pub(crate) gateway: crate::objects::Gateway,
+    pub(crate) oidc: Arc<crate::oidc::Providers>,
     pub(crate) stores: Arc<dyn crate::objects::Stores>,
     /// `None` unless the configuration file comes from s3-orchestrator.
     pub(crate) legacy_objects: Option<LegacyObjects>,

@@ -17,14 +17,17 @@ use crate::backup::shipper::Shipper;
 use crate::config::{Config, EncryptionMode};
 use crate::jobs::Schedule;
 use crate::objects::Gateway;
+use crate::oidc::Providers;
 use crate::secret;
 use crate::settings::managed::{LoadedConfig, keep_saved};
+use crate::sts::Sts;
 
 impl Context<'_> {
     pub(super) fn s3_service(
         &self,
         data: &DataPath,
         observer: Arc<dyn RequestObserver>,
+        oidc: Arc<Providers>,
     ) -> S3Service<Gateway> {
         let config = S3Config {
             domain: self.settings.domain.clone(),
@@ -56,6 +59,7 @@ impl Context<'_> {
             data.bodies.clone(),
             observer,
         )
+        .with_sts(Arc::new(Sts::new(data.gateway.clone(), oidc)))
     }
 
     pub(super) fn admin_service(
@@ -63,6 +67,7 @@ impl Context<'_> {
         data: &DataPath,
         config: &LoadedConfig,
         backup: Backup,
+        oidc: Arc<Providers>,
     ) -> AdminService {
         AdminService {
             config: Arc::clone(config),
@@ -72,6 +77,7 @@ impl Context<'_> {
             gateway: data.gateway.clone(),
             legacy_objects: self.local.has_database.then(Default::default),
             backup,
+            oidc,
             metadata: self.metadata.clone(),
             identity: self.identity.clone(),
             agreement: Arc::clone(&self.agreement),

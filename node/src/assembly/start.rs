@@ -194,7 +194,8 @@ impl Startup<'_> {
             self.schedule,
         );
         attach.access.work_queue.get_or_init(|| jobs.work_queue());
-        let s3 = context.s3_service(&data, observer);
+        let oidc = Arc::new(crate::oidc::Providers::default());
+        let s3 = context.s3_service(&data, observer, Arc::clone(&oidc));
         context.wait_until_active().await?;
 
         let attaching = KeepAttaching::start(
@@ -206,7 +207,7 @@ impl Startup<'_> {
         let config = context.loaded_config();
         let mut tasks = context.start_upkeep(&config, shipper.clone(), self.schedule);
         let administrator = self.administrator;
-        administrator.open(context.admin_service(&data, &config, backup));
+        administrator.open(context.admin_service(&data, &config, backup, oidc));
         tasks.spawn(administrator.clone().monitor(attach.access.tls.clone()));
         tasks.spawn(administrator.clone().finish_replacements());
         let following = KeepAdopted::start(Arc::clone(&adopted), Arc::clone(&context.local_status));

@@ -157,6 +157,10 @@ impl CanonicalRequest<'_> {
 
 /// Writes a header's value without leading and trailing blanks, each run of blanks as one space.
 fn write_folded(sink: &mut impl Sink, name: &str, value: &[u8]) {
+    // A session token is long and has no blanks.
+    if !value.is_empty() && memchr::memchr2(b' ', b'\t', value).is_none() {
+        return sink.put_header_value(name, value);
+    }
     let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t');
     let mut words = value.split(is_blank).filter(|word| !word.is_empty());
     let Some(first) = words.next() else { return };

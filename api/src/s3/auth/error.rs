@@ -22,8 +22,11 @@ pub enum AuthError {
     /// SigV4A, or chunks signed with it.
     #[error("ECDSA signatures (SigV4A) are not implemented. Please use AWS4-HMAC-SHA256.")]
     EcdsaNotImplemented,
-    /// Temporary credentials.
-    #[error("The provided token is malformed or otherwise invalid. Session tokens are not supported.")]
+    /// A session token where none can be used.
+    #[error(
+        "The provided token is malformed or otherwise invalid. A session token works only with its temporary \
+         access key, and not on pass-through buckets."
+    )]
     SessionToken,
     /// The Authorization header cannot be read.
     #[error("The authorization header is malformed; {0}")]

@@ -9,7 +9,7 @@ use super::date::AmzDate;
 use super::error::{AuthError, Mechanism, SignatureMismatch};
 use super::keys::SigningKey;
 use super::request::{AuthConfig, check_region};
-use super::scope::CredentialScope;
+use super::scope::{CredentialScope, Service};
 use crate::port::SecretKey;
 
 pub(in crate::s3) struct FormSignature<'r> {
@@ -37,9 +37,6 @@ impl<'r> FormSignature<'r> {
             "A signed form needs the fields policy, x-amz-algorithm (AWS4-HMAC-SHA256), x-amz-credential, x-amz-date and x-amz-signature.",
         );
         let (signature, signer) = match (field("x-amz-signature"), field("signature")) {
-            _ if field("x-amz-security-token").is_some_and(|token| !token.is_empty()) => {
-                return Err(AuthError::SessionToken);
-            }
             (None, None) if field("policy").is_none() => return Ok(None),
             (Some(signature), None) if field("x-amz-algorithm") == Some("AWS4-HMAC-SHA256") => {
                 let day = field("x-amz-date")
@@ -78,7 +75,7 @@ impl<'r> FormSignature<'r> {
         let is_genuine = match &self.signer {
             Signer::VersionFour(scope, day) => {
                 parse_signature(self.signature.as_bytes()).is_some_and(|signature| {
-                    SigningKey::derive(secret.expose(), day, scope.region())
+                    SigningKey::derive(secret.expose(), day, scope.region(), Service::S3)
                         .verifies(&[self.policy.as_bytes()], &signature)
                 })
             }

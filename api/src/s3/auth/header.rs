@@ -7,7 +7,7 @@ use http::header::{AUTHORIZATION, DATE};
 
 use super::date::AmzDate;
 use super::error::AuthError;
-use super::scope::{CredentialScope, ScopeError};
+use super::scope::{CredentialScope, ScopeError, Service};
 
 /// What an Authorization header of Signature Version 4 says.
 pub(super) struct Authorization<'r> {
@@ -32,7 +32,7 @@ pub(super) fn single<'r>(headers: &'r HeaderMap, name: &'static str) -> Result<O
 }
 
 /// Reads the Authorization header; `None` when there is none.
-pub(super) fn parse(headers: &HeaderMap) -> Result<Option<Authorization<'_>>, AuthError> {
+pub(super) fn parse(headers: &HeaderMap, service: Service) -> Result<Option<Authorization<'_>>, AuthError> {
     let Some(value) = single(headers, AUTHORIZATION.as_str())? else {
         return Ok(None);
     };
@@ -69,7 +69,8 @@ pub(super) fn parse(headers: &HeaderMap) -> Result<Option<Authorization<'_>>, Au
         signed_headers.ok_or(AuthError::HeaderMalformed("the SignedHeaders field is missing"))?;
     let signature = signature.ok_or(AuthError::HeaderMalformed("the Signature field is missing"))?;
     let date = date(headers, signed_headers)?;
-    let credential = CredentialScope::parse(Cow::Borrowed(credential), date.day()).map_err(malformed)?;
+    let credential = CredentialScope::parse_for(service, Cow::Borrowed(credential), date.day())
+        .map_err(|error| malformed(error, service))?;
     Ok(Some(Authorization {
         credential,
         signed_headers,
@@ -92,12 +93,15 @@ fn date(headers: &HeaderMap, signed_headers: &str) -> Result<AmzDate, AuthError>
         .ok_or(AuthError::MissingDate)
 }
 
-fn malformed(error: ScopeError) -> AuthError {
+fn malformed(error: ScopeError, service: Service) -> AuthError {
     AuthError::HeaderMalformed(match error {
         ScopeError::Malformed => {
             "the Credential is mal-formed; expecting \"<YOUR-AKID>/YYYYMMDD/REGION/SERVICE/aws4_request\"."
         }
         ScopeError::OtherDay => "Invalid credential date. This date is not the same as X-Amz-Date.",
+        ScopeError::OtherService if service == Service::Sts => {
+            "incorrect service. Sign this action for \"sts\"."
+        }
         ScopeError::OtherService => "incorrect service. This endpoint belongs to \"s3\".",
         ScopeError::OtherTerminator => "incorrect terminal. This endpoint uses \"aws4_request\".",
     })

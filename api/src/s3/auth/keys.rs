@@ -10,6 +10,7 @@ use parking_lot::RwLock;
 use subtle::ConstantTimeEq as _;
 use zeroize::{Zeroize as _, Zeroizing};
 
+use super::scope::Service;
 use crate::port::SecretKey;
 
 /// A key that signs strings of one day and region. Its state is wiped when it is dropped.
@@ -57,13 +58,13 @@ pub(super) struct Candidate {
 }
 
 impl SigningKey {
-    /// The four steps from a secret to the key of a day, a region and S3.
-    pub(super) fn derive(secret: &str, day: &[u8], region: &str) -> Self {
+    /// The four steps from a secret to the key of a day, a region and a service.
+    pub(super) fn derive(secret: &str, day: &[u8], region: &str, service: Service) -> Self {
         let mut seed = Zeroizing::new(Vec::with_capacity(4 + secret.len()));
         seed.extend_from_slice(b"AWS4");
         seed.extend_from_slice(secret.as_bytes());
         let mut key = hmac::Key::new(hmac::HMAC_SHA256, &seed);
-        for step in [day, region.as_bytes(), b"s3", b"aws4_request"] {
+        for step in [day, region.as_bytes(), service.name().as_bytes(), b"aws4_request"] {
             let mut next: [u8; 32] = hmac::sign(&key, step).as_ref().try_into().unwrap_or_default();
             key = hmac::Key::new(hmac::HMAC_SHA256, &next);
             next.zeroize();
@@ -115,7 +116,7 @@ impl SigningKeys {
                 };
             }
         }
-        let key = Arc::new(SigningKey::derive(secret.expose(), &day, region));
+        let key = Arc::new(SigningKey::derive(secret.expose(), &day, region, Service::S3));
         Candidate {
             key,
             unproved: Some(KeyId {

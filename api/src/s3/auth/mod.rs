@@ -17,7 +17,8 @@
 //! | both | 400 |
 //! | `AWSAccessKeyId=…&Signature=…` or `Authorization: AWS …` (Version 2) | [`AuthError::VersionTwo`]; the service verifies it separately |
 //! | other schemes | 400 |
-//! | SigV4A (ECDSA), session tokens | refused by name |
+//! | SigV4A (ECDSA) | refused by name |
+//! | a session token | [`AuthError::SessionToken`]; the service for managed buckets verifies it separately |
 //!
 //! `host` and every `x-amz-*` header must be signed, and every signed header must be present. `Content-Type` and
 //! `Content-MD5` need not be signed: S3 does not require it, browsers that upload to presigned URLs do not sign them,
@@ -43,6 +44,7 @@ mod presigned;
 mod query;
 mod request;
 mod scope;
+mod sts;
 mod version_two;
 
 pub use chunk::ChunkSigner;
@@ -52,5 +54,6 @@ pub(in crate::s3) use form::FormSignature;
 pub use keys::SigningKeys;
 pub(in crate::s3) use payload::unverified_payload;
 pub use payload::{PayloadMode, TrailerMode};
-pub(in crate::s3) use request::parse_version_two;
 pub use request::{AuthConfig, AuthRequest, AuthScheme, VerifiedAuth, parse};
+pub(in crate::s3) use request::{parse_ignoring_token, parse_version_two};
+pub(in crate::s3) use sts::StsSignature;

@@ -25,9 +25,6 @@ pub(super) const MAX_EXPIRES: i64 = 604_800;
 impl<'r> Presigned<'r> {
     /// Reads the parameters of a presigned request.
     pub(super) fn parse(query: &Query<'r>) -> Result<Self, AuthError> {
-        if query.single("X-Amz-Security-Token")?.is_some() {
-            return Err(AuthError::SessionToken);
-        }
         match required(query, "X-Amz-Algorithm")?.as_ref() {
             "AWS4-HMAC-SHA256" => {}
             "AWS4-ECDSA-P256-SHA256" => return Err(AuthError::EcdsaNotImplemented),

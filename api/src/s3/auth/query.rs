@@ -30,15 +30,16 @@ pub(super) enum SignedQuery {
 
 /// The parameters of Signature Version 4. One of them, in whatever case, makes a request a presigned
 /// one: a half of a signature is never taken for an anonymous request.
-const VERSION_FOUR: [&str; 7] = [
+const VERSION_FOUR: [&str; 6] = [
     "X-Amz-Algorithm",
     "X-Amz-Credential",
     "X-Amz-Date",
     "X-Amz-Expires",
     "X-Amz-SignedHeaders",
     "X-Amz-Signature",
-    "X-Amz-Security-Token",
 ];
+/// Part of either version. Alone, it counts as an incomplete signature of Version 4.
+pub(super) const SESSION_TOKEN: &str = "X-Amz-Security-Token";
 /// Those of Signature Version 2 that no other request has.
 const VERSION_TWO: [&str; 2] = ["AWSAccessKeyId", "Signature"];
 
@@ -76,6 +77,7 @@ impl<'r> Query<'r> {
         match (holds(&VERSION_FOUR), holds(&VERSION_TWO)) {
             (true, _) => SignedQuery::VersionFour,
             (false, true) => SignedQuery::VersionTwo,
+            (false, false) if holds(&[SESSION_TOKEN]) => SignedQuery::VersionFour,
             (false, false) => SignedQuery::No,
         }
     }
@@ -135,6 +137,11 @@ mod tests {
         assert_eq!(signed("list-type=2&prefix=X-Amz-Date"), SignedQuery::No);
         assert_eq!(signed("x-amz-credential=AKIA"), SignedQuery::VersionFour);
         assert_eq!(signed("X-Amz-Sign%61ture=00"), SignedQuery::VersionFour);
+        assert_eq!(signed("x-amz-security-token=t"), SignedQuery::VersionFour);
+        assert_eq!(
+            signed("Signature=x&x-amz-security-token=t"),
+            SignedQuery::VersionTwo
+        );
         assert_eq!(signed("AWSAccessKeyId=AKIA"), SignedQuery::VersionTwo);
         assert_eq!(signed("Signature=x&X-Amz-Expires=1"), SignedQuery::VersionFour);
     }

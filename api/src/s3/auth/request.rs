@@ -17,8 +17,8 @@ use super::header::{self, Authorization};
 use super::keys::{SigningKey, SigningKeys};
 use super::payload::{DeclaredPayload, PayloadMode, UNSIGNED_PAYLOAD, WholePayload};
 use super::presigned::Presigned;
-use super::query::{Query, SignedQuery};
-use super::scope::CredentialScope;
+use super::query::{Query, SESSION_TOKEN, SignedQuery};
+use super::scope::{CredentialScope, Service};
 use super::version_two::SignatureV2;
 use crate::port::{AuthType, Client, SecretKey};
 use crate::s3::request::{self, Target};
@@ -97,6 +97,27 @@ pub fn parse<'r>(
         return Err(AuthError::SessionToken);
     }
     let query = Query::parse(parts.uri.query())?;
+    if query.single(SESSION_TOKEN)?.is_some() {
+        return Err(AuthError::SessionToken);
+    }
+    parse_scheme(parts, query, config, now)
+}
+
+/// Like [`parse`], for a caller that checks the session token itself.
+pub(in crate::s3) fn parse_ignoring_token<'r>(
+    parts: &'r Parts,
+    config: &AuthConfig,
+    now: SystemTime,
+) -> Result<AuthRequest<'r>, AuthError> {
+    parse_scheme(parts, Query::parse(parts.uri.query())?, config, now)
+}
+
+fn parse_scheme<'r>(
+    parts: &'r Parts,
+    query: Query<'r>,
+    config: &AuthConfig,
+    now: SystemTime,
+) -> Result<AuthRequest<'r>, AuthError> {
     let by_header = parts.headers.contains_key(http::header::AUTHORIZATION);
     match (by_header, query.signed()) {
         (true, SignedQuery::VersionFour | SignedQuery::VersionTwo) => Err(AuthError::SeveralMechanisms),
@@ -261,7 +282,7 @@ fn signed_by_header<'r>(
         signed_headers,
         signature,
         date,
-    } = header::parse(&parts.headers)?.ok_or(AuthError::UnsupportedType)?;
+    } = header::parse(&parts.headers, Service::S3)?.ok_or(AuthError::UnsupportedType)?;
     check_region(&credential, config, Mechanism::Header)?;
     check_skew(date, now)?;
     let payload = header::single(&parts.headers, "x-amz-content-sha256")?;
@@ -379,7 +400,7 @@ pub(super) fn check_region(
 
 /// The host that the client asked for: the `Host` header, or over HTTP/2 the authority. Where both are
 /// there they must agree, because routing may look at either.
-fn host(parts: &Parts) -> Result<&[u8], AuthError> {
+pub(super) fn host(parts: &Parts) -> Result<&[u8], AuthError> {
     let authority = parts
         .uri
         .authority()

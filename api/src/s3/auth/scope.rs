@@ -3,7 +3,23 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// `<access key>/<day>/<region>/s3/aws4_request`.
+/// The AWS service that a request is signed for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Service {
+    S3,
+    Sts,
+}
+
+impl Service {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::S3 => "s3",
+            Self::Sts => "sts",
+        }
+    }
+}
+
+/// `<access key>/<day>/<region>/<service>/aws4_request`.
 #[derive(Debug)]
 pub(super) struct CredentialScope<'r> {
     text: Cow<'r, str>,
@@ -34,6 +50,11 @@ impl<'r> CredentialScope<'r> {
     /// Reads a credential whose signature was made on `day`. An access key may hold slashes, so the
     /// scope is what stands at the end.
     pub(super) fn parse(text: Cow<'r, str>, day: &[u8]) -> Result<Self, ScopeError> {
+        Self::parse_for(Service::S3, text, day)
+    }
+
+    /// Like [`parse`](Self::parse), for any service.
+    pub(super) fn parse_for(expected: Service, text: Cow<'r, str>, day: &[u8]) -> Result<Self, ScopeError> {
         let mut parts = text.rsplitn(5, '/');
         let (terminator, service, region, date, access_key) = match (
             parts.next(),
@@ -49,13 +70,15 @@ impl<'r> CredentialScope<'r> {
         if access_key.is_empty() || access_key.len() > MAX_ACCESS_KEY || !printable(access_key) {
             return Err(ScopeError::Malformed);
         }
-        if region.is_empty() || region.len() > MAX_REGION || !printable(region) {
+        // MinIO's SDKs sign STS requests with an empty region by default.
+        let lacks_region = region.is_empty() && expected == Service::S3;
+        if lacks_region || region.len() > MAX_REGION || !printable(region) {
             return Err(ScopeError::Malformed);
         }
         if terminator != "aws4_request" {
             return Err(ScopeError::OtherTerminator);
         }
-        if service != "s3" {
+        if service != expected.name() {
             return Err(ScopeError::OtherService);
         }
         if date.as_bytes() != day {

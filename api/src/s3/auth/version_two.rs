@@ -86,7 +86,7 @@ impl SignatureV2 {
         Err(AuthError::SignatureDoesNotMatch(Box::new(SignatureMismatch {
             access_key: self.access_key.clone(),
             signature_provided: self.signature.clone(),
-            string_to_sign: if self.head.contains("-customer-key") {
+            string_to_sign: if self.head.contains("-customer-key") || self.head.contains("-security-token") {
                 String::new()
             } else {
                 string_to_sign("")
@@ -192,7 +192,7 @@ fn amz_headers(parts: &Parts, query: &Query<'_>) -> Result<String, AuthError> {
         let value = String::from_utf8_lossy(value.as_bytes().trim_ascii()).into_owned();
         headers.entry(name.to_string()).or_default().push(value);
     }
-    for (name, value) in query.hoisted() {
+    for (name, value) in query.hoisted().chain(query.session_tokens()) {
         // A line break would let one parameter pose as two signed headers.
         if name.contains([':', '\n']) || value.contains('\n') {
             return Err(AuthError::MalformedUri);
@@ -228,4 +228,30 @@ fn signed_parameters(query: &Query<'_>) -> Result<String, AuthError> {
         text.extend([separator, name, equals, value]);
     }
     Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use super::*;
+
+    #[test]
+    fn botocore_url_signs_its_session_token() {
+        let now = UNIX_EPOCH + Duration::from_secs(1_798_427_084);
+        let verify = |token: &str| {
+            let url = format!(
+                "/books/a?AWSAccessKeyId=key&Signature=CDW3nWrnznUeirOj9aD1NVdZdZ4%3D\
+                 &x-amz-security-token={token}&Expires=1798427144"
+            );
+            let (parts, ()) = http::Request::get(url).body(()).unwrap().into_parts();
+            let target = Target::parse(parts.uri.path(), "localhost", None).unwrap();
+            let query = Query::parse(parts.uri.query()).unwrap();
+            let signature = SignatureV2::parse(&parts, &target, &query, false, now).unwrap();
+            signature.verify(&SecretKey::new("secret".to_owned()))
+        };
+        assert_eq!(verify("token"), Ok(()));
+        let error = verify("canary").unwrap_err();
+        assert!(!format!("{error:?}").contains("canary"));
+    }
 }

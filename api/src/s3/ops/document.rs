@@ -19,8 +19,8 @@ use crate::s3::service::Inner;
 pub(super) const MAX_CONFIGURATION: u64 = 16 * 1024;
 
 /// A document, verified to its last byte.
-pub(super) struct Document {
-    pub(super) bytes: Vec<u8>,
+pub(crate) struct Document {
+    pub(crate) bytes: Vec<u8>,
     pub(super) integrity: Integrity,
 }
 
@@ -74,7 +74,7 @@ impl DocumentMemory {
 }
 
 /// Reads the body of a request as a document of at most `maximum` bytes.
-pub(super) async fn read<G, B>(
+pub(crate) async fn read<G, B>(
     service: &Inner<G>,
     parts: &Parts,
     payload: Payload<B>,

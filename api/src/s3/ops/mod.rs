@@ -25,7 +25,7 @@ use http::request::Parts;
 use http_body::Body;
 
 pub(crate) use copy::{COPY_SOURCE, copy_source_target};
-pub(crate) use document::DocumentMemory;
+pub(crate) use document::{DocumentMemory, read as read_document};
 pub(crate) use form::{FORM_MEMORY, post_object};
 
 use super::body::BodyKind;

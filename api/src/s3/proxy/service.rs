@@ -13,7 +13,7 @@ use raft_trace::span;
 
 use super::{Forward, Provider, Users, access, listing, location, upload};
 use crate::port::{self, Credential, RequestId};
-use crate::s3::auth::{AuthConfig, PayloadMode, SigningKeys, unverified_payload};
+use crate::s3::auth::{AuthConfig, PayloadMode, SigningKeys, parse, unverified_payload};
 use crate::s3::body::{BodyKind, BodyResources, BodySpec};
 use crate::s3::error::S3Error;
 use crate::s3::incoming::{Payload, Tracked};
@@ -249,7 +249,15 @@ impl ProxyService {
                 unverified_payload(parts).map_err(|error| refused(&error, record))?,
             ));
         }
-        let auth = parse_auth(parts, target, query, &self.auth, options, domain.as_deref());
+        let auth = parse_auth(
+            parse,
+            parts,
+            target,
+            query,
+            &self.auth,
+            options,
+            domain.as_deref(),
+        );
         let auth = auth.map_err(|error| refused(&error, record))?;
         let Some(access_key) = auth.access_key() else {
             record.unauthenticated = Some("missing_credentials");

@@ -161,6 +161,12 @@ impl<'r> Query<'r> {
         self.of(Part::Headers)
     }
 
+    /// The session token parameter, in every spelling in which it was sent.
+    pub(crate) fn session_tokens(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.of(Part::Signature)
+            .filter(|(name, _)| name.eq_ignore_ascii_case("x-amz-security-token"))
+    }
+
     fn of(&self, part: Part) -> impl Iterator<Item = (&str, &str)> {
         self.parameters
             .iter()

@@ -24,7 +24,7 @@ pub(crate) struct ErrorContext<'a> {
 pub(crate) fn error(error: &S3Error, context: &ErrorContext<'_>) -> String {
     let mut xml = XmlWriter::readable_fragment(512);
     xml.element("Error", |xml| {
-        xml.text("Code", error.code().name());
+        xml.text("Code", error.name());
         xml.text("Message", error.message());
         let lacks = |element| error.details().iter().all(|(name, _)| *name != element);
         if let Some(key) = context

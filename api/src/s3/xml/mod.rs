@@ -12,6 +12,7 @@ mod error;
 mod list;
 mod multipart;
 mod read;
+pub(super) mod sts;
 mod versions;
 mod write;
 

@@ -3,6 +3,7 @@
 mod accounts;
 mod buckets;
 mod draining;
+mod explain;
 mod incidents;
 mod jobs;
 mod local;
@@ -36,6 +37,7 @@ pub(super) fn admin_service(world: &World) -> AdminService {
         stores: Arc::clone(&world.gateway.parts.stores),
         gateway: world.gateway.clone(),
         legacy_objects: None,
+        oidc: Arc::default(),
         metadata: world.metadata.clone(),
         identity: world.identity.clone(),
         agreement: Arc::new(Agreement {

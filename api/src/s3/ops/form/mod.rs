@@ -25,8 +25,8 @@ use super::{write_checksum, write_etag, write_stored};
 use crate::documents::{self, MAX_OBJECT_TAGS, Permission};
 use crate::port::{
     AuthType, BucketName, Caller, Client, CompleteUpload, CompletedPart, CreateUpload, Error, Intent,
-    ObjectGateway, ObjectKey, PartNumber, PutObject, RequestInfo, Resource, StoredObject, UploadPart,
-    UploadRef, VerifiedBody, WriteConditions,
+    ObjectGateway, ObjectKey, PartNumber, PutObject, RequestInfo, Resource, SecretKey, StoredObject,
+    UploadPart, UploadRef, VerifiedBody, WriteConditions,
 };
 use crate::s3::auth::{AuthError, FormSignature, PayloadMode};
 use crate::s3::body::{BodyKind, BodySpec};
@@ -162,29 +162,19 @@ async fn authenticate<G: ObjectGateway>(
     let field = |name: &str| fields.get(name).map(|value| &**value);
     let signature = FormSignature::parse(field, &service.auth, service.options.presigned_v2)
         .map_err(|error| refused(&error, record))?;
+    let token = field("x-amz-security-token").filter(|token| !token.is_empty());
     let Some(signature) = signature else {
+        if token.is_some() {
+            return Err(refused(&AuthError::SessionToken, record));
+        }
         return Ok((Caller::anonymous(), 0..=u64::MAX));
     };
-    let (_, credential) = service
-        .gateway
-        .identify(service.gateway.begin(info), signature.access_key())
+    let verify = |secret: &SecretKey| signature.verify(secret);
+    let (_, caller, ()) = service
+        .verify_signer(info, signature.access_key(), token, verify, record)
         .await?;
-    let credential = credential.ok_or_else(|| {
-        refused(
-            &AuthError::InvalidAccessKeyId(signature.access_key().into()),
-            record,
-        )
-    })?;
-    signature
-        .verify(&credential.secret)
-        .map_err(|error| refused(&error, record))?;
-    (record.access_key, record.user) = (
-        Some(Arc::clone(&credential.access_key)),
-        Some(Arc::clone(&credential.user)),
-    );
     client.auth_type = Some(AuthType::Form);
     client.signature_age = signature.age;
-    let caller = Caller::verified(credential);
     service.gateway.admit(&caller)?;
     Ok((caller, policy::check(signature.policy, fields)?))
 }
@@ -252,7 +242,7 @@ fn respond<R>(
 }
 
 impl<G: ObjectGateway> Upload<G> {
-    /// A new view for each call, on which a revoked key is noticed.
+    /// A new view for each call, on which a revoked key or session is noticed.
     async fn view(&self) -> Result<G::View, Error> {
         let gateway = &self.service.gateway;
         let barrier = self.service.gateway.begin(&self.info);
@@ -260,7 +250,11 @@ impl<G: ObjectGateway> Upload<G> {
             return gateway.identify_anonymous(barrier).await;
         }
         let (view, credential) = gateway.identify(barrier, self.caller.access_key()).await?;
-        credential.map(|_| view).ok_or(Error::AccessDenied)
+        let is_valid = match self.caller.session() {
+            Some(_) => gateway.confirm_session(&view, &self.caller).is_ok(),
+            None => credential.is_some(),
+        };
+        is_valid.then_some(view).ok_or(Error::AccessDenied)
     }
 
     async fn store(
