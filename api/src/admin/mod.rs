@@ -34,6 +34,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("accounts.proto", include_str!("../../proto/accounts.proto")),
     ("buckets.proto", include_str!("../../proto/buckets.proto")),
     ("cluster.proto", include_str!("../../proto/cluster.proto")),
+    ("explain.proto", include_str!("../../proto/explain.proto")),
     ("keys.proto", include_str!("../../proto/keys.proto")),
     ("logging.proto", include_str!("../../proto/logging.proto")),
     ("placement.proto", include_str!("../../proto/placement.proto")),

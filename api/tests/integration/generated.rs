@@ -26,10 +26,11 @@ const SECRET: [&str; 7] = [
 ];
 
 /// The files whose messages are `#[non_exhaustive]`, so that they can get more fields. List every new file here.
-const EXTENSIBLE: [&str; 5] = [
+const EXTENSIBLE: [&str; 6] = [
     "proto/sign_on.proto",
     "proto/tenants.proto",
     "proto/transfer_runs.proto",
+    "proto/explain.proto",
     "proto/accounts.proto",
     "proto/cluster.proto",
 ];

@@ -24,6 +24,7 @@ mod buckets;
 mod cluster;
 mod console;
 mod drains;
+mod explain;
 mod garbage;
 mod gateway;
 mod health;

@@ -19,7 +19,7 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
     (AdminRole::Operator, &[
         "ChangeBackend", "CheckVault", "ControlJob", "Cordon", "DismissIncident", "ListFindings", "ListLogLines",
         "ListLosses", "ListSkipped", "ListTokens", "PreviewLifecycle", "ProbeBackend", "RotateBucketKey", "SetLogLevel",
-        "StatObject", "TransferLeadership", "VerifyObject", "FindLocks",
+        "StatObject", "TransferLeadership", "VerifyObject", "FindLocks", "ExplainAccess",
     ]),
     (AdminRole::Admin, &[
         "AcceptRebuild", "ApplySettings", "Backup", "CancelTransfer", "CommitImport", "ConfirmBackup",

@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::context::{ConsoleContext, Params, Problem};
 use super::html::{copyable, facts, url};
-use super::{Reply, objects, reply};
+use super::{Reply, credentials, objects, reply};
 use crate::config::{parse_duration, parse_size};
 use crate::human::{bytes, parse_expiry};
 use crate::jobs::JobId;
@@ -118,6 +118,9 @@ pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
                 "Drain cancelled."
             }
         }
+        "add-backend" => return Box::pin(super::new_backend::add(context)).await,
+        "invite-node" => return Box::pin(super::invitations::invite(context)).await,
+        "revoke-invitation" => return Box::pin(super::invitations::revoke(context)).await,
         "run-job" => control(context, name, JobAction::Run)
             .await
             .map(|()| "Job started.")?,
@@ -187,6 +190,9 @@ pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
                     .await?,
             ));
         }
+        "create-own-key" => return Box::pin(credentials::create_key(context)).await,
+        "delete-own-key" => return Box::pin(credentials::delete_key(context)).await,
+        "temporary-credentials" => return Box::pin(credentials::temporary(context)).await,
         "rotate-key" => {
             let grace_ms = form
                 .parsed("grace", parse_duration)?
@@ -258,7 +264,7 @@ fn user_change(form: &Params) -> Result<UserChange, Problem> {
     })
 }
 
-fn new_key(form: &Params) -> Result<CreateAccessKeyRequest, Problem> {
+pub(super) fn new_key(form: &Params) -> Result<CreateAccessKeyRequest, Problem> {
     let actions = Action::ALL
         .iter()
         .map(|action| action.name())

@@ -5,16 +5,28 @@
 
 mod actions;
 mod archive;
+mod attributes;
+mod bucket_settings;
 mod charts;
+mod client_configs;
 mod context;
+mod cookies;
 mod copying;
+mod credentials;
 mod deleting;
 mod html;
+mod login;
+mod invitations;
+mod new_backend;
 mod objects;
 mod pages;
+mod selection;
 mod session;
 mod share;
+mod sign_on;
 mod store;
+mod tags;
+mod wording;
 
 use std::sync::Arc;
 
@@ -32,6 +44,8 @@ use crate::http::Throttle;
 use crate::lifecycle::{ConsoleBody, ConsoleClient};
 use crate::objects::Gateway;
 use context::{Params, Problem};
+use credentials::KeyChanges;
+use login::Destination;
 use store::StoreFactory;
 
 type Reply = Response<ConsoleBody>;
@@ -49,9 +63,11 @@ const HEADERS: [(&str, &str); 5] = [
     ("cache-control", "no-store"),
 ];
 
-const ASSETS: [(&str, &str, &str); 4] = [
+const ASSETS: [(&str, &str, &str); 6] = [
     ("console.css", "text/css", include_str!("assets/console.css")),
     ("console.js", "text/javascript", include_str!("assets/console.js")),
+    ("forms.js", "text/javascript", include_str!("assets/forms.js")),
+    ("listing.js", "text/javascript", include_str!("assets/listing.js")),
     ("upload.js", "text/javascript", include_str!("assets/upload.js")),
     ("icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
 ];
@@ -63,6 +79,9 @@ pub(crate) struct Console {
     config: RwLock<Arc<ConsoleConfig>>,
     /// Locked during a login, so that parallel guesses are counted and bcrypt takes one core at most.
     logins: tokio::sync::Mutex<Throttle>,
+    /// Apart from `logins`, so that a slow or broken issuer blocks no password login.
+    sign_ons: Throttle,
+    key_changes: KeyChanges,
 }
 
 impl Console {
@@ -72,6 +91,8 @@ impl Console {
             stores: StoreFactory::new(s3),
             config: RwLock::new(Arc::new(config)),
             logins: Throttle::new(session::MAX_FAILURES, session::FAILURE_WINDOW).into(),
+            sign_ons: Throttle::new(sign_on::MAX_FAILURES, session::FAILURE_WINDOW),
+            key_changes: KeyChanges::new(),
         }
     }
 
@@ -127,9 +148,17 @@ impl Console {
         }
         let params = Params::parse(uri.query().unwrap_or_default().as_bytes())?;
         let is_read = method == Method::GET || method == Method::HEAD;
+        let host = login::host_of(&request);
         match page {
-            "login" if is_read => return Ok(html::login(StatusCode::OK, None)),
+            "login" if is_read => {
+                let next = Destination::new(params.get("next"));
+                return Ok(self.login_page(&next, None).await);
+            }
             "login" => return self.log_in(client, request).await,
+            "sign-on" if is_read => return Ok(Box::pin(self.start_sign_on(client, host, &params)).await),
+            "callback" if is_read => {
+                return Box::pin(self.finish_sign_on(client, request.headers(), &params)).await;
+            }
             "share" if is_read => return self.open_share(client, params, request).await,
             _ => {}
         }
@@ -141,7 +170,8 @@ impl Console {
             .await?
         else {
             return if is_read {
-                redirect("login")
+                let opened = format!("{page}?{}", uri.query().unwrap_or_default());
+                redirect(&Destination::new(&opened).login_link())
             } else {
                 Err(Problem::new(
                     StatusCode::UNAUTHORIZED,
@@ -149,6 +179,7 @@ impl Console {
                 ))
             };
         };
+        context.host = host;
         if !is_read && !context.has_csrf_token(request.headers()) {
             return Err(Problem::new(
                 StatusCode::FORBIDDEN,

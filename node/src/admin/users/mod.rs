@@ -195,6 +195,14 @@ impl Users for Administrator {
 }
 
 impl AdminService {
+    /// The configured and the managed users, without their usage.
+    pub(super) async fn all_users(&self) -> Result<Vec<User>, Error> {
+        let mut users = self.configured_users().await?;
+        let managed = self.query(|tables| queries::users(tables).map_err(fault)).await?;
+        users.extend(managed.iter().map(|(name, user)| list::describe(name, user)));
+        Ok(users)
+    }
+
     async fn configured_users(&self) -> Result<Vec<User>, Error> {
         let agreement = self.agreement.clone();
         let settings = self.query(move |tables| {

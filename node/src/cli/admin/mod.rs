@@ -8,6 +8,7 @@ mod backup;
 mod buckets;
 mod connect;
 mod consent;
+mod explain;
 mod follow;
 mod import_users;
 mod incidents;
@@ -125,6 +126,9 @@ enum AdminCommand {
     /// Manage the rights of people and workloads that sign on through an issuer, and end their sessions.
     #[command(subcommand)]
     Roles(sign_on::RolesCommand),
+    /// Show whether an S3 request would be allowed, and the policy statement or limit that decides. Changes nothing.
+    /// Exits with 1 if it is denied; for a user, if it is denied with every key.
+    Explain(explain::ExplainArgs),
     /// List and rotate encryption keys.
     #[command(subcommand)]
     Keys(keys::KeysCommand),
@@ -334,6 +338,7 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
         AdminCommand::AccessKeys(command) => command.at(&way.open().await?, form).await?,
         AdminCommand::Issuers(command) => command.at(&way.open().await?, form).await?,
         AdminCommand::Roles(command) => command.at(&way.open().await?, form).await?,
+        AdminCommand::Explain(arguments) => return arguments.at(&way.open().await?, form).await,
         AdminCommand::Keys(command) => command.at(&mut way.open().await?, form).await?,
         AdminCommand::Import(arguments) => arguments.at(&way.open().await?, form).await?,
         AdminCommand::Migrate(arguments) => arguments.at(&way.open().await?, form).await?,

@@ -28,6 +28,7 @@ mod customer_key;
 mod decision;
 mod delete;
 mod errors;
+mod explain;
 mod export;
 mod external;
 mod footer;
@@ -63,6 +64,7 @@ pub use access::{AccessPolicy, CreateBuckets, UsableBucket, may_use, owned_bucke
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use body::ObjectBody;
 pub use bucket_limits::Owners;
+pub use explain::{Explanation, SimulatedRequest};
 pub(crate) use external::Source;
 pub use external::Stores;
 pub use footer::{Rewrite, WriteFacts, headers_of_footer, versioning_of_footer};

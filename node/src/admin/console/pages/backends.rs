@@ -12,6 +12,7 @@ use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     Page, action, badge, bar, card, count, destructive, empty, heading, prose, table, url,
 };
+use crate::admin::console::new_backend;
 use crate::human::{bytes, moment, span};
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
@@ -30,7 +31,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         .await?;
     let stored = backends.iter().map(|backend| backend.stored_bytes).sum();
     let content = html! {
-        (heading("Backends", html! { (bytes(stored)) " stored, replicas included" }, html! {}))
+        (heading("Backends", html! { (bytes(stored)) " stored, replicas included" }, new_backend::form(context)?))
         @for backend in backends.iter().filter(|backend| backend.state != BackendState::Removed) {
             section.card aria-label=(backend.name) {
                 (summary(context, backend, plan.cordoned.contains(&backend.name)))

@@ -1,15 +1,19 @@
 //! The pages, and the navigation between them.
 
+mod account;
 mod backends;
 mod browse;
 mod buckets;
 mod encryption;
+mod explain;
 mod jobs;
 mod logs;
 mod object;
 mod overview;
 mod properties;
+mod roles;
 mod settings;
+mod transfers;
 mod users;
 
 use http::StatusCode;
@@ -43,15 +47,19 @@ const fn section(
 }
 
 #[rustfmt::skip]
-pub(super) const SECTIONS: [Section; 8] = [
+pub(super) const SECTIONS: [Section; 12] = [
     section("", "Overview", Some("GetStatus"), "M3 12h4l3-8 4 16 3-8h4"),
     section("buckets", "Buckets", None, "M4 7l2 13h12l2-13M4 7c0-4 16-4 16 0s-16 4-16 0"),
     section("backends", "Backends", Some("ListBackends"), "M4 4h16v7H4zM4 13h16v7H4zM8 7.5h1M8 16.5h1"),
     section("users", "Users", Some("ListUsers"), "M8 8a4 4 0 1 0 8 0 4 4 0 1 0-8 0M4 21c0-8 16-8 16 0"),
+    section("roles", "Sign-on", Some("GetSignOn"), "M14 4h6v16h-6M3 12h11M10 8l4 4-4 4"),
+    section("explain", "Access check", Some("ExplainAccess"), "M12 3l8 3v6c0 5-4 8-8 9-4-1-8-4-8-9V6zM9 12l2 2 4-4"),
     section("encryption", "Encryption", Some("ListKeys"), "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3"),
     section("jobs", "Jobs", Some("ListJobs"), "M3 12a9 9 0 1 0 18 0 9 9 0 1 0-18 0M12 7v5l3 2"),
+    section("transfers", "Migrations", Some("ListRuns"), "M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4"),
     section("settings", "Settings", Some("GetSettings"), "M4 7h16M4 17h16M9 4v6M15 14v6"),
     section("logs", "Logs", Some("ListLogLines"), "M5 6h14M5 10h10M5 14h14M5 18h7"),
+    section("account", "Account", None, "M3 5h18v14H3zM7 10a2 2 0 1 0 4 0 2 2 0 1 0-4 0M6 16h6M15 10h3M15 14h3"),
 ];
 
 pub(super) async fn render(context: &ConsoleContext<'_>, path: &str) -> Reply {
@@ -64,8 +72,13 @@ pub(super) async fn render(context: &ConsoleContext<'_>, path: &str) -> Reply {
         "backends" => (path, backends::page(context).await),
         "users" => (path, users::list(context).await),
         "user" => ("users", users::one(context).await),
+        "roles" => (path, Box::pin(roles::page(context)).await),
+        "account" => (path, Box::pin(account::page(context)).await),
         "encryption" => (path, encryption::page(context).await),
         "jobs" => (path, jobs::page(context).await),
+        "explain" => (path, explain::page(context).await),
+        "transfers" => (path, transfers::page(context).await),
+        "skipped" => ("transfers", transfers::skipped(context).await),
         "settings" => (path, settings::page(context).await),
         "logs" => (path, logs::page(context).await),
         _ => (

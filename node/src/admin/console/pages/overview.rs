@@ -1,22 +1,55 @@
-//! Health, nodes and current traffic.
+//! Health, stored data, nodes and current traffic.
 
 use api::admin::proto::usage_server::Usage;
-use api::admin::proto::{Activity, ActivityInterval, GetActivityRequest};
+use api::admin::proto::{Activity, ActivityInterval, GetActivityRequest, RestorableSpan};
 use api::port::admin::{ClusterStatus, NodeStatus, Role};
 use maud::{Markup, html};
+use raft_machine::{Fault, ReadTables, queries};
 
 use crate::admin::console::charts::Chart;
 use crate::admin::console::context::{ConsoleContext, Problem};
-use crate::admin::console::html::{Page, badge, card, count, heading, prose, table, tile};
-use crate::human::{bytes, span};
+use crate::admin::console::html::{Page, badge, card_with, count, heading, notice, prose, table, tile};
+use crate::admin::console::invitations;
+use crate::admin::service::fault;
+use crate::human::{bytes, moment, span};
+
+/// The sums over all buckets and backends.
+#[derive(Default)]
+struct Totals {
+    objects: u64,
+    /// Of all versions, without replication.
+    bytes: u64,
+    backend_bytes: u64,
+}
+
+impl Totals {
+    fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
+        let mut totals = Self::default();
+        for (id, _) in queries::buckets_after(tables, None, usize::MAX)? {
+            let counters = queries::bucket_counters(tables, id)?;
+            totals.objects += counters.objects;
+            totals.bytes += counters.bytes;
+        }
+        for (id, _) in queries::backends(tables)? {
+            let counters = queries::backend_counters(tables, id)?;
+            totals.backend_bytes += counters.stored_bytes + counters.original_bytes;
+        }
+        Ok(totals)
+    }
+}
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let (node, _) = context.authorize("GetStatus")?;
+    let service = node.service()?;
     let (status, activity) = tokio::join!(
-        node.service()?.assess(),
+        service.assess(),
         context.call("GetActivity", Usage::get_activity, GetActivityRequest {})
     );
     let (status, redundancy) = status?;
+    // No read barrier, because this page must work without a leader.
+    let view = service.metadata.local();
+    let totals = tokio::task::spawn_blocking(move || Totals::read(&view)).await;
+    let totals = totals.map_err(Problem::internal)?.map_err(fault)?;
     let voters = || {
         status
             .nodes
@@ -34,14 +67,44 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             (tile("Leader", status.leader.as_deref().unwrap_or("None"), format!("Term {}", status.term)))
             (tile("Node failures survivable", survivable(redundancy.survivable_node_failures), format!("{up} of {total} voters reachable")))
             (tile("Backend failures survivable", survivable(redundancy.survivable_backend_failures), format!("Replication factor {}", redundancy.replication_factor)))
+        }
+        div.tiles {
+            (tile("Stored", bytes(totals.bytes), html! {
+                (count(totals.objects)) @if totals.objects == 1 { " object, " } @else { " objects, " } (bytes(totals.backend_bytes)) " on backends"
+            }))
+            (restorable(redundancy.restorable.as_ref()))
             (tile("Metadata backup", status.backup_age_ms.map_or_else(|| "None".to_owned(), |age| format!("{} ago", span(age))), "Automatic or manual"))
         }
+        @if let Some(restorable) = &redundancy.restorable { (backup_notes(restorable)) }
         (traffic(&activity?))
-        (card("Nodes", table("Nodes", &["Node", "Role", "S3 address", "Version", "Uptime", ">Log lag", ">Free disk"], html! {
+        (card_with("Nodes", invitations::form(context, service, &status.nodes), table("Nodes", &["Node", "Role", "S3 address", "Version", "Uptime", ">Log lag", ">Free disk"], html! {
             @for node in &status.nodes { (row(node)) }
         })))
+        (invitations::list(context, service)?)
     };
     Ok(Page::new("Overview", content).live())
+}
+
+fn restorable(restorable: Option<&RestorableSpan>) -> Markup {
+    let Some(restorable) = restorable else {
+        return tile("Restorable span", "None", "There is no automatic backup");
+    };
+    // Rounded up as in `admin status`, so that a restore to the first time as shown is inside the span.
+    let time = |millis: u64| moment(millis.next_multiple_of(1000));
+    let length = span(restorable.until_ms.saturating_sub(restorable.since_ms));
+    let range = format!("{} to {}", time(restorable.since_ms), time(restorable.until_ms));
+    tile("Restorable span", length, range)
+}
+
+fn backup_notes(restorable: &RestorableSpan) -> Markup {
+    html! {
+        @if let Some(reason) = &restorable.shortened_because {
+            (notice("info", "The restorable span is shortened", prose(&format!("It is less than `backup.restore_window`, because {reason}."))))
+        }
+        @if let Some(next) = restorable.delayed_until_ms {
+            (notice("warn", "The next backup is delayed", format!("A request budget delays it until {}.", moment(next))))
+        }
+    }
 }
 
 fn health(status: &ClusterStatus) -> Markup {

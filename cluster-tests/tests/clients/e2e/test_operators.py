@@ -1,0 +1,142 @@
+"""The overview, invitations, new backends and migrations, on a node that `holdfast init` has set up."""
+
+import json
+import re
+
+import pytest
+from browser import expect
+from cluster import Cluster, Key, unique
+from processes import eventually, serving, succeed
+
+PASSWORD = "password-of-the-console"
+
+
+def machine_options(name, folder, port):
+    return [f"--name={name}", "--address=127.0.0.1", "--listen=127.0.0.1", f"--config-dir={folder / 'etc'}",
+            f"--state-dir={folder / 'state'}", f"--s3-port={port}", f"--peer-port={port + 100}",
+            f"--admin-port={port + 200}"]
+
+
+class Machine(Cluster):
+    def admin(self, *arguments):
+        output = succeed([self.binary, "admin", f"--data-dir={self.folder / 'state/metadata'}", "--json", *arguments])
+        return json.loads(output or "null")
+
+    def backend(self, name):
+        return next((backend for backend in self.admin("backends", "list") if backend["name"] == name), {})
+
+
+@pytest.fixture
+def cluster(request, tmp_path):
+    """Each test gets its own node, because most change its backends or members."""
+    machine = Machine(request.config.option.holdfast, tmp_path, 1)
+    printed = succeed([machine.binary, "init", "--nodes=1", *machine_options("one", tmp_path, machine.port)])
+    variables = dict(line.split("=", 1) for line in printed.splitlines())
+    machine.root = Key(variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"])
+    (tmp_path / "old").mkdir()
+    config = tmp_path / "etc/config.yaml"
+    with config.open("a") as file:
+        print(f"ui: {{enabled: true, admin_key: admin, admin_secret: {PASSWORD}}}", file=file)
+        print(f"remotes: [{{name: old, path: {tmp_path / 'old'}}}]", file=file)
+    with serving([machine.binary, "serve", f"--config={config}"], machine.log, '"serving"'):
+        yield machine
+
+
+@pytest.fixture
+def ui(visit):
+    return visit(("admin", PASSWORD))
+
+
+@pytest.fixture
+def cloud(cluster, tmp_path_factory):
+    """Another cluster, as an S3 provider."""
+    with Cluster(cluster.binary, tmp_path_factory.mktemp("cloud"), 1).running({}) as other:
+        other.s3().create_bucket(Bucket="replicas")
+        yield other
+
+
+def add_backend(ui, kind, **fields):
+    dialog = ui.page.locator("dialog[open]")
+    dialog.locator(f"[name=type][value={kind}]").check()
+    for name, value in fields.items():
+        dialog.locator(f"[name={name}]").fill(value)
+    ui.check(f"add-backend-{kind}")
+    dialog.get_by_role("button", name="Add backend").click()
+
+
+def store_on(cluster, name, bucket):
+    """Writes an object while only the named backend takes replicas."""
+    eventually(lambda: cluster.backend(name).get("state") == "active", "the backend to become active")
+    cluster.admin("backends", "cordon", "one")
+    cluster.s3().put_object(Bucket=bucket, Key="a", Body=bytes(100_000))
+    assert cluster.backend(name)["replicas"] == 1
+
+
+def test_overview(ui, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="a", Body=bytes(20 << 10))
+    tiles = ui.page.locator(".tile")
+    expect(tiles.filter(has_text="on backends").locator("strong")).to_have_text("20 KiB")
+    expect(tiles.filter(has_text="Restorable span")).to_contain_text(re.compile("UTC to .* UTC"))
+    ui.check()
+
+
+def test_invited_node_joins(ui, cluster, bucket):
+    ui.act("Invite a node", "Join the new machine", fields={"lifetime": "24h"})
+    ui.check("invitation")
+    _, *join = ui.shown_values()[0].split()
+    second = Machine(cluster.binary, cluster.folder / "two", 1)
+    second.folder.mkdir()
+    succeed([second.binary, *join, *machine_options("two", second.folder, second.port)])
+    with serving([second.binary, "serve", f"--config={second.folder / 'etc/config.yaml'}"], second.log, '"serving"'):
+        assert [each["Name"] for each in second.s3(cluster.root).list_buckets()["Buckets"]] == [bucket]
+
+
+def test_revoke_invitation(ui, cluster):
+    ui.sees(cluster.admin("nodes", "invite")["id"])
+    ui.check()
+    ui.act("Revoke", "Invitation revoked", fields={})
+    assert cluster.admin("nodes", "tokens") == []
+
+
+def test_add_disk(ui, cluster, bucket):
+    (cluster.folder / "disk").mkdir()
+    ui.open("backends")
+    ui.act("Add backend", "A disk of a node")
+    add_backend(ui, "node", name="disk", path=str(cluster.folder / "disk"), quota="1GiB")
+    ui.sees("Backend added")
+    store_on(cluster, "disk", bucket)
+    assert cluster.backend("disk")["quota_bytes"] == 1 << 30
+
+
+def test_add_provider(ui, cluster, cloud, bucket):
+    ui.open("backends")
+    ui.act("Add backend", "A bucket at a provider")
+    ui.page.get_by_label("Use path-style addresses").check()
+    with ui.refused(409):
+        add_backend(ui, "s3", name="cloud", endpoint=cloud.endpoint(), bucket="replicas", access_key_id=cloud.root.id,
+                    secret_access_key="not-the-secret-key")
+        ui.sees("Nothing was changed")
+    add_backend(ui, "s3", secret_access_key=cloud.root.secret)
+    ui.sees("Backend added")
+    store_on(cluster, "cloud", bucket)
+
+
+def test_changes_need_an_admin(visit, cluster):
+    operator = visit(cluster.user(unique("operator"), "--role", "operator"))
+    expect(operator.page.get_by_role("button", name="Invite a node")).to_have_count(0)
+    for action in ["invite-node", "revoke-invitation", "add-backend"]:
+        assert operator.post(action, lifetime="1h").status == 403, action
+
+
+def test_follow_migration(ui, cluster, s3, bucket):
+    ui.follow("Migrations", "nav")
+    ui.sees("No migrations yet")
+    (cluster.folder / "old/a").write_text("hello")
+    transfer = cluster.admin("migrate", "old", "--bucket", bucket)
+    expect(ui.page.get_by_role("heading", name=f"{bucket} Done")).to_be_visible()
+    ui.sees("1 (5 B)")
+    ui.check()
+    assert s3.get_object(Bucket=bucket, Key="a")["Body"].read() == b"hello"
+    ui.open(f"skipped?bucket={bucket}&id={transfer['id']}")
+    ui.sees("No more skipped objects")
+    ui.check()

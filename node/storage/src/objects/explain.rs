@@ -1,0 +1,331 @@
+//! Decides a request without making it, and words the result. The verdict is that of [`Decision`].
+
+mod limits;
+
+use api::documents::{Audience, Permission};
+use api::port::{BucketName, Caller, Error, Intent, VersionId, WriteConditions};
+use api::s3::ErrorCode;
+use raft_machine::ReadTables;
+use raft_machine::queries::{self, Lookup};
+use raft_types::records::{DocumentKind, ObjectRecord};
+use serde_json::Value;
+
+use super::access::may_create;
+use super::authorize::Guarded;
+use super::decision::{Decision, Step};
+use super::errors::state_fault;
+use super::gateway::Gateway;
+use super::translate;
+use crate::metadata::RequestView;
+
+/// The page size of a listing that states none.
+const DEFAULT_PAGE: u32 = 1_000;
+
+/// A request that is decided but not made.
+#[derive(Debug, Clone)]
+pub struct SimulatedRequest {
+    /// `None` for CreateBucket, which no bucket policy decides.
+    pub permission: Option<Permission>,
+    /// The bucket.
+    pub bucket: BucketName,
+    /// An object's key, a listing's prefix, or empty.
+    pub key: String,
+    /// The version that the request names.
+    pub version: Option<VersionId>,
+    /// The size of a write.
+    pub size: u64,
+}
+
+/// Why a request is allowed or denied.
+#[derive(Debug)]
+pub struct Explanation {
+    /// Whether it is allowed.
+    pub is_allowed: bool,
+    /// A stable name for what decides.
+    pub cause: &'static str,
+    /// The cause and its remedy, in words.
+    pub reason: String,
+    /// The JSON of the policy statement that decides.
+    pub statement: Option<String>,
+}
+
+impl Explanation {
+    /// The cause of a request outside the limits of its access key or role.
+    pub const KEY_LIMITS: &'static str = "key_limits";
+
+    /// A denial that no policy statement causes.
+    pub fn denied(cause: &'static str, reason: impl Into<String>) -> Self {
+        Self {
+            is_allowed: false,
+            cause,
+            reason: reason.into(),
+            statement: None,
+        }
+    }
+}
+
+impl Gateway {
+    /// Explains the decision on a request. This reveals policies and objects, so it is for operators only.
+    ///
+    /// # Errors
+    /// The bucket is passed through, the version id is invalid, or the state cannot be read.
+    pub async fn explain(
+        &self,
+        view: &RequestView,
+        caller: Caller,
+        request: SimulatedRequest,
+    ) -> Result<Explanation, Error> {
+        let passed = &self.parts.limits.pass_through_buckets;
+        if passed.iter().any(|name| name == request.bucket.as_str()) {
+            return Err(Error::refused(
+                ErrorCode::InvalidArgument,
+                "this bucket is passed through, so its provider decides; check the policy there",
+            ));
+        }
+        let Some(permission) = request.permission else {
+            return self.explain_creation(view, &caller, &request.bucket).await;
+        };
+        let caller = with_intent(caller, permission, request.version.as_ref());
+        let explained = view.decide_on_disk(self.clone(), move |view, gateway| {
+            gateway.explain_permission(view.tables(), &caller, permission, &request)
+        });
+        Ok(explained.await?.1)
+    }
+
+    async fn explain_creation(
+        &self,
+        view: &RequestView,
+        caller: &Caller,
+        bucket: &BucketName,
+    ) -> Result<Explanation, Error> {
+        if !may_create(&*self.policy(), caller, bucket.as_str()) {
+            return Ok(Explanation::denied(
+                "create_buckets",
+                "The caller needs `create_buckets`, and the action write on the whole bucket.",
+            ));
+        }
+        let taken = || Explanation::denied("name_taken", "This name is in use or reserved. Choose another.");
+        let reserved = &self.parts.limits.reserved_buckets;
+        let is_reserved = reserved.iter().any(|name| name == bucket.as_str());
+        let Some(name) = translate::bucket_name(bucket).filter(|_| !is_reserved) else {
+            return Ok(taken());
+        };
+        let lookup = view.decide(name, |view, name| {
+            queries::bucket_by_name(view.tables(), name).map_err(state_fault)
+        });
+        let (name, existing) = lookup.await?;
+        if existing.is_some() {
+            return Ok(taken());
+        }
+        let checked = self.check_bucket_name(view, caller, &name).await;
+        Ok(denial("name_taken", checked)?.unwrap_or_else(|| Explanation {
+            is_allowed: true,
+            cause: "create_buckets",
+            reason: "The caller may create buckets, and this name is free.".to_owned(),
+            statement: None,
+        }))
+    }
+
+    fn explain_permission(
+        &self,
+        tables: &impl ReadTables,
+        caller: &Caller,
+        permission: Permission,
+        request: &SimulatedRequest,
+    ) -> Result<Explanation, Error> {
+        let guarded = match self.guarded(tables, caller, &request.bucket) {
+            Err(Error::NoSuchBucket | Error::AccessDenied) => {
+                return Ok(Explanation::denied(
+                    "no_such_bucket",
+                    "This bucket does not exist. A caller that could neither use nor create it gets AccessDenied.",
+                ));
+            }
+            other => other?,
+        };
+        let object = find_object(tables, &guarded, request)?;
+        let users = self.policy();
+        let decision = Decision {
+            users: &*users,
+            caller,
+            guarded: &guarded,
+            permission,
+            key: &request.key,
+            object: object.as_deref().filter(|_| needs_object(permission)),
+        };
+        let explanation = describe(&decision);
+        if !explanation.is_allowed {
+            return Ok(explanation);
+        }
+        let limit = self.explain_limits(tables, &decision, object.as_deref(), request.size)?;
+        Ok(limit.unwrap_or(explanation))
+    }
+}
+
+/// The explanation of a check that refuses with its own message.
+fn denial(cause: &'static str, checked: Result<(), Error>) -> Result<Option<Explanation>, Error> {
+    match checked {
+        Err(Error::Refused(refusal)) => Ok(Some(Explanation::denied(cause, refusal.message))),
+        other => other.map(|()| None),
+    }
+}
+
+/// Sets the condition keys of the plainest request that needs the permission.
+fn with_intent(caller: Caller, permission: Permission, version: Option<&VersionId>) -> Caller {
+    match permission {
+        Permission::PutObject => caller.intending(Intent::Put(&WriteConditions::default())),
+        _ if permission.is_listing() => caller.intending(Intent::List(None, DEFAULT_PAGE)),
+        // Like a read, a plain deletion or change states nothing but its version.
+        _ => caller.intending(Intent::Read(version)),
+    }
+}
+
+/// Whether the request works on an existing version, whose tags and ACL are then part of the decision.
+fn needs_object(permission: Permission) -> bool {
+    permission.is_on_object()
+        && !matches!(
+            permission,
+            Permission::PutObject
+                | Permission::DeleteObject
+                | Permission::DeleteObjectVersion
+                | Permission::BypassGovernanceRetention
+                | Permission::AbortMultipartUpload
+                | Permission::ListMultipartUploadParts
+        )
+}
+
+fn stored_key(key: &str) -> Option<raft_types::ObjectKey> {
+    key.parse().ok()
+}
+
+fn find_object(
+    tables: &impl ReadTables,
+    guarded: &Guarded,
+    request: &SimulatedRequest,
+) -> Result<Option<Box<ObjectRecord>>, Error> {
+    let Some(key) = stored_key(&request.key) else {
+        return Ok(None);
+    };
+    let version = request
+        .version
+        .as_ref()
+        .map(translate::version_name)
+        .transpose()?;
+    match queries::lookup(tables, guarded.bucket.id, &key, version.as_ref()).map_err(state_fault)? {
+        Lookup::Object(object) => Ok(Some(object)),
+        Lookup::DeleteMarker(_) | Lookup::Nothing => Ok(None),
+    }
+}
+
+fn describe(decision: &Decision<'_>) -> Explanation {
+    let verdict = decision.verdict();
+    let is_allowed = verdict.basis().is_some();
+    let index = verdict.statement.filter(|_| {
+        matches!(
+            verdict.step,
+            Step::PolicyDeny | Step::PolicyAllow | Step::PolicyRestricted
+        )
+    });
+    let statement = index.map_or_else(
+        || "The bucket policy".to_owned(),
+        |index| format!("Statement {} of the bucket policy", index + 1),
+    );
+    let (cause, reason) = match verdict.step {
+        Step::KeyLimits => outside_limits(decision),
+        Step::ExpectedOwner => (
+            "expected_owner",
+            "The request expects another bucket owner.".to_owned(),
+        ),
+        Step::SessionPolicy => (
+            "session_policy",
+            "The session policy does not allow it.".to_owned(),
+        ),
+        Step::Exempt => (
+            "exempt",
+            "No policy keeps an admin from a bucket's configuration, or an owner from its policy.".to_owned(),
+        ),
+        Step::PolicyDeny => (
+            "policy_deny",
+            format!("{statement} denies it. A Deny overrides every grant."),
+        ),
+        Step::Membership => (
+            "member",
+            "The caller owns the bucket or was granted access to it.".to_owned(),
+        ),
+        Step::PolicyAllow => ("policy_allow", format!("{statement} allows it.")),
+        Step::PolicyRestricted => (
+            "public_access_block",
+            format!(
+                "{statement} would allow it, but the policy is public, and public access is blocked for the bucket or the cluster."
+            ),
+        ),
+        Step::Acl => (
+            "acl",
+            "The ACL of the bucket or of the object grants it.".to_owned(),
+        ),
+        Step::NoGrant => ("no_grant", without_grant(decision)),
+    };
+    Explanation {
+        is_allowed,
+        cause,
+        reason,
+        statement: index.and_then(|index| statement_json(decision.guarded, index)),
+    }
+}
+
+fn outside_limits(decision: &Decision<'_>) -> (&'static str, String) {
+    let name = decision.permission.name();
+    if decision.caller.is_anonymous() {
+        return if decision.permission.audience() == Audience::Anyone {
+            let reason = "The cluster setting `block_public_access` denies all anonymous requests.";
+            ("public_access_block", reason.to_owned())
+        } else {
+            (
+                "anonymous",
+                format!("{name} needs a signed request, whatever a policy or ACL says."),
+            )
+        };
+    }
+    let actions = Vec::from_iter(
+        decision
+            .permission
+            .key_actions()
+            .iter()
+            .map(|action| action.name()),
+    );
+    let needs = if actions.is_empty() {
+        "access".to_owned()
+    } else {
+        actions.join(" and ")
+    };
+    let bucket = &decision.guarded.bucket.record.name;
+    let key = decision.key;
+    let reason = format!("{name} needs {needs} on `{bucket}/{key}`, which is outside the caller's limits.");
+    (Explanation::KEY_LIMITS, reason)
+}
+
+fn without_grant(decision: &Decision<'_>) -> String {
+    let lacks = if decision.caller.is_anonymous() {
+        "The request is anonymous".to_owned()
+    } else if decision.permission.audience() == Audience::Owners {
+        format!(
+            "This is reserved to the bucket's owner, {}",
+            decision.guarded.bucket.record.owner
+        )
+    } else {
+        "The caller neither owns the bucket nor was granted access to it".to_owned()
+    };
+    let policy = match decision.guarded.documents.policy {
+        Some(_) => "No Allow of the bucket policy matches this caller, action, resource and connection",
+        None => "The bucket has no policy",
+    };
+    format!("{lacks}. {policy}, and no ACL in force grants it.")
+}
+
+fn statement_json(guarded: &Guarded, index: usize) -> Option<String> {
+    let policy: Value = serde_json::from_str(guarded.documents.text(DocumentKind::Policy)?).ok()?;
+    let statement = match policy.get("Statement")? {
+        Value::Array(statements) => statements.get(index)?,
+        single => single,
+    };
+    serde_json::to_string_pretty(statement).ok()
+}

@@ -1,0 +1,124 @@
+//! What can still refuse a request that the access decision allows.
+
+use std::time::Duration;
+
+use api::documents::Permission;
+use api::port::Error;
+use raft_machine::{ReadTables, queries};
+use raft_types::records::{Action, DocumentKind, ObjectRecord, RetentionMode};
+use raft_types::{Command, MillisUtc};
+
+use super::{Explanation, denial, needs_object, stored_key};
+use crate::objects::access::owned_bucket;
+use crate::objects::authorize::Basis;
+use crate::objects::decision::Decision;
+use crate::objects::errors::state_fault;
+use crate::objects::gateway::Gateway;
+
+impl Gateway {
+    pub(super) fn explain_limits(
+        &self,
+        tables: &impl ReadTables,
+        decision: &Decision<'_>,
+        object: Option<&ObjectRecord>,
+        size: u64,
+    ) -> Result<Option<Explanation>, Error> {
+        let actions = decision.permission.key_actions();
+        let is_write = actions.contains(&Action::Write) || actions.contains(&Action::Delete);
+        if is_write && queries::rebuild_pending(tables).map_err(state_fault)? {
+            let reason =
+                "The cluster is read-only until its rebuild is accepted. See `holdfast admin rebuild`.";
+            return Ok(Some(Explanation::denied("read_only", reason)));
+        }
+        if is_declared(tables, decision)? {
+            let reason = "This is declared in the configuration. Change it there, under `buckets`.";
+            return Ok(Some(Explanation::denied("declared", reason)));
+        }
+        let bucket = &decision.guarded.bucket;
+        match (decision.permission, object) {
+            (Permission::PutObject, _) => {
+                let key = stored_key(decision.key);
+                denial(
+                    "quota",
+                    self.check_bucket_quota(tables, bucket, key.as_ref(), size),
+                )
+            }
+            (Permission::DeleteBucket, _) => {
+                let owned = owned_bucket(decision.users, decision.caller, bucket.clone());
+                let reason = format!("Only its owner, {}, can delete the bucket.", bucket.record.owner);
+                Ok(owned.is_err().then(|| Explanation::denied("not_owner", reason)))
+            }
+            (Permission::DeleteObjectVersion, Some(object)) => self.explain_lock(tables, decision, object),
+            (permission, None) if needs_object(permission) => Ok(self.explain_absence(decision)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Only members, and those who could list a key, learn that it is missing.
+    fn explain_absence(&self, decision: &Decision<'_>) -> Option<Explanation> {
+        let decide =
+            |permission| self.decide(decision.caller, decision.guarded, permission, decision.key, None);
+        let is_revealed = decide(decision.permission) == Ok(Basis::Membership)
+            || decide(Permission::ListBucket).is_ok_and(|basis| basis != Basis::Membership);
+        let reason = "This would be allowed, but the object does not exist. Without s3:ListBucket, the caller gets \
+                      AccessDenied instead of NoSuchKey.";
+        (!is_revealed).then(|| Explanation::denied("no_such_key", reason))
+    }
+
+    fn explain_lock(
+        &self,
+        tables: &impl ReadTables,
+        decision: &Decision<'_>,
+        object: &ObjectRecord,
+    ) -> Result<Option<Explanation>, Error> {
+        let Some(attributes) = object.attributes() else {
+            return Ok(None);
+        };
+        if attributes.legal_hold {
+            let reason = "This version is under legal hold. Lift the hold first.";
+            return Ok(Some(Explanation::denied("legal_hold", reason)));
+        }
+        let now = self.lock_time(tables)?;
+        let Some(retention) = attributes
+            .retention
+            .filter(|retention| now < Some(retention.until))
+        else {
+            return Ok(None);
+        };
+        let remedy = if retention.mode != RetentionMode::Governance {
+            "Compliance mode cannot be bypassed."
+        } else if self.bypasses_governance(decision.caller, decision.guarded, decision.key) {
+            return Ok(None);
+        } else {
+            "A caller with s3:BypassGovernanceRetention can ask to bypass it."
+        };
+        let until = jiff::Timestamp::from_millisecond(retention.until.0.cast_signed())
+            .unwrap_or(jiff::Timestamp::MAX);
+        let reason = format!("Object Lock retains this version until {until}. {remedy}");
+        Ok(Some(Explanation::denied("retention", reason)))
+    }
+
+    /// The time to which a deletion would first advance the lock clock.
+    fn lock_time(&self, tables: &impl ReadTables) -> Result<Option<MillisUtc>, Error> {
+        let stored = queries::lock_clock(tables).map_err(state_fault)?;
+        Ok(match self.lock_clock.observe(stored, Duration::ZERO) {
+            Some(Command::AdvanceLockClock(advance)) => Some(advance.to),
+            _ => stored,
+        })
+    }
+}
+
+/// Whether the request changes something that the configuration declares.
+fn is_declared(tables: &impl ReadTables, decision: &Decision<'_>) -> Result<bool, Error> {
+    let bucket = &decision.guarded.bucket;
+    let declaration = queries::declaration(tables, bucket.id).map_err(state_fault)?;
+    let has = |kind: DocumentKind| declaration.kinds.contains(&kind);
+    Ok(match decision.permission {
+        Permission::DeleteBucket => decision.users.is_configured(bucket.record.name.as_str()),
+        Permission::PutBucketVersioning => declaration.versioning.is_some(),
+        Permission::PutBucketPolicy | Permission::DeleteBucketPolicy => has(DocumentKind::Policy),
+        Permission::PutBucketCORS => has(DocumentKind::Cors),
+        Permission::PutLifecycleConfiguration => has(DocumentKind::Lifecycle),
+        _ => false,
+    })
+}
