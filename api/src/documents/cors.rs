@@ -1,5 +1,7 @@
 //! CORS rules.
 
+mod fields;
+
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,
@@ -9,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Invalid, invalid, xml};
 use crate::s3::ErrorCode;
+pub use fields::CorsFields;
 
 const MAX_RULES: usize = 100;
 /// Headers that a preflight may ask for. No request may have more.
@@ -22,7 +25,7 @@ pub struct Cors {
     rules: Vec<Rule>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 struct Rule {
     #[serde(rename = "ID", skip_serializing_if = "Option::is_none")]

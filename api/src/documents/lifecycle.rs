@@ -1,5 +1,7 @@
 //! Lifecycle rules. Times are in milliseconds since 1970, and `day` is the length of a day in milliseconds.
 
+mod fields;
+
 use std::collections::HashSet;
 
 use raft_types::records::MetadataPair;
@@ -9,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::tagging::Tag;
 use super::{Invalid, invalid, parse_time, xml};
 use crate::s3::ErrorCode;
+pub use fields::LifecycleFields;
 
 /// The length of a real day.
 pub const DAY_MILLIS: u64 = 86_400_000;

@@ -2,14 +2,14 @@
 
 use api::admin::proto::ListBucketsRequest;
 use api::admin::proto::buckets_server::Buckets;
-use api::port::ListBuckets;
+use api::port::{BucketName, ListBuckets};
 use maud::html;
 
 use crate::admin::buckets::by_names;
+use crate::admin::console::bucket_settings::PublicBuckets;
+use crate::admin::console::bucket_settings::general::create_dialog;
 use crate::admin::console::context::{ConsoleContext, Problem};
-use crate::admin::console::html::{
-    Page, badge, count, dialog, empty, heading, input, name, next_page, table, url,
-};
+use crate::admin::console::html::{Page, badge, count, empty, heading, name, next_page, table, url};
 use crate::human::{bytes, moment};
 use crate::objects::{CreateBuckets, may_use};
 
@@ -46,9 +46,14 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             next,
         )
     };
+    let names: Vec<_> = buckets
+        .iter()
+        .flat_map(|bucket| BucketName::new(bucket.name.as_str()))
+        .collect();
+    let public = PublicBuckets::among(context, names).await;
     let create = html! {
         @if context.policy.create_buckets(key) == CreateBuckets::Allowed {
-            (dialog("Create bucket", "create-bucket", input("Name", "bucket", "", "3 to 63 lower-case letters, digits, dots and hyphens.")))
+            (create_dialog())
         }
     };
     let rows = html! {
@@ -57,7 +62,10 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 th scope="row" {
                     @if may_use(&*context.policy, &context.caller, &bucket.name, Some(&bucket.owner)) {
                         a href=(url("browse", &[("bucket", &bucket.name)])) { (bucket.name) }
+                    } @else if context.may("SetBucketOwner") {
+                        a href=(url("properties", &[("bucket", &bucket.name)])) { (bucket.name) }
                     } @else { (bucket.name) }
+                    (public.badge(&bucket.name))
                 }
                 @if context.may("ListBuckets") || context.policy.prefixes(key, &bucket.name).is_empty() {
                     td.number { (count(bucket.objects)) } td.number { (count(bucket.versions)) } td.number { (bytes(bucket.bytes)) }

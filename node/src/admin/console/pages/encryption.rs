@@ -2,8 +2,10 @@
 
 use api::admin::proto::ListKeysRequest;
 use api::admin::proto::keys_server::Keys;
+use api::port::BucketName;
 use maud::html;
 
+use crate::admin::console::bucket_settings::PublicBuckets;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     Page, action, badge, card, count, empty, heading, next_page, prose, table, url,
@@ -20,6 +22,12 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             },
         )
         .await?;
+    let names: Vec<_> = keys
+        .buckets
+        .iter()
+        .flat_map(|key| BucketName::new(&key.bucket))
+        .collect();
+    let public = PublicBuckets::among(context, names).await;
     let masters = html! {
         @for key in &keys.master_keys {
             tr {
@@ -36,7 +44,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let buckets = html! {
         @for key in &keys.buckets {
             tr {
-                th scope="row" { (key.bucket) }
+                th scope="row" { (key.bucket) (public.badge(&key.bucket)) }
                 td.number { (key.version) }
                 td { (moment(key.created_ms)) }
                 td.number { (count(key.data_keys + key.stale_data_keys)) }

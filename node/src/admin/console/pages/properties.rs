@@ -1,67 +1,74 @@
-//! The configuration of a bucket, read-only. S3 clients change it.
+//! The configuration of a bucket. Each card needs the permission to read what it shows.
 
-use api::documents::{Permission, lock_document};
-use api::port::Error;
-use maud::html;
-use raft_types::records::DocumentKind;
+use api::documents::Permission;
+use api::port::{BucketSettings, Error};
+use maud::{Markup, html};
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::records::Declaration;
 
 use super::browse::Browser;
+use crate::admin::console::bucket_settings::{
+    BucketView, access, cors, emptying, general, lifecycle, ownership, policy,
+};
 use crate::admin::console::context::{ConsoleContext, Problem};
-use crate::admin::console::html::{Page, badge, card, name};
-use crate::human::printable;
+use crate::admin::console::html::Page;
+use crate::admin::service::fault;
 
-/// Object Lock is not one of the documents.
-const SECTIONS: [(&str, Permission, Option<DocumentKind>); 8] = [
-    ("Tags", Permission::GetBucketTagging, Some(DocumentKind::Tagging)),
-    ("Object Lock", Permission::GetBucketObjectLockConfiguration, None),
-    ("Policy", Permission::GetBucketPolicy, Some(DocumentKind::Policy)),
-    (
-        "Public access block",
-        Permission::GetBucketPublicAccessBlock,
-        Some(DocumentKind::PublicAccessBlock),
-    ),
-    (
-        "Ownership controls",
-        Permission::GetBucketOwnershipControls,
-        Some(DocumentKind::Ownership),
-    ),
-    ("ACL", Permission::GetBucketAcl, Some(DocumentKind::Acl)),
-    (
-        "Lifecycle rules",
-        Permission::GetLifecycleConfiguration,
-        Some(DocumentKind::Lifecycle),
-    ),
-    ("CORS", Permission::GetBucketCORS, Some(DocumentKind::Cors)),
+type Card = (Permission, fn(&BucketView<'_>, &BucketSettings) -> Markup);
+
+const WIDE: &[Card] = &[
+    (Permission::GetBucketPolicy, policy::card),
+    (Permission::GetLifecycleConfiguration, lifecycle::card),
+    (Permission::GetBucketCORS, cors::card),
+];
+
+const NARROW: &[Card] = &[
+    (Permission::GetBucketObjectLockConfiguration, general::lock_card),
+    (Permission::GetBucketVersioning, general::versioning_card),
+    (Permission::GetBucketLocation, ownership::card),
+    (Permission::GetBucketTagging, general::tags_card),
+    (Permission::GetBucketPublicAccessBlock, access::block_card),
+    (Permission::GetBucketAcl, access::acl_card),
+    (Permission::GetBucketVersioning, emptying::card),
+    (Permission::GetBucketOwnershipControls, access::controls_card),
 ];
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let browser = Browser::open(context).await?;
-    let mut cards = Vec::new();
-    for (title, permission, kind) in SECTIONS {
-        let bucket = match context.store.settings(&browser.bucket, permission).await {
-            Err(Error::AccessDenied) => continue,
-            settings => settings?,
-        };
-        let documents = &bucket.documents;
-        let lock = bucket.lock.map(lock_document);
-        let is_public = match kind {
-            Some(DocumentKind::Policy) => documents.policy.as_ref().is_some_and(|policy| policy.is_public()),
-            Some(DocumentKind::Acl) => documents.grants.iter().any(|grant| grant.is_public()),
-            _ => false,
-        };
-        cards.push(card(title, html! {
-            @if is_public { p { (badge("warn", "Grants public access")) } }
-            @match kind.map_or(lock.as_deref(), |kind| documents.text(kind)) {
-                None => p { "Not set." },
-                Some(_) if kind == Some(DocumentKind::Tagging) => dl { @for tag in &documents.tags { dt { (name(&tag.name)) } dd { (name(&tag.value)) } } },
-                Some(text) => pre tabindex="0" { (printable(&text.replace("><", ">\n<"))) },
-            }
-        }));
-    }
-    if cards.is_empty() {
+    let bucket = &browser.bucket;
+    let rights = context.store.rights(bucket).await?;
+    let service = context.console.administrator.service()?;
+    let declaration = declaration(&service.metadata.local(), bucket.as_str()).map_err(fault)?;
+    let view = BucketView {
+        context,
+        bucket,
+        rights,
+        declaration,
+    };
+    let wide = render(&view, WIDE).await?;
+    let narrow = render(&view, NARROW).await?;
+    if wide.0.is_empty() && narrow.0.is_empty() {
         return Err(Error::AccessDenied.into());
     }
-    let content =
-        html! { header.heading { (browser.breadcrumbs("")) } div.columns { @for card in cards { (card) } } };
-    Ok(Page::new(format!("{} properties", browser.bucket), content))
+    let content = html! { header.heading { (browser.breadcrumbs("")) } (wide) div.columns { (narrow) } };
+    Ok(Page::new(format!("{bucket} properties"), content))
+}
+
+async fn render(view: &BucketView<'_>, cards: &[Card]) -> Result<Markup, Error> {
+    let mut shown = Vec::new();
+    for (permission, card) in cards {
+        match view.context.store.settings(view.bucket, *permission).await {
+            Err(Error::AccessDenied) => {}
+            settings => shown.push(card(view, &settings?)),
+        }
+    }
+    Ok(html! { @for card in shown { (card) } })
+}
+
+fn declaration(tables: &impl ReadTables, bucket: &str) -> Result<Option<Declaration>, Fault> {
+    let Ok(bucket) = raft_types::BucketName::new(bucket) else {
+        return Ok(None);
+    };
+    let found = queries::bucket_by_name(tables, &bucket)?;
+    found.map(|(id, _)| queries::declaration(tables, id)).transpose()
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::documents::{BucketDocuments, DAY_MILLIS, Rule};
+use api::documents::{BucketDocuments, DAY_MILLIS, Lifecycle, Rule};
 use bytes::Bytes;
 use node_common::AutomationSettings;
 use raft_machine::queries::{
@@ -80,13 +80,31 @@ impl ExpiryScan {
         after: Bytes,
         now: u64,
     ) -> Result<Option<Self>, Fault> {
-        let root = format!("{}/", record.name);
         let mut stored = queries::bucket_documents(tables, bucket)?;
         stored.retain(|document| document.kind == DocumentKind::Lifecycle);
         let documents = BucketDocuments::parse(record.name.as_str(), stored).unwrap_or_else(|error| {
             tracing::error!(bucket = %record.name, %error, "the stored lifecycle rules are invalid and are skipped");
             BucketDocuments::default()
         });
+        let lifecycle = documents.lifecycle.as_ref();
+        Ok(Self::with_rules(
+            settings,
+            lifecycle,
+            (bucket, record),
+            after,
+            now,
+        ))
+    }
+
+    /// Like [`new`](Self::new), with `lifecycle` in place of the bucket's stored rules.
+    pub fn with_rules(
+        settings: &AutomationSettings,
+        lifecycle: Option<&Lifecycle>,
+        (bucket, record): (BucketId, &BucketRecord),
+        after: Bytes,
+        now: u64,
+    ) -> Option<Self> {
+        let root = format!("{}/", record.name);
         let configured = settings.rules.iter().filter_map(|(prefix, days)| {
             let within = prefix
                 .strip_prefix(&root)
@@ -97,9 +115,8 @@ impl ExpiryScan {
                 *days,
             ))
         });
-        let rules: Vec<_> = documents
-            .lifecycle
-            .iter()
+        let rules: Vec<_> = lifecycle
+            .into_iter()
             .flat_map(|lifecycle| lifecycle.enabled().cloned())
             .chain(configured)
             .collect();
@@ -107,7 +124,7 @@ impl ExpiryScan {
         let prefix = prefixes
             .reduce(|one, other| &one[..one.iter().zip(other).take_while(|(a, b)| a == b).count()])
             .map(Bytes::copy_from_slice);
-        Ok(prefix.map(|prefix| Self {
+        prefix.map(|prefix| Self {
             bucket,
             sources: RuleSources {
                 documents_revision: record.documents_revision,
@@ -132,7 +149,7 @@ impl ExpiryScan {
             page_rows: 0,
             done: after.clone(),
             last: after,
-        }))
+        })
     }
 
     /// Limits the scan to uploads and the versions of `keys`. No other version may expire before `next_due`.

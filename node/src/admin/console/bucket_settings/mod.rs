@@ -1,0 +1,142 @@
+//! The cards of a bucket's properties page, each with the actions that its forms post to.
+
+pub(super) mod access;
+pub(super) mod cors;
+mod document;
+pub(super) mod emptying;
+mod fields;
+pub(super) mod general;
+pub(super) mod lifecycle;
+pub(super) mod ownership;
+pub(super) mod policy;
+mod preview;
+mod statements;
+
+use api::documents::Permission;
+use api::port::{BucketName, BucketSettings};
+use http::StatusCode;
+use maud::{Markup, html};
+use raft_types::records::Declaration;
+
+use super::actions::Done;
+use super::context::{ConsoleContext, Problem};
+use super::html::{badge, url};
+use crate::objects::BucketRights;
+use document::{Document, digest};
+pub(super) use emptying::{all_uploads, all_versions};
+pub(super) use preview::ExpiryPreview;
+
+pub(super) async fn run(
+    context: &ConsoleContext<'_>,
+    action: &str,
+    bucket: &BucketName,
+) -> Result<Done, Problem> {
+    match action {
+        "create-bucket" => general::create(context, bucket).await,
+        "bucket-tags" => general::save_tags(context, bucket).await,
+        "bucket-lock" => general::save_lock(context, bucket).await,
+        "bucket-policy" => policy::save(context, bucket).await,
+        "bucket-public" => policy::publish(context, bucket).await,
+        "bucket-share" => policy::share(context, bucket).await,
+        "remove-statement" => policy::remove(context, bucket).await,
+        "bucket-private" => policy::make_private(context, bucket).await,
+        "bucket-block" => access::save_block(context, bucket).await,
+        "cors-rule" => cors::save(context, bucket).await,
+        "remove-cors-rule" => cors::remove(context, bucket).await,
+        "lifecycle-rule" => lifecycle::save(context, bucket).await,
+        "remove-lifecycle-rule" => lifecycle::remove(context, bucket).await,
+        "preview-lifecycle" => Box::pin(preview::run(context, bucket)).await,
+        "empty-bucket" => Box::pin(emptying::run(context, bucket)).await,
+        "bucket-owner" => ownership::save_owner(context, bucket).await,
+        "bucket-quota" => Box::pin(ownership::save_quota(context, bucket)).await,
+        _ => Err(Problem::new(StatusCode::NOT_FOUND, "There is no such action.")),
+    }
+}
+
+/// Marks the public buckets of a page.
+pub(super) struct PublicBuckets(Vec<BucketName>);
+
+impl PublicBuckets {
+    /// Marks none if the lookup fails: the page's own calls report the cause.
+    pub(super) async fn among(context: &ConsoleContext<'_>, buckets: Vec<BucketName>) -> Self {
+        if context.policy.blocks_public_access() {
+            return Self(Vec::new());
+        }
+        let lookup = context.store.public_buckets(buckets, context.may("ListBuckets"));
+        Self(Box::pin(lookup).await.unwrap_or_default())
+    }
+
+    pub(super) fn badge(&self, bucket: &str) -> Markup {
+        html! { @if self.0.iter().any(|public| public.as_str() == bucket) { " " (badge("warn", "Public")) } }
+    }
+}
+
+/// Empty unless the bucket is public.
+pub(super) async fn public_badge(context: &ConsoleContext<'_>, bucket: &BucketName) -> Markup {
+    PublicBuckets::among(context, vec![bucket.clone()])
+        .await
+        .badge(bucket.as_str())
+}
+
+/// What the cards need besides the settings that they show.
+pub(super) struct BucketView<'a> {
+    pub(super) context: &'a ConsoleContext<'a>,
+    pub(super) bucket: &'a BucketName,
+    pub(super) rights: BucketRights,
+    pub(super) declaration: Option<Declaration>,
+}
+
+impl BucketView<'_> {
+    fn can(&self, permission: Permission) -> bool {
+        self.rights.can(permission, "")
+    }
+
+    fn url(&self, action: &str, fields: &[(&str, &str)]) -> String {
+        url(action, &[&[("bucket", self.bucket.as_str())], fields].concat())
+    }
+
+    fn editor(&self, document: &Document, settings: &BucketSettings) -> Editor {
+        let is_declared = self
+            .declaration
+            .iter()
+            .any(|declared| declared.kinds.contains(&document.kind));
+        Editor {
+            bucket: self.bucket.to_string(),
+            seen: digest(document.text(settings)),
+            is_declared,
+            is_allowed: !is_declared && self.can(document.put.permission),
+        }
+    }
+}
+
+/// Builds the controls of one document.
+struct Editor {
+    bucket: String,
+    /// The digest of the document that the page shows.
+    seen: String,
+    is_declared: bool,
+    is_allowed: bool,
+}
+
+impl Editor {
+    fn target(&self, action: &str) -> String {
+        url(action, &[("bucket", &self.bucket), ("seen", &self.seen)])
+    }
+
+    fn rule_target(&self, action: &str, index: usize) -> String {
+        format!("{}&rule={index}", self.target(action))
+    }
+
+    /// The controls, if they can work.
+    fn offer(&self, controls: Markup) -> Markup {
+        html! { @if self.is_allowed { (controls) } @else if self.is_declared { (declared()) } }
+    }
+}
+
+fn declared() -> Markup {
+    badge("", "Set in the configuration")
+}
+
+fn not_set(meaning: &str) -> Markup {
+    html! { p.hint { "Not set. " (meaning) } }
+}

@@ -1,0 +1,161 @@
+//! The owner and the quota of a bucket, which admins change.
+
+use api::admin::proto::BucketOwner;
+use api::admin::proto::tenants_server::Tenants;
+use api::port::admin::{AdminGateway, ApplyMode, ApplySettings};
+use api::port::{BucketName, BucketSettings};
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use super::BucketView;
+use super::document::{check_unchanged, digest};
+use crate::admin::buckets::by_names;
+use crate::admin::console::actions::Done;
+use crate::admin::console::context::{ConsoleContext, Problem};
+use crate::admin::console::html::{card_with, checkbox, dialog, input, name, url};
+use crate::config::{OPERATOR, format_size, parse_size};
+use crate::human::bytes;
+use crate::objects::may_use;
+
+/// How long to wait for the nodes to apply a quota.
+const WAIT_MS: u64 = 5_000;
+const DECLARING: &str = "A quota declares the bucket in the cluster settings. Every user who is granted the bucket \
+    then counts as its owner, and it cannot be deleted until it is removed from the settings.";
+
+/// 0 if the bucket has none.
+fn quota(context: &ConsoleContext<'_>, bucket: &BucketName) -> u64 {
+    let policy = context.console.stores.parts().backends.policy();
+    let bucket = raft_types::BucketName::new(bucket.as_str()).ok();
+    let overrides = bucket.and_then(|bucket| policy.buckets.get(&bucket));
+    overrides.and_then(|own| own.quota).unwrap_or(0)
+}
+
+pub(in crate::admin::console) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+    let context = view.context;
+    let owner: &str = &settings.owner.id;
+    if !context.may("ListBuckets")
+        && !may_use(
+            &*context.policy,
+            &context.caller,
+            view.bucket.as_str(),
+            Some(owner),
+        )
+    {
+        return html! {};
+    }
+    let quota = quota(context, view.bucket);
+    let is_configured = context.policy.is_configured(view.bucket.as_str());
+    let owner_field = input(
+        "New owner",
+        "owner",
+        owner,
+        "A user, or “operator” for none. The previous owner keeps only what a grant or the policy allows.",
+    );
+    let quota_fields = html! {
+        (input("Size limit", "quota", &format_size(quota), "For all versions and upload parts, such as 100GiB. 0 means none."))
+        @if !is_configured { p.hint { (DECLARING) } (checkbox("Declare the bucket", "declare", false)) }
+    };
+    let controls = html! {
+        @if context.may("SetBucketOwner") {
+            (dialog("Change owner", &view.url("bucket-owner", &[("seen", &digest(owner))]), owner_field))
+        }
+        @if context.may("ApplySettings") {
+            @if is_configured || owner == OPERATOR {
+                (dialog("Set quota", &view.url("bucket-quota", &[("seen", &digest(&quota.to_string()))]), quota_fields))
+            } @else {
+                a.button href=(url("user", &[("name", owner)])) { "Owner's quota" }
+            }
+        }
+    };
+    let sees_owner = context.may("ListUsers") || owner == &**context.caller.user();
+    let content = html! {
+        dl {
+            dt { "Owner" } dd { (name(owner)) }
+            dt { "Bucket quota" } dd { @if quota == 0 { "None" } @else { (bytes(quota)) } }
+            @if let Some(limit) = context.policy.quota(owner).filter(|_| sees_owner) {
+                dt { "Quota of all the owner's buckets" } dd { (bytes(limit)) }
+            }
+        }
+    };
+    card_with("Owner and quota", controls, content)
+}
+
+async fn owner(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<String, Problem> {
+    let names = [bucket.to_string()];
+    let service = context.console.administrator.service()?;
+    let mut found = service.query(move |tables| by_names(tables, &names)).await?;
+    Ok(found.pop().ok_or(api::port::Error::NoSuchBucket)?.owner)
+}
+
+pub(super) async fn save_owner(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
+    context.authorize("SetBucketOwner")?;
+    let current = owner(context, bucket).await?;
+    check_unchanged(&context.params, &current)?;
+    let request = BucketOwner {
+        bucket: bucket.to_string(),
+        owner: context.params.get("owner").trim().to_owned(),
+    };
+    context
+        .call("SetBucketOwner", Tenants::set_bucket_owner, request)
+        .await?;
+    Ok(Done::message("Owner changed."))
+}
+
+pub(super) async fn save_quota(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
+    let (node, admin) = context.authorize("ApplySettings")?;
+    let form = &context.params;
+    let limit = form.parsed("quota", parse_size)?.unwrap_or(0);
+    // Declaring a deleted bucket would create it again.
+    owner(context, bucket).await?;
+    let (seen, current) = node.service()?.agreement.present().map_err(Problem::internal)?;
+    check_unchanged(form, &quota(context, bucket).to_string())?;
+    let is_configured = current
+        .buckets
+        .iter()
+        .any(|declared| declared.name.as_str() == bucket.as_str());
+    if !is_configured && limit == 0 {
+        return Ok(Done::message("The bucket has no quota."));
+    }
+    if !is_configured && !form.has("declare") {
+        return Err(Problem::invalid(
+            "Only a declared bucket can have a quota. Tick “Declare the bucket”.",
+        ));
+    }
+    let new = current
+        .edited(|settings| set_quota(settings, bucket.as_str(), limit))
+        .map_err(Problem::invalid)?;
+    let request = ApplySettings {
+        yaml: String::from_utf8_lossy(new.document()).into_owned(),
+        seen,
+        mode: ApplyMode::Replace,
+        wait_ms: WAIT_MS,
+    };
+    Box::pin(node.apply_settings(admin, request)).await?;
+    Ok(Done::message("Quota saved."))
+}
+
+fn set_quota(settings: &mut Value, bucket: &str, limit: u64) {
+    let mut buckets = settings["buckets"].as_array().cloned().unwrap_or_default();
+    match buckets.iter_mut().find(|entry| entry["name"] == bucket) {
+        Some(entry) => entry["quota_bytes"] = json!(limit),
+        None => buckets.push(json!({"name": bucket, "quota_bytes": limit})),
+    }
+    settings["buckets"] = Value::Array(buckets);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quota_keeps_other_keys() {
+        let mut settings = json!({"buckets": [{"name": "old", "versioning": "enabled"}]});
+        set_quota(&mut settings, "old", 1);
+        set_quota(&mut settings, "new", 2);
+        let old = json!({"name": "old", "versioning": "enabled", "quota_bytes": 1});
+        assert_eq!(
+            settings["buckets"],
+            json!([old, {"name": "new", "quota_bytes": 2}])
+        );
+    }
+}
