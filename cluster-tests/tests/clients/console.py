@@ -87,8 +87,7 @@ def objects(ui, s3):
     ui.act("Delete folder", "Objects deleted: 2", fields={})
     keys = [entry["Key"] for entry in s3.list_objects_v2(Bucket="files")["Contents"]]
     assert keys == ["large", "page.html", "tree/image.svg", "tree/sub/leaf"], keys
-    with ui.refused(409):
-        ui.act("Delete bucket", "not empty", fields={})
+    expect(ui.page.get_by_role("button", name="Delete bucket")).to_have_count(0)
 
 
 def hostile_names(ui, s3):
@@ -254,7 +253,7 @@ def sessions(ui, browser, login, other_node):
     other.page.get_by_role("button", name="Log out").click()
     other.sees("Password or secret key")
     other.check()
-    assert replay.get(other_node + "jobs", headers=headers).url.endswith("/login")
+    assert replay.get(other_node + "jobs", headers=headers).url.endswith("/login?next=jobs")
 
     def attempt(password, **headers):
         form = {"access_key": login[0], "secret_key": password}

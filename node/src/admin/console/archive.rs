@@ -1,10 +1,10 @@
-//! Downloads a folder as a ZIP file, streamed without compression.
+//! Downloads a folder or a selection as a ZIP file, streamed without compression.
 
 use std::collections::HashSet;
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use api::port::{BucketName, Error, ListEntry, UnixMillis};
+use api::port::{BucketName, Error, ObjectKey, UnixMillis};
 use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
 use http::StatusCode;
@@ -18,7 +18,8 @@ use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, DateTime, ZipWriter};
 
 use super::context::{ConsoleContext, Problem};
-use super::objects::{attachment, file_name, folder, folder_of};
+use super::objects::{attachment, file_name, folder_of};
+use super::selection::Selection;
 use super::store::{ObjectRef, Store};
 use super::{Reply, reply};
 
@@ -44,7 +45,7 @@ pub(super) async fn download(context: &ConsoleContext<'_>) -> Result<Reply, Prob
         store: context.store.clone(),
         bucket,
         skipped: folder_of(prefix).len(),
-        entries: folder(context).await?,
+        keys: Selection::of(&context.params).keys(context).await?,
     };
     let (sender, mut receiver) = mpsc::channel(1);
     // Ends at its next send once the response is dropped. An error breaks the connection.
@@ -68,7 +69,7 @@ struct Archive {
     bucket: BucketName,
     /// Bytes of each key that name the folder.
     skipped: usize,
-    entries: Vec<ListEntry>,
+    keys: Vec<ObjectKey>,
 }
 
 impl Archive {
@@ -80,12 +81,11 @@ impl Archive {
             let bytes = std::mem::take(&mut *pending.0.lock());
             sender.send(Ok(bytes.into())).await
         };
-        let is_file = |entry: &&ListEntry| entry.size > 0 || !entry.key.as_str().ends_with('/');
         let mut omissions = Vec::new();
-        for entry in self.entries.iter().filter(is_file) {
+        for key in &self.keys {
             let object = ObjectRef {
                 bucket: self.bucket.clone(),
-                key: entry.key.clone(),
+                key: key.clone(),
                 version: None,
             };
             let mut download = match self.store.get(&object, u64::MAX).await.map_err(Problem::from) {
@@ -97,11 +97,16 @@ impl Archive {
                     return Err(problem.message.into());
                 }
                 Err(problem) => {
-                    omissions.push(format!("{:?}: {}\n", entry.key.as_str(), problem.message));
+                    omissions.push(format!("{:?}: {}\n", key.as_str(), problem.message));
                     continue;
                 }
             };
-            let path = unique(&mut paths, safe_path(&entry.key.as_str()[self.skipped..]));
+            if download.info.size == 0 && key.as_str().ends_with('/') {
+                // A folder marker is not a file. Reading to its end logs the request as complete.
+                download.piece().await?;
+                continue;
+            }
+            let path = unique(&mut paths, safe_path(&key.as_str()[self.skipped..]));
             let length = download.info.size;
             let options = SimpleFileOptions::default()
                 .compression_method(CompressionMethod::Stored)

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api::port::admin::{self, Admin};
 use api::port::{BucketName, Caller, Error, ObjectKey, VersionId};
+use http::uri::Authority;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
@@ -13,11 +14,12 @@ use raft_types::records::Action;
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::Console;
+use super::{Console, wording};
 use super::session::Claims;
 use super::store::{ObjectRef, Store};
 use crate::admin::http_api::http_status;
 use crate::admin::{Administrator, roles};
+use crate::identity_access::CONSOLE_ADMIN;
 use crate::lifecycle::ConsoleClient;
 use crate::objects::AccessPolicy;
 
@@ -28,16 +30,28 @@ const FORM_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct ConsoleContext<'a> {
     pub(super) console: &'a Console,
     pub(super) client: ConsoleClient,
+    /// The host and port that the browser has addressed.
+    pub(super) host: Option<Authority>,
     pub(super) claims: Claims,
     pub(super) caller: Caller,
     pub(super) store: Store,
     /// `None` without a role.
     pub(super) admin: Option<Admin>,
+    /// Also knows the temporary access key of a person who signed on.
     pub(super) policy: Arc<dyn AccessPolicy>,
     pub(super) params: Params,
 }
 
 impl ConsoleContext<'_> {
+    /// The name that pages show for the login. It need not be unique.
+    pub(super) fn display_name(&self) -> &str {
+        match self.caller.session() {
+            Some(session) => session.name.as_str(),
+            None if &**self.caller.access_key() == CONSOLE_ADMIN => "Administrator",
+            None => self.caller.user().as_ref(),
+        }
+    }
+
     /// Whether the user's role includes an admin call.
     pub(super) fn may(&self, call: &str) -> bool {
         self.admin
@@ -51,7 +65,7 @@ impl ConsoleContext<'_> {
         let missing = || {
             Problem::new(
                 StatusCode::FORBIDDEN,
-                "This needs an admin role, which your access key does not have.",
+                "This needs an admin role, which your login does not have.",
             )
         };
         let admin = self.admin.clone().ok_or_else(missing)?;
@@ -113,6 +127,10 @@ impl Params {
 
     pub(super) fn has(&self, name: &str) -> bool {
         self.0.contains_key(name)
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
     }
 
     /// Empty if the field is missing.
@@ -202,10 +220,7 @@ impl From<admin::Error> for Problem {
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         match error {
-            Error::AccessDenied => Self::new(
-                StatusCode::FORBIDDEN,
-                "Your access key or the bucket's policy does not allow this.",
-            ),
+            Error::AccessDenied => Self::new(StatusCode::FORBIDDEN, wording::DENIED),
             Error::NoSuchBucket => Self::new(StatusCode::NOT_FOUND, "This bucket does not exist."),
             Error::NoSuchKey { .. } | Error::NoSuchVersion => {
                 Self::new(StatusCode::NOT_FOUND, "This object does not exist.")
@@ -219,7 +234,7 @@ impl From<Error> for Problem {
                 "The cluster has no leader or no usable backend right now. Try again in a moment.",
             ),
             Error::Internal => Self::internal("Something went wrong. This node's log has the cause."),
-            other => Self::new(StatusCode::CONFLICT, other),
+            other => Self::new(StatusCode::CONFLICT, wording::conflict(&other)),
         }
     }
 }

@@ -10,7 +10,8 @@ use super::actions::Done;
 use super::context::{ConsoleContext, Problem};
 use super::deleting;
 use super::html::{count, url};
-use super::objects::{file_name, folder, folder_of};
+use super::objects::{file_name, folder_of};
+use super::selection::Selection;
 use super::store::ObjectRef;
 
 /// Every mode keeps the storage class.
@@ -36,8 +37,12 @@ pub(super) async fn restore(context: &ConsoleContext<'_>) -> Result<(), Problem>
     Ok(())
 }
 
-/// Copies or moves an object or a folder in key order, up to the first failure.
-pub(super) async fn transfer(context: &ConsoleContext<'_>, mode: Mode) -> Result<Done, Problem> {
+/// Copies or moves the object named by the parameter `key`, or else `selection` in key order, up to the first failure.
+pub(super) async fn transfer(
+    context: &ConsoleContext<'_>,
+    mode: Mode,
+    selection: Selection,
+) -> Result<Done, Problem> {
     let form = &context.params;
     let bucket = form.bucket()?;
     let to_bucket = BucketName::new(form.get("to_bucket").trim()).map_err(Problem::invalid)?;
@@ -49,11 +54,7 @@ pub(super) async fn transfer(context: &ConsoleContext<'_>, mode: Mode) -> Result
     let keys: Vec<ObjectKey> = if form.has("key") {
         vec![form.key()?]
     } else {
-        folder(context)
-            .await?
-            .into_iter()
-            .map(|entry| entry.key)
-            .collect()
+        selection.keys(context).await?
     };
     let verb = if mode == Mode::Move { "moved" } else { "copied" };
     let total = keys.len() as u64;

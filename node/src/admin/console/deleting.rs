@@ -4,7 +4,8 @@ use api::port::{DeleteObject, DeleteVersion, Error, WriteConditions};
 
 use super::context::{ConsoleContext, Problem};
 use super::html::count;
-use super::objects::{self, BATCH};
+use super::objects::BATCH;
+use super::selection::Selection;
 use super::store::ObjectRef;
 
 /// Failures that a message names. The access log has all.
@@ -34,30 +35,30 @@ pub(super) async fn object(
     results.into_iter().collect()
 }
 
-/// Deletes what it can under the parameter `prefix`. Returns the number of objects if that was all of them.
-pub(super) async fn folder(context: &ConsoleContext<'_>) -> Result<u64, Problem> {
+/// Deletes what it can of a selection. Returns the number of objects if that was all of them.
+pub(super) async fn several(context: &ConsoleContext<'_>, selection: Selection) -> Result<u64, Problem> {
     let bucket = context.params.bucket()?;
-    let entries = objects::folder(context).await?;
+    let keys = selection.keys(context).await?;
     let mut deleted = 0;
     let mut failures = Vec::new();
     let mut is_interrupted = false;
-    for batch in entries.chunks(BATCH) {
+    for batch in keys.chunks(BATCH) {
         let mut targets = Vec::new();
-        for entry in batch {
+        for key in batch {
             let object = ObjectRef {
                 bucket: bucket.clone(),
-                key: entry.key.clone(),
+                key: key.clone(),
                 version: None,
             };
             targets.push(target(object, WriteConditions::default()));
         }
         let results = context.store.delete(&bucket, targets).await;
-        for (entry, result) in batch.iter().zip(results) {
+        for (key, result) in batch.iter().zip(results) {
             match result.map_err(Problem::from) {
                 Ok(()) => deleted += 1,
                 Err(problem) => {
                     is_interrupted |= problem.status.is_server_error();
-                    failures.push((entry.key.as_str(), problem));
+                    failures.push((key.as_str(), problem));
                 }
             }
         }
@@ -68,7 +69,7 @@ pub(super) async fn folder(context: &ConsoleContext<'_>) -> Result<u64, Problem>
     let Some((_, first)) = failures.first() else {
         return Ok(deleted);
     };
-    let total = entries.len() as u64;
+    let total = keys.len() as u64;
     let failed = failures.len() as u64;
     let mut report = vec![format!(
         "Objects deleted: {} of {}. Failed: {}.",

@@ -5,9 +5,8 @@ use maud::{DOCTYPE, Markup, Render, html};
 
 use super::context::{ConsoleContext, Problem};
 use super::pages::SECTIONS;
-use super::{Reply, reply};
+use super::{Reply, reply, wording};
 use crate::human::printable;
-use crate::identity_access::CONSOLE_ADMIN;
 
 /// The content of a page.
 pub(super) struct Page {
@@ -43,7 +42,7 @@ pub(super) fn url(page: &str, fields: &[(&str, &str)]) -> String {
     )
 }
 
-fn document(status: StatusCode, title: &str, csrf: &str, body: &Markup) -> Reply {
+pub(super) fn document(status: StatusCode, title: &str, csrf: &str, body: &Markup) -> Reply {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -62,13 +61,12 @@ fn document(status: StatusCode, title: &str, csrf: &str, body: &Markup) -> Reply
     reply(status, "text/html; charset=utf-8", page.into_string())
 }
 
-fn brand() -> Markup {
+pub(super) fn brand() -> Markup {
     html! { a.brand href="./" { img src="icon.svg" alt="" width="26" height="26"; "Holdfast" } }
 }
 
 /// A page with the navigation, in which `section` is highlighted.
 pub(super) fn frame(context: &ConsoleContext<'_>, status: StatusCode, section: &str, page: &Page) -> Reply {
-    let is_admin_login = &**context.caller.access_key() == CONSOLE_ADMIN;
     let body = html! {
         a.skip href="#main" { "Skip to content" }
         header.side {
@@ -83,7 +81,7 @@ pub(super) fn frame(context: &ConsoleContext<'_>, status: StatusCode, section: &
             }
             div.account {
                 span {
-                    strong { @if is_admin_login { "Administrator" } @else { (name(context.caller.user())) } }
+                    strong { (name(context.display_name())) }
                     small { (context.admin.as_ref().and_then(|admin| admin.granted_role()).map_or("no admin", |role| role.name())) " role" }
                 }
                 (action("Log out", "logout"))
@@ -103,24 +101,8 @@ pub(super) fn frame(context: &ConsoleContext<'_>, status: StatusCode, section: &
     document(status, &page.title, &context.csrf_token(), &body)
 }
 
-pub(super) fn login(status: StatusCode, problem: Option<&str>) -> Reply {
-    let body = html! {
-        main.alone {
-            form.card method="post" action="login" {
-                (brand())
-                h1 { "Log in" }
-                @if let Some(problem) = problem { p.error role="alert" { (prose(problem)) } }
-                label { "Name or access key" input name="access_key" required autofocus autocomplete="username" autocapitalize="none"; }
-                label { "Password or secret key" input name="secret_key" type="password" required autocomplete="current-password"; }
-                button.primary { "Log in" }
-            }
-        }
-    };
-    document(status, "Log in", "", &body)
-}
-
 pub(super) fn problem(context: Option<(&ConsoleContext<'_>, &str)>, problem: &Problem) -> Reply {
-    let title = problem.status.canonical_reason().unwrap_or("Error");
+    let title = wording::title(problem.status);
     let content = html! {
         section.card.empty {
             h1 { (title) }
@@ -241,6 +223,80 @@ pub(super) fn copyable(label: &str, value: &str) -> Markup {
     html! { div.copy { label { (label) input readonly value=(value); } button type="button" data-copies { "Copy" } } }
 }
 
+/// `listing.js` fills in the link to the previous page.
 pub(super) fn next_page(link: Option<String>) -> Markup {
-    html! { @if let Some(link) = link { footer { a.button href=(link) rel="next" { "Next page" } } } }
+    html! {
+        footer.pages {
+            a.button rel="prev" hidden { "Previous page" }
+            @if let Some(link) = link { a.button href=(link) rel="next" { "Next page" } }
+        }
+    }
+}
+
+/// A card with controls beside its title.
+pub(super) fn card_with(title: impl Render, controls: Markup, content: Markup) -> Markup {
+    html! { section.card { header.heading { h2 { (title) } div.controls { (controls) } } (content) } }
+}
+
+/// A highlighted message or result. `tone` is as for [`badge`].
+pub(super) fn notice(tone: &str, title: impl Render, content: impl Render) -> Markup {
+    html! { div.notice.(tone) { strong { (title) } div { (content) } } }
+}
+
+/// Lines that the user is meant to copy.
+pub(super) fn code_block(label: &str, text: &str) -> Markup {
+    html! {
+        div.snippet role="group" aria-label=(label) {
+            strong { (label) }
+            button type="button" data-copies { "Copy" }
+            pre tabindex="0" { (text) }
+        }
+    }
+}
+
+/// A form within the page. It keeps its values after an error, and shows the error above its button.
+pub(super) fn form(label: &str, target: &str, fields: Markup) -> Markup {
+    html! {
+        form.fields method="post" action=(target) {
+            (fields)
+            p.error role="alert" {}
+            footer { button.primary { (label) } }
+        }
+    }
+}
+
+/// A button that posts its form to another action, and shows that action's details below itself.
+pub(super) fn preview(label: &str, target: &str) -> Markup {
+    html! { div { button type="button" data-previews=(target) { (label) } } div.result role="status" {} }
+}
+
+/// Fields that are shown and sent only while the field `name` has one of `values`. A ticked checkbox is `on`.
+pub(super) fn when(name: &str, values: &[&str], fields: Markup) -> Markup {
+    html! { fieldset.fields data-when=(name) data-is=(values.join(" ")) { (fields) } }
+}
+
+pub(super) fn hidden(name: &str, value: &str) -> Markup {
+    html! { input type="hidden" name=(name) value=(value); }
+}
+
+/// Like [`input`], for a `kind` such as `number` or `password`.
+pub(super) fn typed_input(kind: &str, label: &str, name: &str, value: &str, hint: &str) -> Markup {
+    html! { label { (label) input type=(kind) name=(name) value=(value) autocomplete="off"; small { (hint) } } }
+}
+
+pub(super) fn textarea(label: &str, name: &str, value: &str, hint: &str) -> Markup {
+    let rows = (value.lines().count() + 1).clamp(4, 24);
+    html! { label { (label) textarea name=(name) rows=(rows) autocapitalize="none" spellcheck="false" { (value) } small { (hint) } } }
+}
+
+/// `options` are a value, its title and an explanation.
+pub(super) fn radios(label: &str, name: &str, current: &str, options: &[(&str, &str, &str)]) -> Markup {
+    html! {
+        fieldset.choices {
+            legend { (label) }
+            @for (value, title, hint) in options {
+                label.check { input type="radio" name=(name) value=(value) checked[*value == current]; span { (title) small { (hint) } } }
+            }
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! Actions on buckets and objects, with the rights of the user's access key.
 
-use api::port::{BucketName, Error, ListEntry, ListObjects, Versioning, WriteConditions};
+use api::port::{BucketName, Error, ListObjects, Versioning, WriteConditions};
 use api::s3::ErrorCode;
 use http::header::{
     CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, IF_RANGE, RANGE,
@@ -14,10 +14,9 @@ use super::actions::Done;
 use super::context::{ConsoleContext, Problem};
 use super::copying::{self, Mode};
 use super::html::{count, url};
-use super::{Reply, deleting, share};
+use super::selection::Selection;
+use super::{Reply, attributes, deleting, share, wording};
 
-/// Objects in a folder that is downloaded, copied, moved or deleted. Their keys are held in memory.
-const MAX_FOLDER: usize = 50_000;
 pub(super) const BATCH: usize = 1_000;
 
 /// Passes an upload or download to the S3 service.
@@ -137,32 +136,6 @@ async fn exists(context: &ConsoleContext<'_>) -> Result<Option<bool>, Problem> {
     }
 }
 
-/// Every object under the parameter `prefix`.
-pub(super) async fn folder(context: &ConsoleContext<'_>) -> Result<Vec<ListEntry>, Problem> {
-    let bucket = context.params.bucket()?;
-    let prefix = context.params.text("prefix");
-    let mut entries = Vec::new();
-    let mut request = ListObjects {
-        bucket,
-        prefix,
-        delimiter: None,
-        after: None,
-        limit: BATCH as u32,
-    };
-    while entries.len() < MAX_FOLDER {
-        let page = context.store.list(request.clone()).await?;
-        entries.extend(page.entries);
-        request.after = page.next;
-        if request.after.is_none() {
-            return Ok(entries);
-        }
-    }
-    Err(Problem::invalid(format!(
-        "This folder has more than {} objects. Use its subfolders, or an S3 client.",
-        count(MAX_FOLDER as u64)
-    )))
-}
-
 pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Done, Problem> {
     let bucket = context.params.bucket()?;
     // Uploads ask this before each file, and are charged themselves.
@@ -181,18 +154,13 @@ pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
         .err()
         .map_or(200, |problem| problem.status.as_u16());
     audit!(INFO, "console.object", action, status, user = %context.caller.user(), client = %context.client.address, %bucket, "console action");
-    outcome
+    outcome.map_err(|problem| wording::name_attempt(action, problem))
 }
 
 async fn perform(context: &ConsoleContext<'_>, action: &str, bucket: &BucketName) -> Result<Done, Problem> {
     let form = &context.params;
     let browse = |prefix: &str| url("browse", &[("bucket", bucket.as_str()), ("prefix", prefix)]);
     Ok(match action {
-        "create-bucket" => {
-            raft_types::BucketName::new(bucket.as_str()).map_err(Problem::invalid)?;
-            context.store.create_bucket(bucket).await?;
-            Done::message("Bucket created.").then(browse(""))
-        }
         "delete-bucket" => delete_bucket(context, bucket).await?,
         "versioning" => {
             let (state, message) = if form.has("on") {
@@ -224,14 +192,23 @@ async fn perform(context: &ConsoleContext<'_>, action: &str, bucket: &BucketName
             ))
         }
         "delete-folder" => {
-            let deleted = deleting::folder(context).await?;
+            let deleted = deleting::several(context, Selection::Folder).await?;
             let parent = folder_of(form.get("prefix").strip_suffix('/').unwrap_or_default());
             Done::message(format!("Objects deleted: {}.", count(deleted))).then(browse(parent))
         }
-        "copy" => copying::transfer(context, Mode::Copy).await?,
-        "move" => copying::transfer(context, Mode::Move).await?,
+        "delete-selected" => {
+            let deleted = deleting::several(context, Selection::Ticked).await?;
+            Done::message(format!("Objects deleted: {}.", count(deleted)))
+        }
+        "copy" => copying::transfer(context, Mode::Copy, Selection::Folder).await?,
+        "move" => copying::transfer(context, Mode::Move, Selection::Folder).await?,
+        "copy-selected" => copying::transfer(context, Mode::Copy, Selection::Ticked).await?,
+        "move-selected" => copying::transfer(context, Mode::Move, Selection::Ticked).await?,
+        "object-tags" => attributes::save_tags(context).await?,
+        "retention" => attributes::save_retention(context).await?,
+        "legal-hold" => attributes::save_legal_hold(context).await?,
         "share-link" => share::create(context).await?,
-        _ => return Err(Problem::new(StatusCode::NOT_FOUND, "There is no such action.")),
+        _ => Box::pin(super::bucket_settings::run(context, action, bucket)).await?,
     })
 }
 

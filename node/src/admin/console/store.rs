@@ -2,11 +2,15 @@
 //!
 //! The gateway is private to this module, so a page or action cannot reach an object without an access log line.
 
+mod buckets;
+mod expiry;
+mod attributes;
+
 use std::sync::Arc;
 
 use api::documents::Permission;
 use api::port::{
-    BucketList, BucketName, BucketSettings, ByteRange, Caller, CopyObject, CreateBucket, Credential,
+    BucketList, BucketName, BucketSettings, ByteRange, Caller, CopyObject, Credential,
     DeleteVersion, Error, FindObject, Found, ListBuckets, ListObjects, ListPage, ListVersions,
     ObjectDescription, ObjectDetails, ObjectGateway, ObjectInfo, ObjectKey, Operation, RequestInfo, Resource,
     SecretKey, VersionId, VersionPage, Versioning,
@@ -22,7 +26,7 @@ use raft_types::records::AclGrant;
 use super::Reply;
 use crate::identity_access::CONSOLE_ADMIN;
 use crate::metadata::RequestView;
-use crate::objects::{Gateway, GatewayParts};
+use crate::objects::{BucketRights, Gateway, GatewayParts};
 
 /// Opens a [`Store`] for each authenticated request.
 #[derive(Debug, Clone)]
@@ -75,11 +79,15 @@ impl Store {
         self.shared.s3.gateway()
     }
 
-    /// A view for one gateway call. Fails once the key is revoked or has another secret, also within a long action.
+    /// A view for one gateway call. Fails once the key or role is revoked or the secret changes, also within a long action.
     async fn view(&self) -> Result<RequestView, Error> {
         let login = &**self.caller.access_key();
         let barrier = self.shared.parts().metadata.barrier();
         let (view, current) = self.gateway().identify(barrier, login).await?;
+        if self.caller.session().is_some() {
+            let confirmed = self.gateway().confirm_session(&view, &self.caller);
+            return confirmed.map(|()| view).map_err(|_| Error::AccessDenied);
+        }
         let is_unchanged = current.is_some_and(|current| {
             current.user == self.credential.user && current.secret.is(&self.credential.secret)
         });
@@ -133,6 +141,12 @@ impl Store {
         let _ = call.finish::<()>(Err(Error::AccessDenied));
     }
 
+    /// What the login may do in a bucket. Used to hide controls; the gateway decides each request.
+    pub(super) async fn rights(&self, bucket: &BucketName) -> Result<BucketRights, Error> {
+        let view = self.view().await?;
+        self.gateway().bucket_rights(&view, &self.caller, bucket).await
+    }
+
     pub(super) async fn list_buckets(&self, request: ListBuckets) -> Result<BucketList, Error> {
         self.gateway()
             .list_buckets(self.view().await?, self.caller.clone(), request)
@@ -148,17 +162,6 @@ impl Store {
         self.gateway()
             .bucket_settings(self.view().await?, self.caller.clone(), resource)
             .await
-    }
-
-    pub(super) async fn create_bucket(&self, bucket: &BucketName) -> Result<(), Error> {
-        let mut call = self.observe(Operation::CreateBucket, Method::PUT, bucket, None);
-        let view = self.view_for(&mut call).await?;
-        let request = CreateBucket { name: bucket.clone() };
-        call.finish(
-            self.gateway()
-                .create_bucket(view, self.caller.clone(), request)
-                .await,
-        )
     }
 
     pub(super) async fn delete_bucket(&self, bucket: &BucketName) -> Result<(), Error> {

@@ -1,9 +1,11 @@
 // Posts forms, opens dialogs and refreshes live pages. All markup comes from the server.
 
-import { upload, droppedFiles } from "./upload.js";
+import { clearError, showDependentFields, showError } from "./forms.js";
+import { prepareListings, selectedFields, selectionLink } from "./listing.js";
+import { createFolder, droppedFiles, upload } from "./upload.js";
 
 const REFRESH_MS = 2000;
-const FOCUSABLE = "a, button, input, select, [tabindex]";
+const FOCUSABLE = "a, button, input, select, textarea, summary, [tabindex]";
 
 /** @typedef {{message: string, details: string | null, location: string | null}} Done */
 
@@ -60,9 +62,15 @@ export function ask(verb, consequence) {
  */
 export async function post(url, body) {
   const response = await fetch(url, { method: "POST", headers: csrfHeader, body });
-  if (response.status === 401) location.assign("login");
+  if (response.status === 401) location.assign(`login?${new URLSearchParams({ next: location.pathname.split("/").pop() + location.search })}`);
   if (!response.ok) throw new Error(await response.text());
   return response.json();
+}
+
+/** @param {ParentNode} root Markup that has just come from the server. */
+function prepare(root) {
+  showDependentFields(root);
+  prepareListings(root);
 }
 
 /**
@@ -76,6 +84,9 @@ export async function refresh(isWanted = () => true) {
   const main = find("main");
   if (!fresh) throw new Error("This node is not ready.");
   if (response.status >= 500) throw new Error(find("p", fresh).textContent ?? "");
+  prepare(fresh);
+  const unfolded = [...main.querySelectorAll("details[open] > summary")].map((summary) => summary.textContent);
+  for (const details of fresh.querySelectorAll("details")) details.open ||= unfolded.includes(find("summary", details).textContent);
   if (!isWanted() || fresh.innerHTML === main.innerHTML) return;
   const focused = [...main.querySelectorAll(FOCUSABLE)].findIndex((element) => element === document.activeElement);
   const offsets = [...main.querySelectorAll(".scroll")].map((element) => element.scrollLeft);
@@ -88,6 +99,7 @@ export async function refresh(isWanted = () => true) {
 function showDetails(details) {
   const dialog = /** @type {HTMLDialogElement} */ (find("#result"));
   find("div", dialog).innerHTML = details;
+  prepare(dialog);
   const link = /** @type {HTMLInputElement | null} */ (dialog.querySelector("[data-link] input"));
   if (link) link.value = new URL(link.value, location.href).href;
   dialog.addEventListener("close", () => find("div", dialog).replaceChildren(), { once: true });
@@ -98,12 +110,30 @@ function showDetails(details) {
  * @param {HTMLFormElement} form
  * @param {HTMLElement} button
  */
+function send(form, button) {
+  // A field named `action` would shadow `form.action`.
+  const target = button.dataset.previews ?? button.getAttribute("formaction") ?? form.getAttribute("action") ?? "";
+  const data = new FormData(form, button.dataset.previews ? null : button);
+  if (data.has("new_folder")) return createFolder(new URL(target, location.href).searchParams, String(data.get("new_folder")));
+  const fields = [...data].map(([name, value]) => [name, String(value)]);
+  if (form.closest(".selection")) fields.push(...selectedFields());
+  return post(target, new URLSearchParams(fields));
+}
+
+/**
+ * @param {HTMLFormElement} form
+ * @param {HTMLElement} button
+ */
 async function submit(form, button) {
   if (form.dataset.confirm && !(await ask(button.textContent ?? "", form.dataset.confirm))) return;
   button.ariaBusy = "true";
+  clearError(form);
   try {
-    const fields = [...new FormData(form)].map(([name, value]) => [name, String(value)]);
-    const done = await post(form.action, new URLSearchParams(fields));
+    const done = await send(form, button);
+    if (button.dataset.previews) {
+      find(".result", form).innerHTML = done.details ?? "";
+      return prepare(form);
+    }
     form.closest("dialog")?.close();
     if (done.location) {
       sessionStorage.setItem("message", done.message);
@@ -113,9 +143,7 @@ async function submit(form, button) {
     await refresh();
     if (done.message) toast(done.message);
   } catch (error) {
-    const place = form.closest("dialog[open]")?.querySelector(".error");
-    if (place) place.textContent = describe(error);
-    else {
+    if (!showError(form, describe(error))) {
       // The action may have been done in part.
       await refresh().catch(() => {});
       toast(describe(error), true);
@@ -127,21 +155,37 @@ async function submit(form, button) {
 
 document.addEventListener("submit", (event) => {
   const form = /** @type {HTMLFormElement} */ (event.target);
-  if (form.method !== "post" || form.getAttribute("action") === "login") return;
+  if (form.getAttribute("method") !== "post" || form.getAttribute("action")?.startsWith("login")) return;
   event.preventDefault();
-  const button = event.submitter ?? find("button", form);
+  const button = event.submitter ?? find("button:not([type=button])", form);
   if (!button.ariaBusy) void submit(form, button);
 });
+
+/** @param {HTMLElement} button */
+function copy(button) {
+  const source = find("input, pre", button.parentNode ?? button);
+  if (source instanceof HTMLInputElement) source.select();
+  else getSelection()?.selectAllChildren(source);
+  // Unlike navigator.clipboard, this also works over plain HTTP.
+  if (document.execCommand("copy")) button.textContent = "Copied";
+}
+
+/** @param {string} folder */
+function downloadSelected(folder) {
+  try {
+    location.assign(selectionLink(folder));
+  } catch (error) {
+    toast(describe(error), true);
+  }
+}
 
 document.addEventListener("click", (event) => {
   const button = /** @type {Element} */ (event.target).closest("button");
   if (button?.matches("[data-opens]")) /** @type {HTMLDialogElement} */ (button.nextElementSibling).showModal();
   if (button?.matches("[data-closes]")) button.closest("dialog")?.close();
-  if (button?.matches("[data-copies]")) {
-    /** @type {HTMLInputElement} */ (find("input", button.parentNode ?? button)).select();
-    // Unlike navigator.clipboard, this also works over plain HTTP.
-    if (document.execCommand("copy")) button.textContent = "Copied";
-  }
+  if (button?.matches("[data-copies]")) copy(button);
+  if (button?.dataset.downloads) downloadSelected(button.dataset.downloads);
+  if (button?.dataset.previews && !button.ariaBusy && button.form?.reportValidity()) void submit(button.form, button);
 });
 
 document.addEventListener("change", (event) => {
@@ -163,11 +207,11 @@ for (const type of /** @type {const} */ (["dragover", "drop"])) {
 
 /** Whether a refresh would not disturb the user. */
 function isIdle() {
-  const isEdited = document.querySelector("dialog[open], main :is(input, select):focus, main [aria-busy], main [data-edited]");
+  const isEdited = document.querySelector("dialog[open], main :is(input, select, textarea):focus, main [aria-busy], main [data-edited]");
   return !document.hidden && !isEdited && !String(getSelection());
 }
 
-document.addEventListener("input", (event) => /** @type {Element} */ (event.target).closest(".filters")?.setAttribute("data-edited", ""));
+document.addEventListener("input", (event) => /** @type {Element} */ (event.target).closest(".filters, form.fields")?.setAttribute("data-edited", ""));
 
 async function keepRefreshing() {
   for (let /** @type {HTMLElement | undefined} */ warning; ; ) {
@@ -182,6 +226,7 @@ async function keepRefreshing() {
   }
 }
 
+prepare(document);
 const message = sessionStorage.getItem("message");
 sessionStorage.removeItem("message");
 if (message && find("#toast")) toast(message);

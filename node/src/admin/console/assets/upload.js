@@ -5,6 +5,7 @@ import { ask, csrfHeader, describe, post, refresh, toast } from "./console.js";
 const PART_SIZE = 16 << 20;
 const MAX_PARTS = 10000;
 const ATTEMPTS = 4;
+const DENIED = "You may not write here. Ask the bucket's owner or an operator for access.";
 
 /** @typedef {{file: File, path: string}} Item */
 
@@ -43,6 +44,7 @@ async function send(method, url, body, signal, onProgress) {
     // A slow completion reports its error with the status 200.
     const message = isXml ? element(request.responseText, "Error > Message") : request.responseText;
     if (request.status >= 200 && request.status < 300 && !message) return request;
+    if (/^access denied\.?$/i.test(message)) throw new Error(DENIED);
     const isTransient = request.status === 0 || request.status === 429 || (request.status >= 500 && request.status !== 507);
     if (!isTransient || attempt === ATTEMPTS) throw new Error(message || "The connection was lost.");
     if (!signal?.aborted) await new Promise((resolve) => setTimeout(resolve, 1000 * attempt));
@@ -108,7 +110,7 @@ export async function upload(folder, items) {
       const query = new URLSearchParams({ bucket: place.get("bucket") ?? "", key: (place.get("prefix") ?? "") + path });
       const state = replaces ? "" : (await post(`exists?${query}`)).message;
       const exists = state !== "";
-      const finding = state === "unknown" ? "may exist already; your access key cannot check that" : "exists already";
+      const finding = state === "unknown" ? "may exist already; you may not check that" : "exists already";
       const consequence = `“${path}” ${finding}. Replace it and any others that exist? Without versioning, their content is lost. Cancel skips them.`;
       if (exists) replaces ??= await ask("Replace", consequence);
       if (!exists || replaces) {
@@ -126,6 +128,25 @@ export async function upload(folder, items) {
   panel.remove();
   await refresh().catch(() => {});
   toast(`Uploaded ${uploaded} of ${items.length}.${failure}`, failure !== "");
+}
+
+/**
+ * Stores the empty object that marks a folder.
+ * @param {URLSearchParams} parent The bucket and the prefix.
+ * @param {string} typed
+ */
+export async function createFolder(parent, typed) {
+  const name = typed.trim().replace(/\/$/, "");
+  if (name.split("/").some((segment) => ["", ".", ".."].includes(segment))) {
+    throw new Error("Invalid new_folder: enter a name such as reports or reports/2030.");
+  }
+  const bucket = parent.get("bucket") ?? "";
+  const key = `${parent.get("prefix") ?? ""}${name}/`;
+  const query = new URLSearchParams({ bucket, key });
+  const state = (await post(`exists?${query}`)).message;
+  if (state) throw new Error(state === "exists" ? "This folder exists already. Choose another name." : "You may not open a folder of this name.");
+  await send("PUT", `data?${query}`, new Blob(), null);
+  return { message: "Folder created.", details: null, location: `browse?${new URLSearchParams({ bucket, prefix: key })}` };
 }
 
 /**

@@ -1,16 +1,21 @@
 //! One object: its preview, metadata, versions and replicas.
 
-use api::documents::mode_name;
+use api::documents::{MAX_OBJECT_TAGS, Permission, mode_name};
 use api::port::admin::{AdminGateway, ObjectStat, ReplicaState, StatObject};
 use api::port::{Encryption, Error, ListObjects, ListVersions, ObjectDetails, VersionContent};
 use maud::{Markup, html};
-use raft_types::records::Action;
+use raft::{Clock, SystemClock};
+use raft_types::records::{Action, MetadataPair, ObjectAttributes, Retention};
 
 use super::browse::Browser;
+use crate::admin::console::attributes::retention_fields;
 use crate::admin::console::context::{ConsoleContext, Problem};
-use crate::admin::console::html::{Page, badge, card, count, dialog, empty, facts, name, select, table};
+use crate::admin::console::html::{
+    Page, badge, card, card_with, count, dialog, empty, facts, hidden, name, select, table,
+};
 use crate::admin::console::objects::{file_name, media_kind};
 use crate::admin::console::store::ObjectRef;
+use crate::admin::console::tags;
 use crate::human::{bytes, moment, printable};
 
 const PREVIEW_BYTES: u64 = 64 << 10;
@@ -44,14 +49,16 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         ("1d", "1 day"),
         ("7d", "7 days"),
     ];
+    let shown_version = info.version.as_ref().map_or("", |version| version.as_str());
+    let is_locked = attributes.legal_hold || active_retention(&attributes).is_some();
     let content = html! {
         header.heading {
             (browser.breadcrumbs(key))
             div.controls {
-                (browser.download(key, version))
+                a.button.primary href=(source) { "Download" }
                 @if !context.policy.blocks_public_access() { (dialog("Share", &browser.url("share-link", &here), select("The link expires after", "lifetime", "1d", &lifetimes))) }
                 (browser.copy_and_move("object", key, &here))
-                (browser.delete(key, version, "1"))
+                @if version.is_empty() || !is_locked { (browser.delete(key, version, "1")) }
             }
         }
         div.columns {
@@ -67,19 +74,15 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                     ("Storage class", &storage_class.as_deref().unwrap_or("STANDARD")),
                 ]))
                 @if attributes.grants.iter().any(|grant| grant.is_public()) { p { (badge("warn", "Public ACL")) } }
-                @if attributes.legal_hold { p { (badge("warn", "Legal hold")) } }
-                @if let Some(retention) = attributes.retention { p { "Locked in " (mode_name(retention.mode)) " mode until " (moment(retention.until.0)) "." } }
                 @if let Some((time, rule)) = &expiration { p { "Expires " (moment(time.0)) " by the rule " (name(rule)) "." } }
-                @if !attributes.tags.is_empty() {
-                    h3 { "Tags" }
-                    dl { @for tag in &attributes.tags { dt { (name(&tag.name)) } dd { (name(&tag.value)) } } }
-                }
                 @if !info.metadata.user.is_empty() {
                     h3 { "User metadata" }
                     dl { @for (field, value) in &info.metadata.user { dt { (name(field)) } dd { (name(value)) } } }
                 }
             }))
         }
+        (tags_card(&browser, key, version, &attributes.tags))
+        @if browser.has_lock || is_locked { (lock_card(&browser, key, shown_version, &attributes)) }
         @if browser.versioning.is_some() && browser.can(Action::List, key) { (card("Versions", versions(context, &browser, key).await?)) }
         @if context.may("StatObject") {
             @let request = StatObject { bucket: browser.bucket.to_string(), key: key.to_owned(), version: context.params.optional("version"), from: 0 };
@@ -88,6 +91,61 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         }
     };
     Ok(Page::new(file_name(key), content))
+}
+
+fn tags_card(browser: &Browser<'_>, key: &str, version: &str, tags: &[MetadataPair]) -> Markup {
+    let may = |permission: Permission| browser.may(permission.of_version(!version.is_empty()), key);
+    // The form would drop tags that it cannot show.
+    if tags.is_empty() && !may(Permission::GetObjectTagging) {
+        return html! {};
+    }
+    let target = browser.url("object-tags", &[("key", key), ("version", version)]);
+    let controls = html! { @if may(Permission::PutObjectTagging) { (dialog("Edit tags", &target, tags::fields(tags, MAX_OBJECT_TAGS))) } };
+    let content = html! {
+        @if tags.is_empty() { p.hint { "No tags." } }
+        @else { dl { @for tag in tags { dt { (name(&tag.name)) } dd { (name(&tag.value)) } } } }
+    };
+    card_with("Tags", controls, content)
+}
+
+fn active_retention(attributes: &ObjectAttributes) -> Option<Retention> {
+    attributes
+        .retention
+        .filter(|retention| retention.until > SystemClock.now())
+}
+
+/// The forms name `version`, so that they never lock content that was written after the page was shown.
+fn lock_card(browser: &Browser<'_>, key: &str, version: &str, attributes: &ObjectAttributes) -> Markup {
+    let may = |permission: Permission| browser.may(permission, key);
+    let target = |action: &str| browser.url(action, &[("key", key)]);
+    let retention = active_retention(attributes);
+    let hold_label = if attributes.legal_hold {
+        "Remove legal hold"
+    } else {
+        "Place legal hold"
+    };
+    let controls = html! {
+        @if may(Permission::PutObjectRetention) {
+            (dialog("Edit retention", &target("retention"), html! {
+                (hidden("version", version))
+                (retention_fields(retention, may(Permission::BypassGovernanceRetention)))
+            }))
+        }
+        @if may(Permission::PutObjectLegalHold) {
+            (dialog(hold_label, &target("legal-hold"), html! {
+                (hidden("version", version))
+                @if !attributes.legal_hold { (hidden("on", "1")) }
+                p { "While this version has a legal hold, it cannot be deleted, even after its retention has ended." }
+            }))
+        }
+    };
+    let content = html! {
+        @if attributes.legal_hold { p { (badge("warn", "Legal hold")) } }
+        @if let Some(retention) = retention { p { "Locked in " (mode_name(retention.mode)) " mode until " (moment(retention.until.0)) "." } }
+        @else if may(Permission::GetObjectRetention) { p.hint { "No retention is in force." } }
+        @else { p.hint { "You may not see the retention." } }
+    };
+    card_with("Object Lock", controls, content)
 }
 
 async fn read_start(context: &ConsoleContext<'_>, object: &ObjectRef) -> Result<Vec<u8>, Error> {
@@ -131,7 +189,7 @@ async fn versions(context: &ConsoleContext<'_>, browser: &Browser<'_>, key: &str
         after_version: None,
     };
     let mut page = match context.store.list_versions(request).await {
-        Err(Error::AccessDenied) => return Ok(empty("No listing", "Your access key may not list versions.")),
+        Err(Error::AccessDenied) => return Ok(empty("No listing", "You may not list versions.")),
         page => page?,
     };
     page.versions.retain(|version| match &version.content {
