@@ -2,15 +2,16 @@
 //!
 //! A token is its claims and a MAC under the cluster secret, so every node can check it. The MAC also covers
 //! `ui.session_secret` and the login's secret, so changing either ends the token. Only logouts are stored.
+//! After single sign-on, the login is a set of temporary credentials whose secret never leaves the nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::port::admin::{Admin, AdminRole};
-use api::port::{AuthType, Caller, Client, Connection, Credential, RequestContext, SecretKey};
+use api::port::{AuthType, Caller, Client, Connection, Credential, RequestContext, SecretKey, Session};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use http::header::{COOKIE, HOST, ORIGIN, SET_COOKIE};
+use http::header::{HOST, ORIGIN};
 use http::{HeaderMap, Request, StatusCode};
 use hyper::body::Incoming;
 use node_common::audit;
@@ -24,18 +25,20 @@ use tokio::time::timeout;
 
 use super::actions::Done;
 use super::context::{ConsoleContext, Params, Problem};
+use super::cookies::SESSION;
+use super::login::Destination;
 use super::share::{self, BucketIdentity};
-use super::{Console, Reply, html, redirect};
+use super::{Console, Reply, redirect};
 use crate::admin::service::{fault, no_leader, no_outcome, require};
 use crate::config::{OPERATOR, Secret};
 use crate::identity_access::CONSOLE_ADMIN;
 use crate::lifecycle::ConsoleClient;
-use crate::objects::AccessPolicy;
+use crate::objects::{AccessPolicy, policy_for};
 
 pub(super) const MAX_FAILURES: u32 = 5;
 pub(super) const FAILURE_WINDOW: Duration = Duration::from_secs(300);
-const COOKIE_NAME: &str = "holdfast_session";
-const LIFETIME: Duration = Duration::from_secs(24 * 3600);
+/// After single sign-on, the roles' limits shorten it.
+pub(super) const LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// How long a page that can do without a quorum waits for one.
 const QUORUM_WAIT: Duration = Duration::from_secs(1);
 
@@ -51,18 +54,35 @@ pub(super) struct Claims {
     shared: Option<String>,
     /// The bucket of a shared object. Links of earlier releases lack it.
     pub(super) bucket: Option<BucketIdentity>,
+    /// The session token of a person who signed on. `login` is then its temporary access key id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session: Option<String>,
 }
 
 impl Claims {
     fn new(login: &str, lifetime: Duration, shared: Option<String>) -> Result<Self, Problem> {
+        let now_ms = SystemClock.now().0;
         Ok(Self {
             login: login.to_owned(),
-            expires_ms: SystemClock.now().0 + lifetime.as_millis() as u64,
+            expires_ms: now_ms + lifetime.as_millis() as u64,
             id: getrandom::u64().map_err(Problem::internal)?,
             shared,
-            issued_ms: Some(SystemClock.now().0),
+            issued_ms: Some(now_ms),
             bucket: None,
+            session: None,
         })
+    }
+
+    /// The claims of a share link that this session creates. After single sign-on, the link has the session's id and
+    /// at most its lifetime, so that it ends with the session.
+    fn share(&self, query: String, lifetime: Duration) -> Result<Self, Problem> {
+        let mut link = Self::new(&self.login, lifetime, Some(query))?;
+        if self.session.is_some() {
+            link.session.clone_from(&self.session);
+            link.expires_ms = link.expires_ms.min(self.expires_ms);
+            link.id = self.id;
+        }
+        Ok(link)
     }
 
     /// To a bucket policy, a session is a freshly signed request and a share link is a presigned URL.
@@ -80,7 +100,7 @@ impl Claims {
 }
 
 impl Console {
-    fn secret(&self) -> Result<&ClusterSecret, Problem> {
+    pub(super) fn secret(&self) -> Result<&ClusterSecret, Problem> {
         Ok(&self.administrator.service()?.agreement.secret)
     }
 
@@ -129,14 +149,30 @@ impl Console {
             .into_bytes()
     }
 
-    fn token(&self, claims: &Claims, policy: &dyn AccessPolicy) -> Result<String, Problem> {
-        let credential = self
-            .credential(policy, &claims.login)
-            .ok_or(api::port::Error::AccessDenied)?;
+    /// The caller that unverified claims name. Its credential verifies them.
+    fn claimed(&self, policy: &dyn AccessPolicy, claims: &Claims) -> Option<Caller> {
+        match &claims.session {
+            Some(token) => policy
+                .open_session(&claims.login, token)
+                .ok()
+                .map(Caller::of_session),
+            None => self.credential(policy, &claims.login).map(Caller::verified),
+        }
+    }
+
+    /// The session cookie of a person who signed on.
+    pub(super) fn sign_on_token(&self, session: &Session) -> Result<String, Problem> {
+        let mut claims = Claims::new(&session.credential.access_key, Duration::ZERO, None)?;
+        claims.expires_ms = session.expires.0;
+        claims.session = Some(session.token.expose().to_owned());
+        self.token(&claims, &session.credential)
+    }
+
+    fn token(&self, claims: &Claims, credential: &Credential) -> Result<String, Problem> {
         let claims = BASE64.encode(serde_json::to_vec(claims).map_err(Problem::internal)?);
         let mac = self
             .secret()?
-            .mac(Purpose::SessionTokens, &self.signed(&claims, &credential));
+            .mac(Purpose::SessionTokens, &self.signed(&claims, credential));
         Ok(format!("{claims}.{}", BASE64.encode(mac)))
     }
 
@@ -150,7 +186,9 @@ impl Console {
     ) -> Option<ConsoleContext<'_>> {
         let (encoded, mac) = token.split_once('.')?;
         let claims: Claims = serde_json::from_slice(&BASE64.decode(encoded).ok()?).ok()?;
-        let credential = self.credential(&**policy, &claims.login)?;
+        let caller = self.claimed(&**policy, &claims)?;
+        let credential = Arc::clone(caller.credential());
+        let policy = policy_for(policy, &caller);
         let signed = self.signed(encoded, &credential);
         let is_authentic =
             self.secret()
@@ -171,15 +209,16 @@ impl Console {
             is_https: client.is_https,
         });
         context.client = sender;
-        let caller = Caller::verified(Arc::clone(&credential)).with_context(context);
+        let caller = caller.with_context(context);
         (is_authentic && claims.expires_ms > SystemClock.now().0).then(|| ConsoleContext {
             console: self,
             client,
+            host: None,
             claims,
             store: self.stores.open(caller.clone(), credential),
             caller,
             admin,
-            policy: Arc::clone(policy),
+            policy,
             params: Params::default(),
         })
     }
@@ -193,12 +232,7 @@ impl Console {
         params: Params,
         allows_stale: bool,
     ) -> Result<Option<ConsoleContext<'_>>, Problem> {
-        let cookies = headers
-            .get_all(COOKIE)
-            .iter()
-            .flat_map(|header| header.as_bytes().split(|byte| *byte == b';'));
-        let mut cookies = cookies.filter_map(|cookie| str::from_utf8(cookie).ok()?.trim().split_once('='));
-        let Some((_, token)) = cookies.find(|(name, _)| *name == COOKIE_NAME) else {
+        let Some(token) = SESSION.read(headers) else {
             return Ok(None);
         };
         let (tables, policy) = self.state(allows_stale).await?;
@@ -208,12 +242,7 @@ impl Console {
         else {
             return Ok(None);
         };
-        let expires = MillisUtc(context.claims.expires_ms);
-        let id = context.claims.id;
-        let has_ended = tables
-            .query(move |tables| queries::is_logged_out(tables, expires, id))
-            .await
-            .map_err(fault)?;
+        let has_ended = context.is_logged_out(tables).await?;
         Ok((!has_ended).then_some(ConsoleContext { params, ..context }))
     }
 
@@ -238,24 +267,18 @@ impl Console {
         client: ConsoleClient,
         request: Request<Incoming>,
     ) -> Result<Reply, Problem> {
-        match self.start_session(client, request).await {
-            Ok(token) => self.with_cookie(redirect("./")?, client, &token, LIFETIME),
-            Err(problem) => Ok(html::login(problem.status, Some(&problem.message))),
+        let form = match login_form(request).await {
+            Ok(form) => form,
+            Err(problem) => return Ok(self.login_page(&Destination::default(), Some(&problem)).await),
+        };
+        let next = Destination::new(form.get("next"));
+        match self.start_session(client, &form).await {
+            Ok(token) => self.with_cookie(redirect(&next.link())?, client, &SESSION, &token, LIFETIME),
+            Err(problem) => Ok(self.login_page(&next, Some(&problem)).await),
         }
     }
 
-    async fn start_session(
-        &self,
-        client: ConsoleClient,
-        request: Request<Incoming>,
-    ) -> Result<String, Problem> {
-        if is_cross_origin(request.headers()) {
-            return Err(Problem::new(
-                StatusCode::FORBIDDEN,
-                "That login came from another site. Log in here instead.",
-            ));
-        }
-        let form = Params::of_form(request).await?;
+    async fn start_session(&self, client: ConsoleClient, form: &Params) -> Result<String, Problem> {
         let (tables, policy) = self.state(true).await?;
         require(&tables, Feature::Users)?;
         let throttle = self.logins.lock().await;
@@ -277,7 +300,10 @@ impl Console {
             ));
         };
         audit!(INFO, "console.login", client = %client.address, login, "console login");
-        self.token(&Claims::new(login, LIFETIME, None)?, &*policy)
+        let credential = self
+            .credential(&*policy, login)
+            .ok_or(api::port::Error::AccessDenied)?;
+        self.token(&Claims::new(login, LIFETIME, None)?, &credential)
     }
 
     /// The login that a name and password prove.
@@ -311,29 +337,6 @@ impl Console {
             .or(as_key)
     }
 
-    /// Without a `Path`, the cookie applies to the console's path as the browser sees it.
-    fn with_cookie(
-        &self,
-        mut reply: Reply,
-        client: ConsoleClient,
-        token: &str,
-        age: Duration,
-    ) -> Result<Reply, Problem> {
-        let secure = if client.is_https || self.config().force_secure_cookies {
-            "; Secure"
-        } else {
-            ""
-        };
-        let cookie = format!(
-            "{COOKIE_NAME}={token}; Max-Age={}; HttpOnly; SameSite=Strict{secure}",
-            age.as_secs()
-        );
-        reply
-            .headers_mut()
-            .insert(SET_COOKIE, cookie.parse().map_err(Problem::internal)?);
-        Ok(reply)
-    }
-
     /// Downloads a shared object with the current rights of the user who shared it.
     pub(super) async fn open_share(
         &self,
@@ -341,14 +344,14 @@ impl Console {
         params: Params,
         request: Request<Incoming>,
     ) -> Result<Reply, Problem> {
+        let sender = Client::of(request.headers(), request.extensions());
+        let (tables, policy) = self.state(false).await?;
         let mut context = self
-            .verify(
-                params.get("token"),
-                client,
-                Client::of(request.headers(), request.extensions()),
-                &self.state(false).await?.1,
-            )
+            .verify(params.get("token"), client, sender, &policy)
             .ok_or_else(share::revoked)?;
+        if context.is_logged_out(tables).await? {
+            return Err(share::revoked());
+        }
         context.params = Params::parse(
             context
                 .claims
@@ -381,16 +384,31 @@ impl ConsoleContext<'_> {
         given.is_some_and(|given| Secret::new(given.to_owned()) == Secret::new(self.csrf_token()))
     }
 
-    /// A token for the object that `query` names.
+    /// A token for the object that `query` names, and its actual lifetime.
     pub(super) fn share_token(
         &self,
         query: String,
         bucket: BucketIdentity,
         lifetime: Duration,
-    ) -> Result<String, Problem> {
-        let mut claims = Claims::new(&self.claims.login, lifetime, Some(query))?;
+    ) -> Result<(String, Duration), Problem> {
+        let mut claims = self.claims.share(query, lifetime)?;
         claims.bucket = Some(bucket);
-        self.console.token(&claims, &*self.policy)
+        let token = self.console.token(&claims, self.caller.credential())?;
+        let lifetime_ms = claims
+            .expires_ms
+            .saturating_sub(claims.issued_ms.unwrap_or_default());
+        Ok((token, Duration::from_millis(lifetime_ms)))
+    }
+
+    /// A logout is stored under the session's expiry, which can be later than that of its share link.
+    async fn is_logged_out(&self, tables: View) -> Result<bool, Problem> {
+        let session = self.caller.session();
+        let expires = MillisUtc(session.map_or(self.claims.expires_ms, |session| session.expires.0));
+        let id = self.claims.id;
+        let found = tables
+            .query(move |tables| queries::is_logged_out(tables, expires, id))
+            .await;
+        Ok(found.map_err(fault)?)
     }
 
     pub(super) async fn log_out(&self) -> Result<Reply, Problem> {
@@ -417,8 +435,18 @@ impl ConsoleContext<'_> {
         }
         let done = Done::message("").then("login".to_owned());
         self.console
-            .with_cookie(done.into(), self.client, "", Duration::ZERO)
+            .with_cookie(done.into(), self.client, &SESSION, "", Duration::ZERO)
     }
+}
+
+async fn login_form(request: Request<Incoming>) -> Result<Params, Problem> {
+    if is_cross_origin(request.headers()) {
+        return Err(Problem::new(
+            StatusCode::FORBIDDEN,
+            "That login came from another site. Log in here instead.",
+        ));
+    }
+    Params::of_form(request).await
 }
 
 /// Browsers send `Sec-Fetch-Site` only to HTTPS origins and localhost.
@@ -428,5 +456,23 @@ fn is_cross_origin(headers: &HeaderMap) -> bool {
         (Some(site), _) => site != "same-origin" && site != "none",
         (None, Some(origin)) => origin.split_once("://").map(|(_, host)| host) != text(HOST.as_str()),
         (None, None) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn link_ends_with_a_sign_on_session() {
+        let mut session = Claims::new("key", LIFETIME, None).unwrap();
+        let link = session.share(String::new(), LIFETIME * 7).unwrap();
+        assert!(link.expires_ms > session.expires_ms);
+        assert_ne!(link.id, session.id);
+
+        session.session = Some("token".to_owned());
+        let link = session.share(String::new(), LIFETIME * 7).unwrap();
+        assert_eq!(link.expires_ms, session.expires_ms);
+        assert_eq!(link.id, session.id);
     }
 }

@@ -58,11 +58,12 @@ pub(super) async fn create(context: &ConsoleContext<'_>) -> Result<Done, Problem
         "",
         &["bucket", "key", "version"].map(|name| (name, context.params.get(name))),
     );
-    let token = context.share_token(query[1..].to_owned(), bucket, lifetime)?;
+    let (token, lifetime) = context.share_token(query[1..].to_owned(), bucket, lifetime)?;
     let link = url("share", &[("token", token.as_str())]);
     Ok(Done::details(html! {
         h2 { "Share link" }
         p { "Anyone with this link can download the object for " (span(lifetime.as_millis() as u64)) ", unless your login is revoked before." }
+        @if context.caller.session().is_some() { p.hint { "It also ends when you log out, and cannot outlast your sign-on session." } }
         div data-link { (copyable("Link", &link)) }
     }))
 }

@@ -8,6 +8,7 @@ use api::admin::proto::{
     BucketNames, CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest, ListUsersRequest,
     NewAccessKey, RotateAccessKeyRequest, UpdateAccessKeyRequest, User, UserChange,
 };
+use api::port::Caller;
 use api::port::admin::Admin;
 use api::port::{Caller, SessionError};
 use raft_types::records::{Action, AdminRole};
@@ -62,6 +63,10 @@ impl Fixture {
     async fn accepts(&self, key: &NewAccessKey) -> bool {
         let credential = self.policy().await.credential(&key.access_key_id);
         credential.is_some_and(|found| found.secret.expose() == key.secret_access_key)
+    }
+
+    async fn caller(&self, key: &NewAccessKey) -> Caller {
+        Caller::verified(self.policy().await.credential(&key.access_key_id).unwrap())
     }
 
     async fn users(&self) -> Vec<User> {
@@ -262,4 +267,62 @@ async fn refused_changes_leave_the_users() {
     assert_eq!(node.delete_user("ann").await, Err(Code::FailedPrecondition));
     assert_eq!(node.users().await, before);
     node.world.finish().await;
+}
+
+#[tokio::test]
+async fn user_manages_only_its_own_keys() {
+    let node = Fixture::new().await;
+    let service = node.admin.service().unwrap();
+    node.admin.create_user(request(named("bob"))).await.unwrap();
+    let of_bob = CreateAccessKeyRequest {
+        user: "bob".to_owned(),
+        ..unlimited()
+    };
+    let foreign = node.create_key(of_bob.clone()).await;
+    let first = node.create_key(unlimited()).await;
+    let caller = node.caller(&first).await;
+    for kept in [&foreign, &first] {
+        assert!(
+            service
+                .delete_own_key(&caller, &kept.access_key_id)
+                .await
+                .is_err()
+        );
+        assert!(node.accepts(kept).await);
+    }
+
+    let second = service.create_own_key(&caller, of_bob).await.unwrap();
+    let successor = node.caller(&second).await;
+    assert_eq!(&**successor.user(), USER);
+    service
+        .delete_own_key(&successor, &first.access_key_id)
+        .await
+        .unwrap();
+    assert!(!node.accepts(&first).await);
+    assert!(service.create_own_key(&caller, unlimited()).await.is_err());
+}
+
+#[tokio::test]
+async fn limited_key_creates_no_keys() {
+    let node = Fixture::new().await;
+    let service = node.admin.service().unwrap();
+    let expiring = node.create_key(unlimited()).await;
+    node.rotate(&expiring, 3_600_000).await;
+    let reading = CreateAccessKeyRequest {
+        actions: vec!["read".to_owned()],
+        ..unlimited()
+    };
+    let reading = node.create_key(reading).await;
+    let scoped = CreateAccessKeyRequest {
+        scopes: vec!["photos".to_owned()],
+        ..unlimited()
+    };
+    let scoped = node.create_key(scoped).await;
+    for (key, used_bytes) in [(expiring, Some(0)), (reading, Some(0)), (scoped, None)] {
+        let caller = node.caller(&key).await;
+        assert!(service.create_own_key(&caller, unlimited()).await.is_err());
+        let account = service.account(&caller).await.unwrap();
+        assert_eq!(account.user.keys.len(), 1);
+        assert_eq!(account.used_bytes, used_bytes);
+    }
 }

@@ -14,6 +14,8 @@ use crate::admin::console::html::{
 use crate::config::format_size;
 use crate::human::{bytes, list_or, moment};
 
+pub(super) const KEY_COLUMNS: [&str; 6] = ["Access key", "Status", "Allows", "Scope", "Expires", ""];
+
 pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let page = context
         .call(
@@ -75,7 +77,7 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
             (tile("Request rate", if user.request_rate > 0 { format!("{}/s", user.request_rate) } else { "No limit".to_owned() }, "On each node"))
         }
         (card("Access keys", if user.keys.is_empty() { empty("No access keys", "This user cannot connect until it has one.") } else {
-            table("Access keys", &["Access key", "Status", "Allows", "Scope", "Expires", ""], html! { @for key in &user.keys { (key_row(key, may_edit)) } })
+            table("Access keys", &KEY_COLUMNS, html! { @for key in &user.keys { (key_row(key, may_edit)) } })
         }))
     };
     Ok(Page::new(&user.name, content))
@@ -132,7 +134,7 @@ fn settings(user: &User) -> Markup {
     }
 }
 
-fn key_form() -> Markup {
+pub(super) fn key_form() -> Markup {
     html! {
         (input("Description", "description", "", ""))
         fieldset { legend { "Allows" } @for action in Action::ALL { (checkbox(action.name(), action.name(), true)) } }
@@ -142,6 +144,17 @@ fn key_form() -> Markup {
             small { "One BUCKET or BUCKET/PREFIX per line; empty for all of the user's. A limited key has no admin role." }
         }
         (input("Expires", "expiry", "", "Such as 90d or 2030-01-31. Empty means never."))
+    }
+}
+
+/// All of [`KEY_COLUMNS`] but the controls.
+pub(super) fn key_cells(key: &UserAccessKey) -> Markup {
+    html! {
+        th scope="row" { code { (key.id) } br; small { (name(&key.description)) } }
+        td { (badge(if key.status == "active" { "good" } else { "warn" }, &key.status)) }
+        td { (list_or(&key.actions, "all")) }
+        td.wrap { (name(&list_or(&key.scopes, "all"))) }
+        td { (key.expires_ms.map_or_else(|| "never".to_owned(), moment)) }
     }
 }
 
@@ -155,11 +168,7 @@ fn key_row(key: &UserAccessKey, may_edit: bool) -> Markup {
     ];
     html! {
         tr {
-            th scope="row" { code { (key.id) } br; small { (name(&key.description)) } }
-            td { (badge(if key.status == "active" { "good" } else { "warn" }, &key.status)) }
-            td { (list_or(&key.actions, "all")) }
-            td.wrap { (name(&list_or(&key.scopes, "all"))) }
-            td { (key.expires_ms.map_or_else(|| "never".to_owned(), moment)) }
+            (key_cells(key))
             td { @if may_edit { div.controls {
                 (dialog("Rotate", &link("rotate-key", ""), html! { p { "A new key gets the same limits and expiry." } (select("The old key", "grace", "1d", &graces)) }))
                 @if key.status == "disabled" { (action("Enable", &link("enable-key", "1"))) }
