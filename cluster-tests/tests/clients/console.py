@@ -184,7 +184,7 @@ def create_key(ui, name, user, key):
 def users(ui, browser):
     scoped = create_key(ui, "app", {"buckets": "files"}, {"scopes": "files/tree/", "write": False, "delete": False})
     app = Console(browser, ui.url).log_in(*scoped)
-    expect(app.page.locator("nav a")).to_have_text(["Buckets"])
+    expect(app.page.locator("nav a")).to_have_text(["Buckets", "Account"])
     app.follow("files")
     expect(app.page.locator("tbody tr")).to_have_text(["tree/"])
     app.follow("tree/")
