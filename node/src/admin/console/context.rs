@@ -14,9 +14,9 @@ use raft_types::records::Action;
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::{Console, wording};
 use super::session::Claims;
 use super::store::{ObjectRef, Store};
+use super::{Console, wording};
 use crate::admin::http_api::http_status;
 use crate::admin::{Administrator, roles};
 use crate::identity_access::CONSOLE_ADMIN;

@@ -2,18 +2,18 @@
 //!
 //! The gateway is private to this module, so a page or action cannot reach an object without an access log line.
 
+mod attributes;
 mod buckets;
 mod expiry;
-mod attributes;
 
 use std::sync::Arc;
 
 use api::documents::Permission;
 use api::port::{
-    BucketList, BucketName, BucketSettings, ByteRange, Caller, CopyObject, Credential,
-    DeleteVersion, Error, FindObject, Found, ListBuckets, ListObjects, ListPage, ListVersions,
-    ObjectDescription, ObjectDetails, ObjectGateway, ObjectInfo, ObjectKey, Operation, RequestInfo, Resource,
-    SecretKey, VersionId, VersionPage, Versioning,
+    BucketList, BucketName, BucketSettings, ByteRange, Caller, CopyObject, Credential, DeleteVersion, Error,
+    FindObject, Found, ListBuckets, ListObjects, ListPage, ListVersions, ObjectDescription, ObjectDetails,
+    ObjectGateway, ObjectInfo, ObjectKey, Operation, RequestInfo, Resource, SecretKey, VersionId,
+    VersionPage, Versioning,
 };
 use api::s3::{ObservedCall, RequestIds, S3Service};
 use bytes::Bytes;
