@@ -24,8 +24,19 @@ pub struct Signer {
 impl Signer {
     /// Derives the signing key.
     pub fn new(access_key: &str, secret_key: &str, region: &str, time: jiff::Timestamp) -> Self {
+        Self::for_service("s3", access_key, secret_key, region, time)
+    }
+
+    /// Derives the signing key of another service, such as `sts`.
+    pub fn for_service(
+        service: &str,
+        access_key: &str,
+        secret_key: &str,
+        region: &str,
+        time: jiff::Timestamp,
+    ) -> Self {
         let timestamp = time.strftime("%Y%m%dT%H%M%SZ").to_string();
-        let scope = format!("{}/{region}/s3/aws4_request", &timestamp[..8]);
+        let scope = format!("{}/{region}/{service}/aws4_request", &timestamp[..8]);
         let secret = format!("AWS4{secret_key}").into_bytes();
         Self {
             access_key: access_key.to_owned(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use http::Response;
 use serde_json::{Value, json};
 
+use super::caller::Caller;
 use super::cells::{self, Cell};
 use super::server::{SETUP_AGENT, Server, value_after};
 use super::table::{Case, Entry, Fixture, Pairs, Row};
@@ -19,6 +20,8 @@ pub(super) struct Bucket<'a> {
     server: &'a Server,
     row: &'a Row,
     entry: Entry,
+    caller: &'a Caller,
+    owner: &'a Caller,
     variables: Vec<(&'static str, String)>,
 }
 
@@ -41,6 +44,8 @@ impl<'a> Bucket<'a> {
             server,
             row,
             entry: case.entry,
+            caller: &case.caller,
+            owner: &case.owner,
             variables: vec![("$BUCKET", name), ("$UNTIL", until)],
         };
         if row.fixture == Fixture::Empty {
@@ -66,11 +71,12 @@ impl<'a> Bucket<'a> {
         }
         if let Some(document) = &row.stored {
             let (_, target) = row.request.split_once(' ').unwrap();
+            let target = row.watch.as_deref().unwrap_or(target);
             bucket.prepare(&format!("PUT {target}"), &[], document).await?;
         }
         if case.entry == Entry::ShareLink {
             let link = bucket
-                .send(Entry::Console, row.user(), &row.request, Pairs::new(), "")
+                .send(Entry::Console, &case.caller, &row.request, Pairs::new(), "")
                 .await?;
             bucket
                 .variables
@@ -109,17 +115,19 @@ impl<'a> Bucket<'a> {
     /// The cells share their permission.
     pub(super) async fn check_denied(&self, cells: &[Cell]) -> Result<(), String> {
         self.set_policy(vec![cells::deny_matching(cells)]).await?;
+        self.check_stopped(self.caller).await
+    }
+
+    /// The request fails without effect if `caller` sends it.
+    pub(super) async fn check_stopped(&self, caller: &Caller) -> Result<(), String> {
         let before = self.state().await?;
-        let response = self.send_case().await?;
+        let response = self.send_case(caller).await?;
         let is_stopped = match self.is_shown(&response) {
             Some(is_shown) => !is_shown && [200, 403].contains(&response.status().as_u16()),
             None => response.status() == 403 || response.body().contains("<Code>AccessDenied</Code>"),
         };
         if !is_stopped {
-            return Err(format!(
-                "the matching Deny did not stop it: {}",
-                summary(&response)
-            ));
+            return Err(format!("it was not stopped: {}", summary(&response)));
         }
         if self.state().await? != before {
             return Err("the denied request had an effect".to_owned());
@@ -132,7 +140,7 @@ impl<'a> Bucket<'a> {
 
     pub(super) async fn check_allowed(&self, cells: &[Cell]) -> Result<(), String> {
         self.set_policy(cells::deny_others(cells)).await?;
-        let response = self.send_case().await?;
+        let response = self.send_case(self.caller).await?;
         let has_passed = match self.row.status {
             Some(status) => response.status() == status,
             None => response.status().is_success() && !response.body().contains("<Error>"),
@@ -151,10 +159,15 @@ impl<'a> Bucket<'a> {
         Some(response.body().contains(&text))
     }
 
-    async fn set_policy(&self, mut statements: Vec<Value>) -> Result<(), String> {
-        statements.push(
-            json!({"Effect": "Allow", "Principal": {"AWS": "guest"}, "Action": "s3:*", "Resource": "*"}),
-        );
+    pub(super) async fn set_policy(&self, mut statements: Vec<Value>) -> Result<(), String> {
+        let is_owner = self.caller.user == self.owner.user;
+        let guest = if is_owner {
+            "guest"
+        } else {
+            self.caller.user.as_str()
+        };
+        statements
+            .push(json!({"Effect": "Allow", "Principal": {"AWS": guest}, "Action": "s3:*", "Resource": "*"}));
         if let Some(permission) = &self.row.fallback {
             statements.push(cells::deny(&[&format!("s3:{permission}")]));
         }
@@ -189,13 +202,13 @@ impl<'a> Bucket<'a> {
         Ok(state)
     }
 
-    async fn send_case(&self) -> Result<Response<String>, String> {
+    async fn send_case(&self, caller: &Caller) -> Result<Response<String>, String> {
         let row = self.row;
         let request = match self.entry {
             Entry::ShareLink => "GET /ui/share?token=$TOKEN",
             _ => row.request.as_str(),
         };
-        self.send(self.entry, row.user(), request, row.headers.clone(), &row.body)
+        self.send(self.entry, caller, request, row.headers.clone(), &row.body)
             .await
     }
 
@@ -223,13 +236,13 @@ impl<'a> Bucket<'a> {
             .map(|&(name, value)| (name.to_owned(), value.to_owned()))
             .collect();
         headers.insert("user-agent".to_owned(), SETUP_AGENT.to_owned());
-        self.send(Entry::Signed, "owner", request, headers, body).await
+        self.send(Entry::Signed, self.owner, request, headers, body).await
     }
 
     async fn send(
         &self,
         entry: Entry,
-        user: &str,
+        caller: &Caller,
         request: &str,
         mut headers: Pairs,
         body: &str,
@@ -238,11 +251,11 @@ impl<'a> Bucket<'a> {
             *value = self.expand(value);
         }
         self.server
-            .send(entry, user, &self.expand(request), headers, self.expand(body))
+            .send(entry, caller, &self.expand(request), headers, self.expand(body))
             .await
     }
 
-    fn expand(&self, text: &str) -> String {
+    pub(super) fn expand(&self, text: &str) -> String {
         self.variables
             .iter()
             .fold(text.to_owned(), |text, (name, value)| text.replace(*name, value))

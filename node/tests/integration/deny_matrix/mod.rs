@@ -4,8 +4,11 @@
 //! The cells of a case are checked together, and one by one only to name those that fail.
 
 mod bucket;
+mod caller;
 mod cells;
+mod issuer;
 mod server;
+mod sessions;
 mod table;
 
 use std::collections::BTreeSet;
@@ -24,11 +27,12 @@ const PARALLEL_CASES: usize = 8;
 const DETAILED_CASES: usize = 24;
 
 /// The files that dispatch on the name of a console page or action.
-const CONSOLE_ROUTERS: [&str; 4] = [
+const CONSOLE_ROUTERS: [&str; 5] = [
     include_str!("../../../src/admin/console/mod.rs"),
     include_str!("../../../src/admin/console/pages/mod.rs"),
     include_str!("../../../src/admin/console/actions.rs"),
     include_str!("../../../src/admin/console/objects.rs"),
+    include_str!("../../../src/admin/console/bucket_settings/mod.rs"),
 ];
 
 /// The strings that those files match on, or compare a name with.
@@ -117,11 +121,20 @@ async fn failing_cells(server: &Server, case: &Case, cells: &[Cell]) -> Vec<Stri
 async fn a_deny_holds_on_every_path() {
     let table = Table::load();
     let cases = table.cases();
-    let mut report = coverage_gaps(&table, &cases);
+    assert_denies_hold(&Server::start().await, &table, &cases).await;
+}
 
-    let server = Server::start().await;
-    let matrix: Vec<_> = cases.iter().map(|case| (case, cells::of(&table, case))).collect();
-    let checks = stream::iter(&matrix).map(|(case, cells)| check(&server, case, cells));
+#[test]
+fn the_table_is_complete() {
+    let table = Table::load();
+    let gaps = coverage_gaps(&table, &table.cases());
+    assert!(gaps.is_empty(), "{}", gaps.join("\n"));
+}
+
+async fn assert_denies_hold(server: &Server, table: &Table, cases: &[Case]) {
+    let mut report = Vec::new();
+    let matrix: Vec<_> = cases.iter().map(|case| (case, cells::of(table, case))).collect();
+    let checks = stream::iter(&matrix).map(|(case, cells)| check(server, case, cells));
     let results: Vec<_> = checks.buffered(PARALLEL_CASES).collect().await;
     let mut failed = 0;
     for ((case, cells), result) in matrix.iter().zip(results) {
@@ -129,7 +142,7 @@ async fn a_deny_holds_on_every_path() {
         report.push(format!("{}: {why}", case.label));
         failed += 1;
         if failed <= DETAILED_CASES {
-            report.extend(failing_cells(&server, case, cells).await);
+            report.extend(failing_cells(server, case, cells).await);
         }
     }
     assert!(

@@ -25,6 +25,8 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 
+use super::caller::{Caller, SECRET};
+use super::issuer::Issuer;
 use super::table::{Entry, Pairs};
 use crate::support::{Manager, file, free_address, holdfast};
 
@@ -33,7 +35,6 @@ pub(super) const SETUP_AGENT: &str = "setup";
 pub(super) const REFERER: &str = "https://app.example/";
 /// Every signature is backdated by this.
 pub(super) const SIGNATURE_AGE: Duration = Duration::from_secs(120);
-const SECRET: &str = "a-secret-of-the-tests";
 
 type Https = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
@@ -42,8 +43,9 @@ pub(super) struct Server {
     /// For presigned requests.
     tls_1_2: Https,
     tls_1_3: Https,
-    /// The headers of each user's console session.
-    sessions: BTreeMap<&'static str, HeaderMap>,
+    /// The headers of each console session, by its caller's access key.
+    sessions: BTreeMap<String, HeaderMap>,
+    issuer: Issuer,
     _process: Process,
     _folder: TempDir,
 }
@@ -74,6 +76,15 @@ pub(super) fn value_after(text: &str, marker: &str) -> Result<String, String> {
         .split_once(marker)
         .ok_or_else(|| format!("no {marker} in {text:.300}"))?;
     Ok(rest.split(['"', '\\', '<']).next().unwrap().to_owned())
+}
+
+/// The `Cookie` header that returns a response's cookies.
+fn cookies(response: &Response<String>) -> HeaderMap {
+    let set = response.headers().get_all("set-cookie").into_iter();
+    let pairs: Vec<&str> = set
+        .filter_map(|cookie| cookie.to_str().unwrap().split(';').next())
+        .collect();
+    sigv4::headers(&[("cookie", pairs.join("; ").as_str())])
 }
 
 /// The body of a signed form that uploads `size` bytes to the key `new`.
@@ -108,13 +119,17 @@ impl Server {
         fs::write(root.join("key.pem"), issued.signing_key.serialize_pem()).unwrap();
         fs::set_permissions(root.join("key.pem"), fs::Permissions::from_mode(0o600)).unwrap();
         fs::create_dir(root.join("objects")).unwrap();
-        let users = ["owner", "guest"];
-        let accounts = users.map(|name| {
+        let users = ["owner", "guest", "scoped"];
+        let mut accounts = users.map(|name| {
             json!({"name": name, "access_key_id": name, "secret_access_key": SECRET, "create_buckets": true})
         });
+        accounts[2]["allowed_buckets"] = json!(["*"]);
+        accounts[2]["scopes"] = json!(["elsewhere"]);
+        let issuer = Issuer::start().await;
         let config = json!({
             "server": {
                 "listen_addr": address,
+                "header_v2": true,
                 "tls": {"cert_file": root.join("cert.pem"), "key_file": root.join("key.pem")},
             },
             "data_dir": root.join("metadata"),
@@ -122,6 +137,7 @@ impl Server {
             "encryption": {"enabled": true, "master_key": BASE64_STANDARD.encode(Sha256::digest(SECRET))},
             "ui": {"enabled": true},
             "users": accounts,
+            "oidc": issuer.settings(),
         });
         let manager = Manager::in_folder(&folder);
         let mut command = holdfast(&["serve", "--config", &file(&folder, &config.to_string())]);
@@ -134,12 +150,13 @@ impl Server {
             tls_1_2: client(&issued.cert, &TLS12),
             tls_1_3: client(&issued.cert, &TLS13),
             sessions: BTreeMap::new(),
+            issuer,
             _process: process,
             _folder: folder,
         };
         for user in users {
             let session = server.log_in(user).await.unwrap();
-            server.sessions.insert(user, session);
+            server.sessions.insert(user.to_owned(), session);
         }
         server
     }
@@ -149,17 +166,82 @@ impl Server {
         let login = self
             .exchange(&self.tls_1_3, "POST", "/ui/login", HeaderMap::new(), form)
             .await?;
-        let cookie = login.headers()["set-cookie"].to_str().unwrap();
-        let mut headers = sigv4::headers(&[("cookie", cookie.split(';').next().unwrap())]);
-        let page = self
-            .exchange(
-                &self.tls_1_3,
-                "GET",
-                "/ui/buckets",
-                headers.clone(),
-                String::new(),
-            )
-            .await?;
+        self.session_headers(&login).await
+    }
+
+    pub(super) fn is_logged_in(&self, caller: &Caller) -> bool {
+        self.sessions.contains_key(&caller.access_key)
+    }
+
+    /// Signs on with a role, both at STS and in the console.
+    pub(super) async fn sign_on(&mut self, role: &str) -> Result<Caller, String> {
+        let token = self.issuer.token(role, "");
+        let arn = format!("arn:aws:iam::000000000000:role/{role}");
+        let parameters = [("RoleArn", arn.as_str()), ("WebIdentityToken", token.as_str())];
+        let issued = self.sts(None, "AssumeRoleWithWebIdentity", &parameters).await?;
+        let caller = Caller::issued(&self.issuer.user(role), &issued)?;
+
+        let start = self.get("/ui/sign-on?issuer=company", HeaderMap::new()).await?;
+        let location = start
+            .headers()
+            .get("location")
+            .ok_or_else(|| start.body().clone())?;
+        let (_, query) = location.to_str().unwrap().split_once('?').unwrap();
+        let query: Pairs = serde_urlencoded::from_str(query).unwrap();
+        let code = self.issuer.token(role, &query["nonce"]);
+        let callback = sigv4::target(
+            "/ui/callback",
+            &[("code", code.as_str()), ("state", query["state"].as_str())],
+        );
+        let login = self.get(&callback, cookies(&start)).await?;
+        let session = self.session_headers(&login).await?;
+        self.sessions.insert(caller.access_key.clone(), session);
+        Ok(caller)
+    }
+
+    pub(super) async fn assume_role(&self, parent: &Caller, policy: Option<&str>) -> Result<Caller, String> {
+        let parameter = policy.map(|policy| ("Policy", policy));
+        let issued = self.sts(Some(parent), "AssumeRole", parameter.as_slice()).await?;
+        Caller::issued(&parent.user, &issued)
+    }
+
+    async fn sts(
+        &self,
+        caller: Option<&Caller>,
+        action: &str,
+        parameters: &[(&str, &str)],
+    ) -> Result<String, String> {
+        let mut fields = vec![
+            ("Action", action),
+            ("Version", "2011-06-15"),
+            ("RoleSessionName", "matrix"),
+        ];
+        fields.extend_from_slice(parameters);
+        let body = serde_urlencoded::to_string(fields).unwrap();
+        let host = self.address.to_string();
+        let mut headers = sigv4::headers(&[
+            ("host", host.as_str()),
+            ("content-type", "application/x-www-form-urlencoded"),
+        ]);
+        if let Some(caller) = caller {
+            let signer = caller.signer("sts", jiff::Timestamp::now());
+            signer.sign("POST", "/", &mut headers, &sigv4::sha256_hex(body.as_bytes()));
+        }
+        let response = self.exchange(&self.tls_1_3, "POST", "/", headers, body).await?;
+        Ok(response.into_body())
+    }
+
+    async fn get(&self, target: &str, headers: HeaderMap) -> Result<Response<String>, String> {
+        self.exchange(&self.tls_1_3, "GET", target, headers, String::new())
+            .await
+    }
+
+    async fn session_headers(&self, login: &Response<String>) -> Result<HeaderMap, String> {
+        if login.status().as_u16() >= 400 {
+            return Err(format!("the login failed: {}", login.body()));
+        }
+        let mut headers = cookies(login);
+        let page = self.get("/ui/buckets", headers.clone()).await?;
         let token = value_after(page.body(), "csrf-token\" content=\"")?;
         headers.insert("x-csrf-token", token.parse().unwrap());
         Ok(headers)
@@ -169,9 +251,9 @@ impl Server {
     pub(super) async fn send(
         &self,
         entry: Entry,
-        user: &str,
+        caller: &Caller,
         request: &str,
-        fields: Pairs,
+        mut fields: Pairs,
         mut body: String,
     ) -> Result<Response<String>, String> {
         let (method, target) = request.split_once(' ').unwrap();
@@ -182,6 +264,16 @@ impl Server {
             ("referer", REFERER),
             ("user-agent", CLIENT_AGENT),
         ]);
+        match (&caller.token, entry) {
+            (None, _) | (_, Entry::Console | Entry::ShareLink) => {}
+            (Some(token), Entry::Presigned) => {
+                let separator = if target.contains('?') { '&' } else { '?' };
+                target = format!("{target}{separator}X-Amz-Security-Token={token}");
+            }
+            (Some(token), _) => {
+                fields.insert("x-amz-security-token".to_owned(), token.clone());
+            }
+        }
         if !matches!(entry, Entry::SmallForm | Entry::MultipartForm) {
             for (name, value) in &fields {
                 headers.extend(sigv4::headers(&[(name.as_str(), value.as_str())]));
@@ -191,12 +283,14 @@ impl Server {
             let checksum = BASE64_STANDARD.encode(Sha256::digest(&body));
             headers.insert("x-amz-checksum-sha256", checksum.parse().unwrap());
         }
-        let signer = Signer::new(user, SECRET, "us-east-1", jiff::Timestamp::now() - SIGNATURE_AGE);
+        let time = jiff::Timestamp::now() - SIGNATURE_AGE;
+        let signer = caller.signer("s3", time);
         let mut client = &self.tls_1_3;
         match entry {
             Entry::Signed => {
                 signer.sign(method, &target, &mut headers, "UNSIGNED-PAYLOAD");
             }
+            Entry::SignedV2 => caller.sign_v2(method, &target, &mut headers, time),
             Entry::Presigned => {
                 target = signer.presign(method, &target, &headers, "3600");
                 client = &self.tls_1_2;
@@ -213,7 +307,7 @@ impl Server {
                     "multipart/form-data; boundary=boundary".parse().unwrap(),
                 );
             }
-            Entry::Console => headers.extend(self.sessions[user].clone()),
+            Entry::Console => headers.extend(self.sessions[&caller.access_key].clone()),
             Entry::ShareLink => {}
         }
         self.exchange(client, method, &target, headers, body).await

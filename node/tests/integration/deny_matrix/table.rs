@@ -6,6 +6,8 @@ use api::documents::Permission;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use super::caller::Caller;
+
 pub(super) type Pairs = BTreeMap<String, String>;
 
 /// Keys, permissions and operations have the names of their enum variants.
@@ -33,7 +35,7 @@ pub(super) struct Row {
     /// `owner` by default.
     user: Option<String>,
     pub(super) fixture: Fixture,
-    /// A document that is put to the request's target beforehand.
+    /// A document that is put beforehand to `watch`, or else to the request's target.
     pub(super) stored: Option<String>,
     /// A Deny of any one stops the request. With the fact `VersionId`, the permission for versions is meant.
     needs: Vec<String>,
@@ -87,6 +89,8 @@ pub(super) enum Fixture {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Entry {
     Signed,
+    /// Signature Version 2 in the `Authorization` header.
+    SignedV2,
     Presigned,
     SmallForm,
     MultipartForm,
@@ -99,6 +103,9 @@ pub(super) struct Case {
     pub(super) label: String,
     pub(super) row: Row,
     pub(super) entry: Entry,
+    pub(super) caller: Caller,
+    /// Creates, prepares and inspects the bucket.
+    pub(super) owner: Caller,
 }
 
 impl Table {
@@ -107,6 +114,17 @@ impl Table {
     }
 
     pub(super) fn cases(&self) -> Vec<Case> {
+        self.expand(usize::MAX)
+    }
+
+    /// The first variant of each row, through those of `entries` that reach it.
+    pub(super) fn cases_through(&self, entries: &[Entry]) -> Vec<Case> {
+        let mut cases = self.expand(1);
+        cases.retain(|case| entries.contains(&case.entry));
+        cases
+    }
+
+    fn expand(&self, variants_per_row: usize) -> Vec<Case> {
         let plain = Variant::default();
         let mut cases = Vec::new();
         for row in &self.rows {
@@ -114,11 +132,14 @@ impl Table {
                 .variants
                 .iter()
                 .chain(row.variants.is_empty().then_some(&plain))
+                .take(variants_per_row)
             {
                 cases.extend(row.entries().iter().map(|&entry| Case {
                     label: format!("{} ({}) {entry:?} {}", row.name, row.request, variant.name),
                     row: row.with(variant),
                     entry,
+                    caller: Caller::key(row.user.as_deref().unwrap_or("owner")),
+                    owner: Caller::key("owner"),
                 }));
             }
         }
@@ -132,7 +153,7 @@ impl Row {
             "PostObject" => &[Entry::SmallForm, Entry::MultipartForm],
             "ui/share" => &[Entry::ShareLink],
             name if name.starts_with("ui/") => &[Entry::Console],
-            _ => &[Entry::Signed, Entry::Presigned],
+            _ => &[Entry::Signed, Entry::SignedV2, Entry::Presigned],
         }
     }
 
@@ -153,10 +174,6 @@ impl Row {
             row.facts.insert("ExistingTag".to_owned(), "blue".to_owned());
         }
         row
-    }
-
-    pub(super) fn user(&self) -> &str {
-        self.user.as_deref().unwrap_or("owner")
     }
 
     pub(super) fn permissions(&self) -> Vec<Permission> {

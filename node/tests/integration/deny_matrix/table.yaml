@@ -30,13 +30,15 @@ keys:
   RetentionDays: [9]
 
 exempt:
-  no bucket's policy applies: [ListBuckets, CreateBucket, ui/, ui/buckets, ui/create-bucket, ui/login, ui/logout]
+  no bucket's policy applies: [ListBuckets, CreateBucket, ui/, ui/buckets, ui/create-bucket, ui/login, ui/logout,
+    ui/sign-on, ui/callback, ui/account, ui/create-own-key, ui/delete-own-key, ui/temporary-credentials]
   only CORS rules apply: [Preflight]
   a request with a KMS key is refused before it is authorized: [KmsKey]
   the admin role decides: [
     ui/backends, ui/users, ui/user, ui/encryption, ui/jobs, ui/settings, ui/logs, ui/probe, ui/cordon, ui/drain,
     ui/run-job, ui/pause-job, ui/resume-job, ui/rotate-bucket-key, ui/log-level, ui/create-user, ui/edit-user,
-    ui/enable-user, ui/delete-user, ui/create-key, ui/rotate-key, ui/enable-key, ui/delete-key]
+    ui/enable-user, ui/delete-user, ui/create-key, ui/rotate-key, ui/enable-key, ui/delete-key, ui/roles, ui/explain,
+    ui/transfers, ui/skipped, ui/add-backend, ui/invite-node, ui/revoke-invitation, ui/bucket-owner, ui/bucket-quota]
 
 # Variants that several rows share.
 variants:
@@ -507,3 +509,153 @@ rows:
     facts: {IfMatch: $ETAG}
     watch: /$BUCKET/f/a
     leaves: /$BUCKET/g/a
+
+  # The console: selections
+  - name: ui/zip
+    request: "GET /ui/zip?bucket=$BUCKET&prefix=f/&item:a"
+    needs: [GetObject]
+    shows: secret-content
+  - name: ui/delete-selected
+    request: "POST /ui/delete-selected?bucket=$BUCKET&prefix=f/&item:a"
+    needs: [DeleteObject]
+  - name: ui/delete-selected
+    request: "POST /ui/delete-selected?bucket=$BUCKET&folder:f/"
+    needs: [ListBucket]
+    facts: *folder
+  - name: ui/copy-selected
+    request: "POST /ui/copy-selected?bucket=$BUCKET&prefix=f/&item:a&to_bucket=$BUCKET&to=g/"
+    needs: [GetObject]
+  - name: ui/copy-selected
+    request: "POST /ui/copy-selected?bucket=$BUCKET&prefix=f/&item:a&to_bucket=$BUCKET&to=g/"
+    needs: [PutObject, PutObjectTagging]
+    facts: *copied
+    variants: [{name: never replaces, facts: {IfNoneMatch: "*"}}]
+  - name: ui/move-selected
+    request: "POST /ui/move-selected?bucket=$BUCKET&prefix=f/&item:a&to_bucket=$BUCKET&to=g/"
+    needs: [GetObject]
+  - name: ui/move-selected
+    request: "POST /ui/move-selected?bucket=$BUCKET&prefix=f/&item:a&to_bucket=$BUCKET&to=g/"
+    needs: [DeleteObject]
+    facts: {IfMatch: $ETAG}
+    watch: "/$BUCKET/f/a"
+    leaves: "/$BUCKET/g/a"
+
+  # The console: attributes of an object
+  - name: ui/object-tags
+    request: "POST /ui/object-tags?bucket=$BUCKET&key=f/a&tag-name-0=team&tag-value-0=red"
+    needs: [PutObjectTagging]
+    facts: *tagged
+    watch: "/$BUCKET/f/a?tagging"
+    variants: [*plain, *ui-version]
+  - name: ui/legal-hold
+    request: "POST /ui/legal-hold?bucket=$BUCKET&key=f/a&on"
+    needs: [PutObjectLegalHold]
+    facts: {LegalHold: ON}
+    watch: "/$BUCKET/f/a?legal-hold"
+    variants: [*plain, *ui-version]
+  - name: ui/legal-hold
+    request: "POST /ui/legal-hold?bucket=$BUCKET&key=f/a"
+    needs: [PutObjectLegalHold]
+    facts: {LegalHold: OFF}
+    fixture: Held
+    watch: "/$BUCKET/f/a?legal-hold"
+  - name: ui/retention
+    request: "POST /ui/retention?bucket=$BUCKET&key=f/a&mode=GOVERNANCE&until=$UNTIL"
+    needs: [PutObjectRetention]
+    facts: {LockMode: GOVERNANCE, RetentionDays: 3}
+    watch: "/$BUCKET/f/a?retention"
+    variants: [*plain, *ui-version]
+  - name: ui/retention
+    request: "POST /ui/retention?bucket=$BUCKET&key=f/a&bypass"
+    needs: [PutObjectRetention, BypassGovernanceRetention]
+    facts: {RetentionDays: 0}
+    fixture: Retained
+    watch: "/$BUCKET/f/a?retention"
+
+  # The console: settings of a bucket
+  - name: ui/bucket-tags
+    request: "POST /ui/bucket-tags?bucket=$BUCKET&tag-name-0=team&tag-value-0=red"
+    needs: [GetBucketTagging, PutBucketTagging]
+    watch: "/$BUCKET?tagging"
+  - name: ui/bucket-lock
+    request: "POST /ui/bucket-lock?bucket=$BUCKET&mode=GOVERNANCE&period=1"
+    needs: [GetBucketObjectLockConfiguration, PutBucketObjectLockConfiguration]
+    watch: "/$BUCKET?object-lock"
+  - name: ui/bucket-block
+    request: "POST /ui/bucket-block?bucket=$BUCKET&block_public_acls"
+    needs: [GetBucketPublicAccessBlock, PutBucketPublicAccessBlock]
+    watch: "/$BUCKET?publicAccessBlock"
+  - name: ui/bucket-private
+    request: "POST /ui/bucket-private?bucket=$BUCKET"
+    needs: [GetBucketPublicAccessBlock, PutBucketPublicAccessBlock]
+    watch: "/$BUCKET?publicAccessBlock"
+  - name: ui/cors-rule
+    request: "POST /ui/cors-rule?bucket=$BUCKET&origins=*&GET=on"
+    needs: [GetBucketCORS, PutBucketCORS]
+    watch: "/$BUCKET?cors"
+  - name: ui/remove-cors-rule
+    request: "POST /ui/remove-cors-rule?bucket=$BUCKET&rule=0"
+    needs: [GetBucketCORS, PutBucketCORS]
+    watch: "/$BUCKET?cors"
+    stored: *cors
+  - name: ui/lifecycle-rule
+    request: "POST /ui/lifecycle-rule?bucket=$BUCKET&id=old&days=9&enabled=on"
+    needs: [GetLifecycleConfiguration, PutLifecycleConfiguration]
+    watch: "/$BUCKET?lifecycle"
+  - name: ui/remove-lifecycle-rule
+    request: "POST /ui/remove-lifecycle-rule?bucket=$BUCKET&rule=0"
+    needs: [GetLifecycleConfiguration, PutLifecycleConfiguration]
+    watch: "/$BUCKET?lifecycle"
+    stored: *lifecycle
+  - name: ui/preview-lifecycle
+    request: "POST /ui/preview-lifecycle?bucket=$BUCKET"
+    needs: [GetLifecycleConfiguration, ListBucketVersions]
+    facts: {MaxKeys: 1000}
+    decided_earlier: [Prefix]
+    watch: "/$BUCKET?lifecycle"
+    stored: *lifecycle
+  - name: ui/bucket-policy
+    request: "POST /ui/bucket-policy?bucket=$BUCKET"
+    needs: [GetBucketPolicy, PutBucketPolicy]
+    body: 'policy={"Statement":{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"*"}}'
+    user: guest
+    watch: "/$BUCKET?policy"
+  - name: ui/bucket-policy
+    request: "POST /ui/bucket-policy?bucket=$BUCKET&policy="
+    needs: [DeleteBucketPolicy]
+    user: guest
+    watch: "/$BUCKET?policy"
+  - name: ui/bucket-public
+    request: "POST /ui/bucket-public?bucket=$BUCKET&prefix=f/"
+    needs: [GetBucketPolicy, PutBucketPolicy]
+    user: guest
+    watch: "/$BUCKET?policy"
+  - name: ui/bucket-share
+    request: "POST /ui/bucket-share?bucket=$BUCKET&user=scoped&level=read"
+    needs: [GetBucketPolicy, PutBucketPolicy]
+    user: guest
+    watch: "/$BUCKET?policy"
+  - name: ui/remove-statement
+    request: "POST /ui/remove-statement?bucket=$BUCKET&rule=0"
+    needs: [GetBucketPolicy, PutBucketPolicy]
+    user: guest
+    watch: "/$BUCKET?policy"
+  - name: ui/bucket-private
+    request: "POST /ui/bucket-private?bucket=$BUCKET"
+    needs: [GetBucketPolicy, PutBucketPolicy]
+    user: guest
+    watch: "/$BUCKET?policy"
+  - name: ui/empty-bucket
+    request: "POST /ui/empty-bucket?bucket=$BUCKET&confirm=$BUCKET"
+    needs: [GetBucketVersioning, ListBucketVersions, ListBucketMultipartUploads]
+    facts: {MaxKeys: 1000}
+    decided_earlier: [Prefix]
+  - name: ui/empty-bucket
+    request: "POST /ui/empty-bucket?bucket=$BUCKET&confirm=$BUCKET"
+    needs: [DeleteObject]
+    facts: {VersionId: $VERSION}
+  - name: ui/empty-bucket
+    request: "POST /ui/empty-bucket?bucket=$BUCKET&confirm=$BUCKET"
+    needs: [AbortMultipartUpload]
+    fixture: Upload
+    watch: "/$BUCKET/new?uploadId=$UPLOAD"
