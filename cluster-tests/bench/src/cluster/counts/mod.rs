@@ -17,22 +17,46 @@ use super::init_cluster::InitCluster;
 use super::workloads::{CONCURRENT_PUTS, Workload};
 use super::{head, load, send_all};
 use crate::load::{Load, Until};
+use crate::presign::Presigner;
 use crate::report::{Report, Table};
 use crate::suite::{KIB_4, MIB, Plan, SuiteError, checked, noise};
 
-const WORKLOADS: [Workload; 5] = [
-    Workload::new("GET", KIB_4, 1),
-    Workload::new("GET", KIB_4, 32),
-    Workload::new("PUT", KIB_4, 1),
-    CONCURRENT_PUTS,
-    Workload::new("PUT", MIB, 1),
+const SMALL_GET: Workload = Workload::new("GET", KIB_4, 1);
+const COLUMNS: [Column; 7] = [
+    Column::Key(SMALL_GET),
+    Column::Key(Workload::new("GET", KIB_4, 32)),
+    Column::Key(Workload::new("PUT", KIB_4, 1)),
+    Column::Key(CONCURRENT_PUTS),
+    Column::Key(Workload::new("PUT", MIB, 1)),
+    Column::SessionGet,
+    Column::AssumeRole,
 ];
+/// The leading columns, which need no STS. A baseline may predate it.
+const BASELINE_COLUMNS: usize = 5;
 const READ_OBJECTS: usize = 32;
 /// More than one window can write, so that every PUT creates an object.
 const NEW_OBJECTS: usize = 10_000;
 const WARM_UP: Duration = Duration::from_millis(300);
 /// Limit of attempts at a warm-up, or at a window without an election.
 const ATTEMPTS: usize = 5;
+
+#[derive(Clone, Copy)]
+enum Column {
+    Key(Workload),
+    /// [`SMALL_GET`] with a session token.
+    SessionGet,
+    AssumeRole,
+}
+
+impl Column {
+    fn title(self) -> String {
+        match self {
+            Self::Key(workload) => workload.to_string(),
+            Self::SessionGet => format!("{SMALL_GET}, session token"),
+            Self::AssumeRole => "AssumeRole, 1 client".to_owned(),
+        }
+    }
+}
 
 /// Values by the title of their row.
 type Counts = BTreeMap<&'static str, f64>;
@@ -49,15 +73,15 @@ trait Probe {
 }
 
 pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
-    let mut binaries = vec![("Per request", &plan.holdfast)];
+    let mut binaries = vec![("Per request", &plan.holdfast, &COLUMNS[..])];
     binaries.extend(
         plan.baseline
             .iter()
-            .map(|binary| ("Baseline, per request", binary)),
+            .map(|binary| ("Baseline, per request", binary, &COLUMNS[..BASELINE_COLUMNS])),
     );
-    for (title, binary) in binaries {
+    for (title, binary, columns) in binaries {
         let mut runs = Runs::default();
-        let result = runs.measure(binary, &plan.disk);
+        let result = runs.measure(binary, &plan.disk, columns);
         report.tables.push(runs.table(title));
         result?;
     }
@@ -66,24 +90,29 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
 
 /// For each row and workload, the count per request of each run.
 #[derive(Default)]
-struct Runs(BTreeMap<&'static str, [Vec<f64>; WORKLOADS.len()]>);
+struct Runs(BTreeMap<&'static str, [Vec<f64>; COLUMNS.len()]>);
 
 impl Runs {
-    fn measure(&mut self, binary: &Path, disk: &Path) -> Result<(), SuiteError> {
+    fn measure(&mut self, binary: &Path, disk: &Path, columns: &[Column]) -> Result<(), SuiteError> {
         let mut client = Client::new(InitCluster::start(binary, disk)?)?;
-        self.pass(&mut client, &mut passive::Passive::default())?;
-        self.pass(&mut client, &mut strace::Strace::default())?;
+        self.pass(&mut client, &mut passive::Passive::default(), columns)?;
+        self.pass(&mut client, &mut strace::Strace::default(), columns)?;
         drop(client);
         let cluster = InitCluster::start_with(binary, disk, |folder| callgrind::launcher(binary, folder))?;
         let mut client = Client::new(cluster)?;
         let mut probe = callgrind::Callgrind::enable(&client.cluster)?;
-        self.pass(&mut client, &mut probe)
+        self.pass(&mut client, &mut probe, columns)
     }
 
     /// Runs each workload twice.
-    fn pass<P: Probe>(&mut self, client: &mut Client, probe: &mut P) -> Result<(), SuiteError> {
-        for workload in WORKLOADS {
-            client.warm_up(workload)?;
+    fn pass<P: Probe>(
+        &mut self,
+        client: &mut Client,
+        probe: &mut P,
+        columns: &[Column],
+    ) -> Result<(), SuiteError> {
+        for &column in columns {
+            client.warm_up(column)?;
         }
         for _ in 0..2 {
             probe.start(&client.cluster)?;
@@ -93,10 +122,10 @@ impl Runs {
                 seconds: begun.elapsed().as_secs_f64(),
                 counts: probe.stop(&client.cluster)?,
             };
-            for (column, workload) in WORKLOADS.into_iter().enumerate() {
-                let (busy, requests) = client.observe(workload, probe)?;
+            for (index, &column) in columns.iter().enumerate() {
+                let (busy, requests) = client.observe(column, probe)?;
                 for (row, count) in busy.without(&idle) {
-                    self.0.entry(row).or_default()[column].push(count / requests as f64);
+                    self.0.entry(row).or_default()[index].push(count / requests as f64);
                 }
             }
         }
@@ -105,7 +134,7 @@ impl Runs {
 
     fn table(&self, title: &str) -> Table {
         let mut titles = vec![title.to_owned()];
-        titles.extend(WORKLOADS.map(|workload| workload.to_string()));
+        titles.extend(COLUMNS.map(Column::title));
         let mut rows = vec![titles];
         for (&row, columns) in &self.0 {
             let mut cells = vec![row.to_owned()];
@@ -160,7 +189,7 @@ struct Client {
 impl Client {
     fn new(cluster: InitCluster) -> Result<Self, SuiteError> {
         let client = Self { cluster, prefix: 0 };
-        let heads = client.heads(CONCURRENT_PUTS, 0, READ_OBJECTS);
+        let heads = heads(&client.cluster.signer, CONCURRENT_PUTS, 0, READ_OBJECTS);
         send_all(
             "write objects",
             client.cluster.leader()?.address,
@@ -171,20 +200,20 @@ impl Client {
     }
 
     /// Valgrind translates code on first use, which can stall a node for longer than the election timeout.
-    fn warm_up(&mut self, workload: Workload) -> Result<(), SuiteError> {
+    fn warm_up(&mut self, column: Column) -> Result<(), SuiteError> {
         for _ in 1..ATTEMPTS {
-            if self.prepare(workload, WARM_UP)?.run()?.failed == 0 {
+            if self.prepare(column, WARM_UP)?.run()?.failed == 0 {
                 return Ok(());
             }
         }
-        checked("warm up", self.prepare(workload, WARM_UP)?.run()?).map(drop)
+        checked("warm up", self.prepare(column, WARM_UP)?.run()?).map(drop)
     }
 
     /// Returns a window without an election, and the number of its requests.
-    fn observe<P: Probe>(&mut self, workload: Workload, probe: &mut P) -> Result<(Window, u64), SuiteError> {
+    fn observe<P: Probe>(&mut self, column: Column, probe: &mut P) -> Result<(Window, u64), SuiteError> {
         for _ in 0..ATTEMPTS {
             let leader = self.cluster.leader()?;
-            let load = self.prepare(workload, P::WINDOW)?;
+            let load = self.prepare(column, P::WINDOW)?;
             probe.start(&self.cluster)?;
             let outcome = load.run()?;
             let window = Window {
@@ -198,32 +227,33 @@ impl Client {
         Err(SuiteError::Restless(ATTEMPTS))
     }
 
-    fn prepare(&mut self, workload: Workload, duration: Duration) -> Result<Load, SuiteError> {
-        let (heads, body) = if workload.method == "GET" {
-            (self.heads(workload, 0, READ_OBJECTS), Vec::new())
-        } else {
-            self.prefix += 1;
-            (
-                self.heads(workload, self.prefix, NEW_OBJECTS),
-                noise(workload.size),
-            )
+    fn prepare(&mut self, column: Column, duration: Duration) -> Result<Load, SuiteError> {
+        let leader = self.cluster.leader()?.address;
+        let signer = &self.cluster.signer;
+        let mut body = Vec::new();
+        let heads = match column {
+            Column::Key(workload) if workload.method == "GET" => heads(signer, workload, 0, READ_OBJECTS),
+            Column::Key(workload) => {
+                self.prefix += 1;
+                body = noise(workload.size);
+                heads(signer, workload, self.prefix, NEW_OBJECTS)
+            }
+            Column::SessionGet => heads(&signer.assume_role(leader)?, SMALL_GET, 0, READ_OBJECTS),
+            Column::AssumeRole => vec![signer.assume_role_request("keep-alive")],
         };
-        let leader = vec![self.cluster.leader()?.address];
-        Ok(load(
-            leader,
-            workload.clients,
-            Until::Elapsed(duration),
-            heads,
-            body,
-        ))
+        let clients = match column {
+            Column::Key(workload) => workload.clients,
+            Column::SessionGet | Column::AssumeRole => 1,
+        };
+        Ok(load(vec![leader], clients, Until::Elapsed(duration), heads, body))
     }
+}
 
-    fn heads(&self, workload: Workload, prefix: usize, objects: usize) -> Vec<Vec<u8>> {
-        (0..objects)
-            .map(|number| format!("/{BUCKET}/{prefix:03}/{number:05}"))
-            .map(|path| head(&self.cluster.signer, workload.method, &path, workload.size))
-            .collect()
-    }
+fn heads(signer: &Presigner, workload: Workload, prefix: usize, objects: usize) -> Vec<Vec<u8>> {
+    (0..objects)
+        .map(|number| format!("/{BUCKET}/{prefix:03}/{number:05}"))
+        .map(|path| head(signer, workload.method, &path, workload.size))
+        .collect()
 }
 
 #[cfg(test)]
