@@ -7,7 +7,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 
 FLAGS = ["--disable-background-networking", "--disable-component-update", "--disable-quic", "--no-proxy-server",
-         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"]
 PATIENCE_MS = 60_000
 expect.set_options(timeout=PATIENCE_MS)
 
@@ -90,10 +90,15 @@ class Console:
         self.page.wait_for_load_state()
         self.errors[:] = [error for error in self.errors if f"status of {status}" not in error]
 
-    def check(self):
+    def problems(self):
+        """Serious axe findings, logged errors, and horizontal overflow."""
         violations = Axe().run(self.page).response["violations"]
-        serious = [(each["id"], each["nodes"][0]["html"]) for each in violations
-                   if each["impact"] in ("serious", "critical")]
-        assert not serious, (self.page.url, serious)
-        assert not self.errors, (self.page.url, self.errors)
-        assert self.page.evaluate("document.documentElement.scrollWidth <= innerWidth"), self.page.url
+        problems = [f"{each['id']}: {each['nodes'][0]['html']}" for each in violations
+                    if each["impact"] in ("serious", "critical")]
+        if self.page.evaluate("document.documentElement.scrollWidth > innerWidth"):
+            problems.append("the page is wider than the screen")
+        return problems + self.errors
+
+    def check(self):
+        problems = self.problems()
+        assert not problems, (self.page.url, problems)

@@ -8,6 +8,7 @@
 )]
 
 mod demo;
+mod end_to_end;
 mod everyday;
 mod real_clients;
 mod rolling_restart;
