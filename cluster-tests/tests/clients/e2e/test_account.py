@@ -57,7 +57,7 @@ def test_own_key(cluster, visit, bucket):
     tenant.act("Create access key", "Save the secret", fields={"scopes": f"{bucket}/in/"})
     tenant.check("new-key")
     words = shlex.split(tenant.page.locator("#result pre").first.inner_text())
-    exported = dict(word.split("=", 1) for word in words if word != "export")
+    exported = dict(word.split("=", 1) for word in words if "=" in word)
     key = Key(*tenant.shown_values())
     assert exported["AWS_ENDPOINT_URL"] == cluster.endpoint()
     assert Key(exported["AWS_ACCESS_KEY_ID"], exported["AWS_SECRET_ACCESS_KEY"]) == key

@@ -73,7 +73,12 @@ impl Endpoint {
             "AWS_SESSION_TOKEN",
         ];
         // boto3 and aws-cli 1 read only this variable for the region.
-        export("AWS_DEFAULT_REGION", &self.region) + &self.lines(key, names, export)
+        let mut script = export("AWS_DEFAULT_REGION", &self.region) + &self.lines(key, names, export);
+        if key.token.is_none() {
+            // Clients would send the token of earlier credentials with this key.
+            script.push_str("unset AWS_SESSION_TOKEN\n");
+        }
+        script
     }
 
     fn profile(&self, key: &ClientKey<'_>) -> String {
@@ -132,7 +137,13 @@ mod tests {
             token: None,
         };
         assert!(endpoint.rclone(&key).ends_with("\nsecret_access_key = secret\n"));
+        assert!(endpoint.shell(&key).ends_with("\nunset AWS_SESSION_TOKEN\n"));
         key.token = Some("token");
+        assert!(
+            endpoint
+                .shell(&key)
+                .ends_with("\nexport AWS_SESSION_TOKEN='token'\n")
+        );
         assert!(endpoint.rclone(&key).ends_with("\nsession_token = token\n"));
         assert_eq!(
             endpoint.mc(&key),

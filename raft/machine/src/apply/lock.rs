@@ -3,7 +3,7 @@
 
 use raft_types::commands::AdvanceLockClock;
 use raft_types::keys::LockClockKey;
-use raft_types::records::{LockClockRecord, ObjectRecord, Retention, RetentionMode};
+use raft_types::records::{LockClockRecord, ObjectRecord, Retention};
 use raft_types::{Feature, Outcome, Rejection};
 
 use super::context::Context;
@@ -30,12 +30,9 @@ pub(super) fn check_replacement<T: ReadTables>(
     bypasses_governance: bool,
 ) -> Result<(), Stop> {
     let Some(old) = old else { return Ok(()) };
-    let is_allowed = new.is_some_and(|new| new.mode == old.mode && new.until >= old.until)
-        || bypasses_governance && old.mode == RetentionMode::Governance
-        || context
-            .get(&LockClockKey)?
-            .is_some_and(|clock| clock.now >= old.until);
-    if is_allowed {
+    let is_extended = new.is_some_and(|new| new.mode == old.mode && new.until >= old.until);
+    let now = context.get(&LockClockKey)?.map(|clock| clock.now);
+    if is_extended || !old.is_binding(now, bypasses_governance) {
         Ok(())
     } else {
         Err(Rejection::Locked.into())

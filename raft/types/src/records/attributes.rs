@@ -61,6 +61,15 @@ record! {
     }
 }
 
+impl Retention {
+    /// Whether it protects its version when the lock clock shows `now`. Without a clock it never ends.
+    #[must_use]
+    pub fn is_binding(self, now: Option<MillisUtc>, bypasses_governance: bool) -> bool {
+        let is_bypassed = bypasses_governance && self.mode == RetentionMode::Governance;
+        !is_bypassed && now.is_none_or(|now| now < self.until)
+    }
+}
+
 record! {
     /// The Object Lock configuration of a bucket. It is never removed.
     #[derive(Copy, Default)]

@@ -12,6 +12,8 @@ pub(super) mod policy;
 mod preview;
 mod statements;
 
+use std::collections::BTreeSet;
+
 use api::documents::Permission;
 use api::port::{BucketName, BucketSettings};
 use http::StatusCode;
@@ -64,6 +66,26 @@ impl PublicBuckets {
         }
         let lookup = context.store.public_buckets(buckets, context.may("ListBuckets"));
         Self(Box::pin(lookup).await.unwrap_or_default())
+    }
+
+    /// Like [`Self::among`], for names that may be invalid, such as the `*` of a grant.
+    pub(super) async fn named(context: &ConsoleContext<'_>, names: BTreeSet<String>) -> Self {
+        let buckets: Vec<_> = names
+            .iter()
+            .flat_map(|name| BucketName::new(name.as_str()))
+            .collect();
+        Self::among(context, buckets).await
+    }
+
+    /// The names with their badges, or `empty` if there are none.
+    pub(super) fn list_or(&self, buckets: &[String], empty: &str) -> Markup {
+        html! {
+            @if buckets.is_empty() { (empty) }
+            @for (index, bucket) in buckets.iter().enumerate() {
+                @if index > 0 { ", " }
+                (bucket) (self.badge(bucket))
+            }
+        }
     }
 
     pub(super) fn badge(&self, bucket: &str) -> Markup {
@@ -139,4 +161,17 @@ fn declared() -> Markup {
 
 fn not_set(meaning: &str) -> Markup {
     html! { p.hint { "Not set. " (meaning) } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_mark_only_public_buckets() {
+        let public = PublicBuckets(vec![BucketName::new("www").unwrap()]);
+        let list = public.list_or(&["<b>".to_owned(), "www".to_owned()], "none");
+        assert_eq!(list.0, format!("&lt;b&gt;, www {}", badge("warn", "Public").0));
+        assert_eq!(public.list_or(&[], "none").0, "none");
+    }
 }

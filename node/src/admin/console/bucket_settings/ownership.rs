@@ -130,8 +130,20 @@ pub(super) async fn save_quota(context: &ConsoleContext<'_>, bucket: &BucketName
         mode: ApplyMode::Replace,
         wait_ms: WAIT_MS,
     };
-    Box::pin(node.apply_settings(admin, request)).await?;
-    Ok(Done::message("Quota saved."))
+    let applied = Box::pin(node.apply_settings(admin, request)).await?;
+    let is_managed = node.service()?.config.lock().cluster.file.is_managed();
+    Ok(Done::message(saved_message(&applied.waiting_for, is_managed)))
+}
+
+fn saved_message(waiting_for: &[String], is_managed: bool) -> String {
+    let mut sentences = vec!["Quota saved.".to_owned()];
+    if !waiting_for.is_empty() {
+        sentences.push(format!("Not yet applied on: {}.", waiting_for.join(", ")));
+    }
+    if !is_managed {
+        sentences.push("Make the same change in every node's configuration file.".to_owned());
+    }
+    sentences.join(" ")
 }
 
 fn set_quota(settings: &mut Value, bucket: &str, limit: u64) {
@@ -146,6 +158,13 @@ fn set_quota(settings: &mut Value, bucket: &str, limit: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn message_names_what_is_left() {
+        assert_eq!(saved_message(&[], true), "Quota saved.");
+        assert!(saved_message(&["n2".to_owned()], true).contains("n2"));
+        assert!(saved_message(&[], false).contains("configuration file"));
+    }
 
     #[test]
     fn quota_keeps_other_keys() {

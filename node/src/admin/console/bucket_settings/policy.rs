@@ -26,7 +26,7 @@ pub(in crate::admin::console) fn card(view: &BucketView<'_>, settings: &BucketSe
         .map(|parsed| parsed.list)
         .unwrap_or_default();
     let block = settings.documents.block;
-    let is_restricted = block.restrict_public_buckets || view.context.policy.blocks_public_access();
+    let is_restricted = restricts_public_policy(view.context, settings);
     let grants_public = settings.documents.policy.as_ref().is_some_and(Policy::is_public);
     let has_public_acl = settings.documents.is_public() && !block.ignore_public_acls;
     let controls = html! {
@@ -57,6 +57,10 @@ pub(in crate::admin::console) fn card(view: &BucketView<'_>, settings: &BucketSe
         }
     };
     card_with("Policy", editor.offer(controls), content)
+}
+
+fn restricts_public_policy(context: &ConsoleContext<'_>, settings: &BucketSettings) -> bool {
+    settings.documents.block.restrict_public_buckets || context.policy.blocks_public_access()
 }
 
 fn share_fields() -> Markup {
@@ -207,6 +211,10 @@ pub(super) async fn share(context: &ConsoleContext<'_>, bucket: &BucketName) -> 
 async fn add(context: &ConsoleContext<'_>, bucket: &BucketName, grant: &Grant<'_>) -> Result<(), Problem> {
     let mut statements = Statements::parse(&POLICY.load(context, bucket).await?)?;
     statements.grant(bucket.as_str(), grant)?;
+    let settings = Box::pin(context.store.settings(bucket, POLICY.put.permission)).await?;
+    if restricts_public_policy(context, &settings) {
+        statements.require_private(bucket.as_str())?;
+    }
     POLICY.save(context, bucket, statements.into_text()).await
 }
 

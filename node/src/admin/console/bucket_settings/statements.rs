@@ -81,6 +81,16 @@ impl Statements {
         Ok(())
     }
 
+    /// While public access is blocked, one public statement voids every grant of the policy.
+    pub(super) fn require_private(&self, bucket: &str) -> Result<(), Problem> {
+        if self.list.iter().any(|statement| is_public(statement, bucket)) {
+            return Err(Problem::invalid(
+                "Public access is blocked, so a policy with a public statement allows nothing. Remove the block or the public statements first.",
+            ));
+        }
+        Ok(())
+    }
+
     fn add(&mut self, statement: Value) {
         if !self.list.contains(&statement) {
             self.list.push(statement);
@@ -123,6 +133,14 @@ mod tests {
         assert_eq!(statements.list[0]["Effect"], "Deny");
         statements.list.retain(|statement| !is_public(statement, "files"));
         assert_eq!(statements.into_text(), shared);
+    }
+
+    #[test]
+    fn a_public_statement_voids_a_share() {
+        let check = |text: &str| Statements::parse(text).unwrap().require_private("files");
+        let shared = granted(DENY, Some("bob"), "").unwrap();
+        assert!(check(&shared).is_ok());
+        assert!(check(&granted(&shared, None, "www/").unwrap()).is_err());
     }
 
     #[test]

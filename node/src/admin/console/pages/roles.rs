@@ -3,16 +3,19 @@
 use maud::{Markup, html};
 use raft_types::records::AdminRole;
 
+use crate::admin::console::bucket_settings::PublicBuckets;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{Page, badge, card, empty, heading, name, prose, table};
 use crate::config::{AllowedBuckets, BucketCreation, IssuerSettings, RoleSettings};
-use crate::human::{list_or, span};
+use crate::human::span;
 use crate::identity_access::oidc_settings;
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     context.authorize("GetSignOn")?;
     let policy = context.console.state(false).await?.1;
     let settings = oidc_settings(&*policy).cloned().unwrap_or_default();
+    let names = settings.roles.iter().flat_map(buckets).collect();
+    let public = PublicBuckets::named(context, names).await;
     let issuers = if settings.issuers.is_empty() {
         empty(
             "No issuers yet",
@@ -32,7 +35,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             prose("Map claims to rights with `holdfast admin roles add`."),
         )
     } else {
-        let rows = html! { @for role in &settings.roles { (role_row(role)) } };
+        let rows = html! { @for role in &settings.roles { (role_row(role, &public)) } };
         html! {
             (table("Roles", &["Role", "Status", "Issuer", "Claims", "Buckets", "Admin role", "Longest session"], rows))
             footer { small { (prose("End a role's sessions with `holdfast admin roles revoke NAME`.")) } }
@@ -58,7 +61,7 @@ fn issuer_row(issuer: &IssuerSettings) -> Markup {
     }
 }
 
-fn role_row(role: &RoleSettings) -> Markup {
+fn role_row(role: &RoleSettings, public: &PublicBuckets) -> Markup {
     let status = match (role.disabled, role.stamp) {
         (true, _) => badge("warn", "Disabled"),
         (false, None) => badge("warn", "Issuer disabled"),
@@ -72,22 +75,27 @@ fn role_row(role: &RoleSettings) -> Markup {
             td.wrap { div { @for condition in &role.conditions {
                 div { code { (name(&condition.claim)) } " is " (name(&condition.values.join(" or "))) }
             } } }
-            td.wrap { (rights(role)) }
+            td.wrap { (rights(role, public)) }
             td { (role.admin_role.map_or("none", AdminRole::name)) }
             td { (span(role.max_session.as_millis() as u64)) }
         }
     }
 }
 
-fn rights(role: &RoleSettings) -> Markup {
-    let buckets = match &role.allowed {
-        AllowedBuckets::All => vec!["all".to_owned()],
+/// Empty if the role is granted all buckets, or none.
+fn buckets(role: &RoleSettings) -> Vec<String> {
+    match &role.allowed {
+        AllowedBuckets::All => Vec::new(),
         AllowedBuckets::Named(names) => names.iter().map(ToString::to_string).collect(),
-    };
+    }
+}
+
+fn rights(role: &RoleSettings, public: &PublicBuckets) -> Markup {
+    let has_all = matches!(role.allowed, AllowedBuckets::All);
     let actions: Vec<_> = role.scope.actions.iter().map(|action| action.name()).collect();
     html! {
         div {
-            (list_or(&buckets, "own only"))
+            @if has_all { "all" } @else { (public.list_or(&buckets(role), "own only")) }
             @if !actions.is_empty() { br; small { "Only " (actions.join(", ")) } }
             @if !role.scope.scopes.is_empty() { br; small { "Only in " (name(&role.scope.scopes.join(", "))) } }
             @if role.creation == BucketCreation::Allowed { br; small { "May create buckets" } }

@@ -5,6 +5,7 @@ use api::admin::proto::transfers_server::Transfers;
 use api::admin::proto::{ListRunsRequest, ListSkippedRequest, Transfer, TransferStatus};
 use maud::{Markup, html};
 
+use crate::admin::console::bucket_settings::PublicBuckets;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     Page, badge, count, empty, facts, heading, name, next_page, notice, prose, table, url,
@@ -20,12 +21,17 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         .await?
         .transfers;
     runs.sort_by_key(|run| !run.transfer.as_ref().is_some_and(is_running));
+    let names = runs
+        .iter()
+        .filter_map(|run| Some(run.transfer.as_ref()?.bucket.clone()))
+        .collect();
+    let public = PublicBuckets::named(context, names).await;
     let hint = "Add the source under `remotes` on every node, and run `holdfast admin migrate`. Its progress appears here.";
     let content = html! {
         (heading("Migrations", "Imports and exports too. Counts are those of the current or last run.", html! {}))
         @if runs.is_empty() { section.card { (empty("No migrations yet", prose(hint))) } }
         @for run in &runs { @if let Some(transfer) = &run.transfer {
-            section.card { (summary(context, run, transfer)) (progress(run, transfer)) }
+            section.card { (summary(context, run, transfer, &public)) (progress(run, transfer)) }
         } }
     };
     Ok(Page::new("Migrations", content).live())
@@ -46,7 +52,8 @@ pub(super) async fn skipped(context: &ConsoleContext<'_>) -> Result<Page, Proble
         .await?
         .objects;
     let next = (objects.len() >= SKIPPED_PAGE).then(|| skipped_url(bucket, id, from + objects.len() as u64));
-    let subtitle = html! { "Transfer " (id) " of " (name(bucket)) ". Run its command again to retry them." };
+    let public = PublicBuckets::named(context, [bucket.to_owned()].into()).await;
+    let subtitle = html! { "Transfer " (id) " of " (name(bucket)) (public.badge(bucket)) ". Run its command again to retry them." };
     let content = html! {
         (heading("Skipped objects", subtitle, html! { a.button href="transfers" { "All migrations" } }))
         section.card {
@@ -90,7 +97,12 @@ fn state(transfer: &Transfer) -> Markup {
     }
 }
 
-fn summary(context: &ConsoleContext<'_>, run: &TransferStatus, transfer: &Transfer) -> Markup {
+fn summary(
+    context: &ConsoleContext<'_>,
+    run: &TransferStatus,
+    transfer: &Transfer,
+    public: &PublicBuckets,
+) -> Markup {
     let options = run.options.clone().unwrap_or_default();
     let direction = match transfer.kind.as_str() {
         "export" => "Export to ",
@@ -100,7 +112,7 @@ fn summary(context: &ConsoleContext<'_>, run: &TransferStatus, transfer: &Transf
     html! {
         header.heading {
             div {
-                h2 { (name(&transfer.bucket)) " " (state(transfer)) @if options.follow_ms.is_some() { " " (badge("info", "Following")) } }
+                h2 { (name(&transfer.bucket)) (public.badge(&transfer.bucket)) " " (state(transfer)) @if options.follow_ms.is_some() { " " (badge("info", "Following")) } }
                 p {
                     (direction) (name(&transfer.store))
                     @if let Some(bucket) = &options.source_bucket { "/" (name(bucket)) }

@@ -6,6 +6,7 @@ use http::StatusCode;
 use maud::{Markup, html};
 use raft_types::records::Action;
 
+use crate::admin::console::bucket_settings::PublicBuckets;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     Page, action, badge, bar, card, checkbox, destructive, dialog, empty, heading, input, name, next_page,
@@ -26,6 +27,8 @@ pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             },
         )
         .await?;
+    let names = page.users.iter().flat_map(|user| user.buckets.clone()).collect();
+    let public = PublicBuckets::named(context, names).await;
     let fields =
         html! { (input("Name", "name", "", "Letters, digits and +.@_-")) (settings(&User::default())) };
     let create = html! { @if context.may("CreateUser") { (dialog("Create user", "create-user", fields)) } };
@@ -35,7 +38,7 @@ pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 th scope="row" { a href=(url("user", &[("name", &user.name), ("after", context.params.get("after"))])) { (name(&user.name)) } }
                 td { (status(user)) }
                 td { (user.role) }
-                td.wrap { (list_or(&user.buckets, "own only")) }
+                td.wrap { (public.list_or(&user.buckets, "own only")) }
                 td.number { (user.keys.len()) }
                 td.meter { (quota(user)) }
             }
@@ -55,6 +58,8 @@ pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
 
 pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let user = find(context).await?;
+    let names = user.buckets.iter().cloned().collect();
+    let public = PublicBuckets::named(context, names).await;
     let (link, may_edit) = (
         |action, on| url(action, &[("name", &user.name), ("on", on)]),
         context.may("UpdateUser") && !user.file_managed,
@@ -72,7 +77,7 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
         (heading(name(&user.name), html! { (status(&user)) @if user.file_managed { " Change it in the configuration file, then reload." } }, controls))
         div.tiles {
             (tile("Admin role", &user.role, "For the console and the HTTP API"))
-            (tile("Buckets", list_or(&user.buckets, "Own only"), if user.create_buckets { "May create buckets" } else { "May not create buckets" }))
+            (tile("Buckets", public.list_or(&user.buckets, "Own only"), if user.create_buckets { "May create buckets" } else { "May not create buckets" }))
             (tile("Owns", bytes(user.used_bytes), if user.quota_bytes > 0 { format!("Quota {}", bytes(user.quota_bytes)) } else { "No quota".to_owned() }))
             (tile("Request rate", if user.request_rate > 0 { format!("{}/s", user.request_rate) } else { "No limit".to_owned() }, "On each node"))
         }

@@ -5,8 +5,9 @@ use std::time::Duration;
 use api::documents::Permission;
 use api::port::Error;
 use raft_machine::{ReadTables, queries};
-use raft_types::records::{Action, DocumentKind, ObjectRecord, RetentionMode};
-use raft_types::{Command, MillisUtc};
+use raft_types::commands::{BucketTarget, ConfigureBucket, SetVersioning};
+use raft_types::records::{Action, BucketDocument, DocumentKind, ObjectRecord, Versioning};
+use raft_types::{BucketId, Command, MillisUtc};
 
 use super::{Explanation, denial, needs_object, stored_key};
 use crate::objects::access::owned_bucket;
@@ -79,16 +80,15 @@ impl Gateway {
             return Ok(Some(Explanation::denied("legal_hold", reason)));
         }
         let now = self.lock_time(tables)?;
+        let bypasses = self.bypasses_governance(decision.caller, decision.guarded, decision.key);
         let Some(retention) = attributes
             .retention
-            .filter(|retention| now < Some(retention.until))
+            .filter(|retention| retention.is_binding(now, bypasses))
         else {
             return Ok(None);
         };
-        let remedy = if retention.mode != RetentionMode::Governance {
+        let remedy = if retention.is_binding(now, true) {
             "Compliance mode cannot be bypassed."
-        } else if self.bypasses_governance(decision.caller, decision.guarded, decision.key) {
-            return Ok(None);
         } else {
             "A caller with s3:BypassGovernanceRetention can ask to bypass it."
         };
@@ -111,14 +111,36 @@ impl Gateway {
 /// Whether the request changes something that the configuration declares.
 fn is_declared(tables: &impl ReadTables, decision: &Decision<'_>) -> Result<bool, Error> {
     let bucket = &decision.guarded.bucket;
-    let declaration = queries::declaration(tables, bucket.id).map_err(state_fault)?;
-    let has = |kind: DocumentKind| declaration.kinds.contains(&kind);
-    Ok(match decision.permission {
-        Permission::DeleteBucket => decision.users.is_configured(bucket.record.name.as_str()),
-        Permission::PutBucketVersioning => declaration.versioning.is_some(),
-        Permission::PutBucketPolicy | Permission::DeleteBucketPolicy => has(DocumentKind::Policy),
-        Permission::PutBucketCORS => has(DocumentKind::Cors),
-        Permission::PutLifecycleConfiguration => has(DocumentKind::Lifecycle),
-        _ => false,
-    })
+    let change = match decision.permission {
+        Permission::DeleteBucket => return Ok(decision.users.is_configured(bucket.record.name.as_str())),
+        Permission::PutBucketVersioning => toggle_versioning(bucket.id, bucket.record.versioning),
+        Permission::PutBucketPolicy | Permission::DeleteBucketPolicy => {
+            delete_document(bucket.id, DocumentKind::Policy)
+        }
+        Permission::PutBucketCORS => delete_document(bucket.id, DocumentKind::Cors),
+        Permission::PutLifecycleConfiguration => delete_document(bucket.id, DocumentKind::Lifecycle),
+        _ => return Ok(false),
+    };
+    queries::overrides_declaration(tables, &change).map_err(state_fault)
+}
+
+fn toggle_versioning(bucket: BucketId, current: Versioning) -> Command {
+    let versioning = if current == Versioning::Enabled {
+        Versioning::Suspended
+    } else {
+        Versioning::Enabled
+    };
+    Command::SetVersioning(SetVersioning { bucket, versioning })
+}
+
+/// Represents any change of the document, because a simulated request has no body.
+fn delete_document(bucket: BucketId, kind: DocumentKind) -> Command {
+    Command::ConfigureBucket(Box::new(ConfigureBucket {
+        bucket: BucketTarget::Existing(bucket),
+        documents: vec![BucketDocument {
+            kind,
+            text: String::new(),
+        }],
+        lock: None,
+    }))
 }
