@@ -192,6 +192,7 @@ def test_versioning_and_lock(ui, s3, bucket):
 
 def test_owner_and_quota(ui, s3, bucket):
     show(ui, bucket)
+    expect(ui.page.get_by_role("button", name="Set quota", exact=True)).to_be_visible()
     ui.act("Change owner", "Owner changed", fields={"owner": "operator"})
     assert s3.get_bucket_acl(Bucket=bucket)["Owner"]["ID"] == "operator"
     ui.act("Set quota", "Quota saved", fields={"quota": "1KiB", "declare": True})

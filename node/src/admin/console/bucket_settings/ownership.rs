@@ -12,7 +12,7 @@ use super::document::{check_unchanged, digest};
 use crate::admin::buckets::by_names;
 use crate::admin::console::actions::Done;
 use crate::admin::console::context::{ConsoleContext, Problem};
-use crate::admin::console::html::{card_with, checkbox, dialog, input, name, url};
+use crate::admin::console::html::{card_with, checkbox, dialog, input, name};
 use crate::config::{OPERATOR, format_size, parse_size};
 use crate::human::bytes;
 use crate::objects::may_use;
@@ -53,6 +53,9 @@ pub(in crate::admin::console) fn card(view: &BucketView<'_>, settings: &BucketSe
     );
     let quota_fields = html! {
         (input("Size limit", "quota", &format_size(quota), "For all versions and upload parts, such as 100GiB. 0 means none."))
+        @if !is_configured && owner != OPERATOR {
+            p.hint { "If the owner is listed under " a href="users" { "Users" } ", grant it this bucket there first, or set that user's quota instead." }
+        }
         @if !is_configured { p.hint { (DECLARING) } (checkbox("Declare the bucket", "declare", false)) }
     };
     let controls = html! {
@@ -60,11 +63,7 @@ pub(in crate::admin::console) fn card(view: &BucketView<'_>, settings: &BucketSe
             (dialog("Change owner", &view.url("bucket-owner", &[("seen", &digest(owner))]), owner_field))
         }
         @if context.may("ApplySettings") {
-            @if is_configured || owner == OPERATOR {
-                (dialog("Set quota", &view.url("bucket-quota", &[("seen", &digest(&quota.to_string()))]), quota_fields))
-            } @else {
-                a.button href=(url("user", &[("name", owner)])) { "Owner's quota" }
-            }
+            (dialog("Set quota", &view.url("bucket-quota", &[("seen", &digest(&quota.to_string()))]), quota_fields))
         }
     };
     let sees_owner = context.may("ListUsers") || owner == &**context.caller.user();
