@@ -10,7 +10,7 @@ use api::s3::sts::{AssumeRequest, Issued, StsError, TokenService};
 use futures_util::future::BoxFuture;
 use node_common::audit;
 use raft_machine::queries;
-use raft_types::FeatureV2;
+use raft_types::{FeatureLevel, FeatureV2};
 
 use crate::config::{IssuerSettings, OidcSettings};
 use crate::identity_access::oidc_settings;
@@ -35,17 +35,11 @@ impl Sts {
             .view(parts.metadata.barrier())
             .await
             .map_err(StsError::Gateway)?;
-        let is_enabled =
-            queries::has_feature_v2(view.tables(), FeatureV2::SingleSignOn).map_err(|error| {
-                tracing::error!(%error, "failed to read the feature level");
-                StsError::Gateway(Error::Internal)
-            })?;
-        if !is_enabled {
-            return Err(StsError::NotEnabled(format!(
-                "Temporary credentials require feature level {}; see `holdfast admin upgrade`.",
-                FeatureV2::SingleSignOn.since()
-            )));
-        }
+        let identity = queries::identity(view.tables()).map_err(|error| {
+            tracing::error!(%error, "failed to read the feature level");
+            StsError::Gateway(Error::Internal)
+        })?;
+        check_level(identity.map_or(FeatureLevel(0), |identity| identity.feature_level))?;
         parts.access.as_of(&view).await.map_err(StsError::Gateway)
     }
 
@@ -108,6 +102,16 @@ impl TokenService for Sts {
     ) -> BoxFuture<'a, Issued> {
         Box::pin(self.issue_for_token(token, role, request))
     }
+}
+
+fn check_level(level: FeatureLevel) -> Result<(), StsError> {
+    let needed = FeatureV2::SingleSignOn.since();
+    if level < needed {
+        return Err(StsError::NotEnabled(format!(
+            "Temporary credentials require feature level {needed}; see `holdfast admin upgrade`."
+        )));
+    }
+    Ok(())
 }
 
 fn find_issuer<'a>(

@@ -1,6 +1,9 @@
 //! STS and session tokens, through the S3 service of one node.
 
+use std::time::Duration;
+
 use api::s3::{Limits, RequestObserver, RequestRecord, S3Config, S3Service, ServerSideEncryption, TokenKey};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use cluster_tests_kit::sigv4::{Signer, headers, sha256_hex};
 use http::{HeaderMap, Request};
 use http_body_util::BodyExt;
@@ -99,10 +102,10 @@ impl Node {
 
     async fn send(&self, method: &str, target: &str, mut sent: HeaderMap, body: &str) -> String {
         sent.insert("content-length", body.len().into());
-        sent.extend(headers(&[
-            ("host", "node"),
-            ("content-type", "application/x-www-form-urlencoded"),
-        ]));
+        sent.extend(headers(&[("host", "node")]));
+        if !sent.contains_key("content-type") {
+            sent.extend(headers(&[("content-type", "application/x-www-form-urlencoded")]));
+        }
         let mut request = Request::builder()
             .method(method)
             .uri(target)
@@ -122,6 +125,38 @@ impl Node {
 
     async fn sts(&self, key: Key<'_>, form: &str) -> String {
         self.signed(key, "sts", "POST", form).await
+    }
+
+    /// Uploads with a browser form. The response to a success is empty.
+    async fn post_form(&self, key: Key<'_>, name: &str) -> String {
+        let covered = [
+            "$bucket",
+            "$key",
+            "$x-amz-algorithm",
+            "$x-amz-credential",
+            "$x-amz-date",
+            "$x-amz-security-token",
+        ];
+        let conditions = covered.map(|field| ["starts-with", field, ""]);
+        let policy = json!({"expiration": "2100-01-01T00:00:00Z", "conditions": conditions});
+        let signed = key
+            .signer("s3")
+            .sign_form(&BASE64_STANDARD.encode(policy.to_string()));
+        let rest = [
+            ("x-amz-security-token", key.token),
+            ("key", name),
+            ("file", "content"),
+        ];
+        let fields = signed.iter().map(|(field, value)| (*field, value.as_str()));
+        let parts: Vec<_> = fields
+            .chain(rest)
+            .map(|(field, value)| {
+                format!("--end\r\nContent-Disposition: form-data; name=\"{field}\"\r\n\r\n{value}\r\n")
+            })
+            .collect();
+        let body = format!("{}--end--\r\n", parts.concat());
+        let sent = headers(&[("content-type", "multipart/form-data; boundary=end")]);
+        self.send("POST", "/bucket", sent, &body).await
     }
 
     async fn finish(self) {
@@ -232,4 +267,61 @@ async fn web_identity_gets_only_matching_roles() {
         assert_eq!(element(&by_query, name), expected);
     }
     node.finish().await;
+}
+
+#[tokio::test]
+async fn form_obeys_its_session() {
+    let node = Node::start().await;
+    let policy =
+        r#"{"Statement":{"Effect":"Allow","Action":"s3:PutObject","Resource":"arn:aws:s3:::bucket/open"}}"#;
+    let issued = node
+        .sts(PARENT, &format!("Action=AssumeRole&Policy={policy}"))
+        .await;
+    let session = Key::of(&issued);
+    assert_eq!(node.post_form(session, "open").await, "");
+    for (token, name, code) in [
+        (session.token, "closed", "AccessDenied"),
+        ("other", "open", "InvalidToken"),
+        ("", "open", "InvalidAccessKeyId"),
+    ] {
+        let response = node.post_form(Key { token, ..session }, name).await;
+        assert_eq!(element(&response, "Code"), code);
+    }
+    node.finish().await;
+}
+
+#[tokio::test]
+async fn expired_session_gets_expired_token() {
+    let node = Node::start().await;
+    let policy = Sts::new(node.world.gateway.clone(), Arc::default())
+        .policy()
+        .await
+        .unwrap();
+    let parent = Caller::verified(policy.credential(PARENT.id).unwrap());
+    let request = SessionRequest {
+        name: "job",
+        lifetime: Duration::ZERO,
+        policy: None,
+    };
+    let session = policy.assume_key(&parent, &request).unwrap();
+    let key = Key {
+        id: &session.credential.access_key,
+        secret: session.credential.secret.expose(),
+        token: session.token.expose(),
+    };
+    for response in [
+        node.signed(key, "s3", "GET", "").await,
+        node.sts(key, "Action=GetCallerIdentity").await,
+        node.post_form(key, "open").await,
+    ] {
+        assert_eq!(element(&response, "Code"), "ExpiredToken");
+    }
+    node.finish().await;
+}
+
+#[test]
+fn sessions_need_level_6() {
+    let refused = check_level(FeatureLevel(5));
+    assert!(matches!(refused, Err(StsError::NotEnabled(why)) if why.contains("admin upgrade")));
+    check_level(FeatureLevel(6)).unwrap();
 }

@@ -141,6 +141,13 @@ fn milliseconds(duration: Duration) -> f64 {
     duration.as_micros() as f64 / 1e3
 }
 
+/// The access key, if it is temporary. The prefix alone does not tell, because a permanent key can have any id.
+fn session_id(record: &RequestRecord) -> Option<&str> {
+    let id = record.access_key.as_deref()?;
+    let digits = id.strip_prefix(api::port::SESSION_KEY_PREFIX)?;
+    (digits.len() == 16 && digits.bytes().all(|digit| digit.is_ascii_hexdigit())).then_some(id)
+}
+
 /// Index into [`OUTCOMES`].
 fn outcome(ending: Ending, status: u16) -> usize {
     match (ending, status) {
@@ -223,10 +230,7 @@ impl RequestObserver for RequestLog {
             .then_some("s3.PayloadHashMismatch")
             .or(record.unauthenticated.map(|_| "s3.AuthFailure"));
         event.into_iter().for_each(audit::count);
-        let session = record
-            .access_key
-            .as_deref()
-            .filter(|id| id.starts_with(api::port::SESSION_KEY_PREFIX));
+        let session = session_id(record);
         macro_rules! line {
             ($level:expr) => {
                 tracing::event!(
@@ -295,6 +299,22 @@ mod tests {
             } else {
                 Ending::Aborted
             },
+        }
+    }
+
+    #[test]
+    fn only_temporary_keys_are_logged_as_sessions() {
+        let temporary = "ASIA0123456789ABCDEF";
+        for (id, session) in [
+            (temporary, Some(temporary)),
+            ("ASIA-BACKUP", None),
+            ("parent", None),
+        ] {
+            let signed = RequestRecord {
+                access_key: Some(id.into()),
+                ..record(Method::GET, Some(200))
+            };
+            assert_eq!(session_id(&signed), session);
         }
     }
 

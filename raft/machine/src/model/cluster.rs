@@ -9,8 +9,8 @@ use raft_types::records::{
     CountersRecord, Identity, IncarnationRecord, NodeRecord, SealCause, SettingsRecord, VoteWish,
 };
 use raft_types::{
-    DiskId, Feature, FeatureLevel, Incarnation, IncarnationCounter, MillisUtc, NodeId, NodeName, Outcome,
-    Rejection, RowId, SessionId, SettingsVerdict, limits,
+    Digest, DiskId, Feature, FeatureLevel, Incarnation, IncarnationCounter, MillisUtc, NodeId, NodeName,
+    Outcome, Rejection, RowId, SessionId, SettingsVerdict, limits,
 };
 
 use super::{Incident, Model, No, malformed};
@@ -114,6 +114,7 @@ impl Model {
         &mut self,
         command: &ProposeSettings,
         buckets: &[DeclaredBucket],
+        roles: &[Digest],
     ) -> Result<Outcome, No> {
         if command.content.len() > limits::SETTINGS_SIZE {
             return malformed("the settings are too long");
@@ -145,7 +146,7 @@ impl Model {
         if verdict == SettingsVerdict::Taken {
             self.settings = Some(SettingsRecord {
                 declarations: self.declare(buckets)?,
-                roles: Vec::new(),
+                roles: roles.iter().map(|role| self.stamp(*role)).collect(),
                 revision: self.moment.index,
                 content: command.content.clone(),
                 fingerprint: offered,

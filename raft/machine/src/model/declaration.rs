@@ -16,7 +16,10 @@ impl Model {
         if command.buckets.len() > limits::DECLARED_BUCKETS {
             return malformed("too many buckets");
         }
-        self.propose_settings(&command.settings, &command.buckets)
+        if command.roles.len() > limits::ROLES {
+            return malformed("too many roles");
+        }
+        self.propose_settings(&command.settings, &command.buckets, &command.roles)
     }
 
     /// Documents that are no longer declared are deleted. Versioning that is no longer declared stays.

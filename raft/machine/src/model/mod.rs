@@ -43,6 +43,7 @@ mod rebuild;
 mod replica;
 mod reservation;
 mod rewrite;
+mod role;
 mod rotation;
 mod session;
 mod take_over;
@@ -419,8 +420,9 @@ impl Model {
             _ if self.overrides_declaration(command) => Err(Rejection::Changed.into()),
             Command::RegisterNode(command) => self.register_node(command),
             Command::RemoveNode(command) => self.remove_node(command),
-            Command::ProposeSettings(command) => self.propose_settings(command, &[]),
+            Command::ProposeSettings(command) => self.propose_settings(command, &[], &[]),
             Command::ProposeDeclarations(command) => self.propose_declarations(command),
+            Command::RevokeRoleSessions(command) => self.revoke_role_sessions(command.role),
             Command::DismissIncident(command) => self.dismiss_incident(command),
             Command::SetNodeVote(command) => self.set_node_vote(command),
             Command::RetireNode(command) => self.retire_node(command),

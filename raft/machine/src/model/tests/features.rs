@@ -77,6 +77,7 @@ const CASES: &[(&str, &[&str])] = &[
     ("ReplaceBlobs External", &["Done"]),
     ("ReplaceBlobs Part", &["Done"]),
     ("ReplaceBlobs Whole", &["Done"]),
+    ("RevokeRoleSessions", &["Done", "Changed"]),
     ("RewrapBucketKeys", &["Done", "Changed"]),
     ("RewrapDataKeys", &["Done", "Malformed"]),
     ("SetVersioning", &["Changed", "LockNeedsVersioning"]),
@@ -95,6 +96,7 @@ const GATED: &[&str] = &[
     "ProposeDeclarations",
     "PutMasterKey",
     "ReplaceBlobs",
+    "RevokeRoleSessions",
     "RewrapBucketKeys",
     "RewrapDataKeys",
 ];

@@ -1,13 +1,17 @@
-//! Settings that declare the configuration of buckets.
+//! Settings that declare the configuration of buckets, and enable roles.
 
 use bytes::Bytes;
-use raft_types::commands::{DeclaredBucket, ProposeDeclarations, ProposeSettings, SettingsProposal};
+use raft_types::commands::{
+    DeclaredBucket, ProposeDeclarations, ProposeSettings, RevokeRoleSessions, SettingsProposal,
+};
 use raft_types::records::{BucketDocument, DocumentKind, Versioning};
 use raft_types::{Command, Digest, limits};
 
 use crate::model::generator::action::BUCKETS;
 use crate::model::generator::dice::Dice;
 use crate::model::generator::history::History;
+
+const ROLES: [Digest; 2] = [Digest([1; 32]), Digest([2; 32])];
 
 impl History {
     /// Settings that replace the current ones, unless those have the same `content`.
@@ -40,8 +44,14 @@ impl History {
                 buckets.push(declared);
             }
         }
-        Command::ProposeDeclarations(Box::new(ProposeDeclarations::new(settings, buckets)))
+        let mut command = ProposeDeclarations::new(settings, buckets);
+        command.roles = ROLES.into_iter().filter(|_| !dice.once_in(3)).collect();
+        Command::ProposeDeclarations(Box::new(command))
     }
+}
+
+pub(super) fn some_revocation(dice: &mut Dice) -> Command {
+    Command::RevokeRoleSessions(RevokeRoleSessions::new(dice.one(&ROLES)))
 }
 
 fn some_declaration(name: &str, dice: &mut Dice) -> DeclaredBucket {

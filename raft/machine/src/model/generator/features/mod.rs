@@ -33,6 +33,7 @@ pub(crate) enum FeatureAction {
     RewrapDataKeys,
     ClearKey,
     Declare,
+    RevokeRole,
 }
 
 /// The actions and their weights.
@@ -68,6 +69,7 @@ const ACTIONS: &[(u32, FeatureAction)] = &[
     (4, FeatureAction::RewrapDataKeys),
     (4, FeatureAction::ClearKey),
     (6, FeatureAction::Declare),
+    (2, FeatureAction::RevokeRole),
     (2, FeatureAction::Core(Action::ProposeSettings)),
 ];
 
@@ -117,6 +119,7 @@ impl History {
             FeatureAction::RewrapDataKeys => Some(self.some_data_keys(dice)),
             FeatureAction::ClearKey => Some(self.some_key_clearing(dice)),
             FeatureAction::Declare => Some(self.some_declarations(dice)),
+            FeatureAction::RevokeRole => Some(declarations::some_revocation(dice)),
         };
         if let Some(command) = command {
             self.deliver(place, command, dice, asking);
