@@ -8,7 +8,6 @@ use api::admin::proto::{
     BucketNames, CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest, ListUsersRequest,
     NewAccessKey, RotateAccessKeyRequest, UpdateAccessKeyRequest, User, UserChange,
 };
-use api::port::Caller;
 use api::port::admin::Admin;
 use api::port::{Caller, SessionError};
 use raft_types::records::{Action, AdminRole};

@@ -90,10 +90,9 @@ pub(super) async fn save_owner(context: &ConsoleContext<'_>, bucket: &BucketName
     context.authorize("SetBucketOwner")?;
     let current = owner(context, bucket).await?;
     check_unchanged(&context.params, &current)?;
-    let request = BucketOwner {
-        bucket: bucket.to_string(),
-        owner: context.params.get("owner").trim().to_owned(),
-    };
+        let mut request = BucketOwner::default();
+    request.bucket = bucket.to_string();
+    context.params.get("owner").trim().clone_into(&mut request.owner);
     context
         .call("SetBucketOwner", Tenants::set_bucket_owner, request)
         .await?;
