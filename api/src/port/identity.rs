@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use super::context::RequestContext;
 use super::operation::Operation;
-use super::session::Session;
+use super::session::{Session, SessionParent};
 use crate::documents::SessionPolicy;
 
 /// What an access key stands for.
@@ -117,6 +117,15 @@ impl Caller {
     #[must_use]
     pub fn session(&self) -> Option<&Arc<Session>> {
         self.session.as_ref()
+    }
+
+    /// The names of the roles that its session has assumed.
+    #[must_use]
+    pub fn roles(&self) -> &[String] {
+        match self.session.as_ref().map(|session| &session.parent) {
+            Some(SessionParent::Roles { roles, .. }) => roles.as_slice(),
+            _ => &[],
+        }
     }
 
     /// The policy that narrows its session.

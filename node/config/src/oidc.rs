@@ -65,6 +65,10 @@ pub struct RoleSettings {
     pub scope: KeyScope,
     /// Its admin role. A confined role has none.
     pub admin_role: Option<AdminRole>,
+    /// Requests per second on each node, shared by all its sessions.
+    pub request_rate: Option<u32>,
+    /// The limit on the bytes in the buckets that each of its subjects owns.
+    pub quota_bytes: Option<u64>,
     /// The longest session.
     pub max_session: Duration,
     /// Whether its tokens and sessions are rejected.

@@ -141,9 +141,13 @@ fn restore_secrets(
     current: Option<&Section>,
     fallback: &mut dyn FnMut(String) -> Option<Secret>,
 ) {
-    // A secret belongs to its access key.
-    let access_key = |section: &Section| section.values.get("access_key_id").cloned();
-    let current = current.filter(|current| access_key(current) == access_key(section));
+    // A secret belongs to its access key, and a client secret to its issuer's URL.
+    let owner = if section.values.contains_key("client_secret") {
+        "url"
+    } else {
+        "access_key_id"
+    };
+    let current = current.filter(|current| current.values.get(owner) == section.values.get(owner));
     for (name, (value, _)) in &mut section.values {
         match value {
             Value::Secret(secret) if secret.expose() == REDACTED => {

@@ -7,8 +7,9 @@ use api::port::{Credential, SecretKey, Session};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::{Digest as _, Sha256};
 
+use super::managed::rate_limiter;
 use super::{Grant, Grants};
-use crate::config::{KeyScope, OidcSettings, RoleSettings};
+use crate::config::{BucketCreation, KeyScope, OidcSettings, RoleSettings};
 use crate::objects::AccessPolicy;
 
 /// The limit of a `PrincipalName`.
@@ -61,6 +62,24 @@ impl Grants {
         self.oidc = oidc.clone();
     }
 
+    /// A subject's roles are not stored, so this is the largest quota under which it could have created a bucket.
+    pub(super) fn subject_quota(&self, name: &str) -> Option<u64> {
+        if !name.starts_with("oidc:") {
+            return None;
+        }
+        let issuer = self
+            .oidc
+            .issuers
+            .iter()
+            .find(|issuer| name.starts_with(&namespace(&issuer.url)))?;
+        self.oidc
+            .roles
+            .iter()
+            .filter(|role| role.issuer == issuer.name && role.creation == BucketCreation::Allowed)
+            .max_by_key(|role| role.quota_bytes.unwrap_or(u64::MAX))?
+            .quota_bytes
+    }
+
     /// Whether the name is in the namespace of an issuer. Subjects are not stored, so any of them may exist.
     pub(super) fn is_federated(&self, name: &str) -> bool {
         let mut issuers = self.oidc.issuers.iter();
@@ -86,6 +105,7 @@ fn role_grant(id: &str, role: &RoleSettings) -> Grant {
     };
     grant.confine(&role.scope);
     if let Some(limits) = &mut grant.limits {
+        limits.rate = role.request_rate.and_then(rate_limiter);
         limits.role = role.admin_role.filter(|_| role.scope == KeyScope::default());
     }
     grant

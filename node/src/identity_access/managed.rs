@@ -24,8 +24,12 @@ pub(super) struct KeyLimits {
     actions: Vec<Action>,
     scopes: Vec<String>,
     pub(super) role: Option<AdminRole>,
-    /// Shared by the user's keys.
-    rate: Option<Arc<DefaultDirectRateLimiter>>,
+    /// Shared by the user's keys, or by the role's sessions.
+    pub(super) rate: Option<Arc<DefaultDirectRateLimiter>>,
+}
+
+pub(super) fn rate_limiter(per_second: u32) -> Option<Arc<DefaultDirectRateLimiter>> {
+    NonZeroU32::new(per_second).map(|rate| Arc::new(RateLimiter::direct(Quota::per_second(rate))))
 }
 
 fn may_write(actions: &[Action]) -> bool {
@@ -88,8 +92,7 @@ impl Grants {
             AllowedBuckets::Named(user.buckets.into_iter().flat_map(BucketName::new).collect())
         };
         self.by_user.insert(name.to_string(), buckets.clone());
-        let rate = NonZeroU32::new(user.request_rate)
-            .map(|rate| Arc::new(RateLimiter::direct(Quota::per_second(rate))));
+        let rate = rate_limiter(user.request_rate);
         for key in user
             .keys
             .into_iter()

@@ -214,7 +214,14 @@ impl AccessPolicy for Grants {
     }
 
     fn quota(&self, user: &str) -> Option<u64> {
-        self.quotas.get(user).copied()
+        self.quotas
+            .get(user)
+            .copied()
+            .or_else(|| self.subject_quota(user))
+    }
+
+    fn role_quota(&self, role: &str) -> Option<u64> {
+        self.oidc.role(role)?.quota_bytes
     }
 
     fn admit(&self, access_key: &str) -> Result<(), Error> {

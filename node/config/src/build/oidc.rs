@@ -187,6 +187,8 @@ fn role(keys: &Entry<RoleKeys>, issuers: &[IssuerSettings], findings: &mut Diagn
         },
         scope: scope(keys, findings),
         admin_role: *keys.admin_role,
+        request_rate: keys.request_rate.filter(|rate| *rate > 0),
+        quota_bytes: keys.quota_bytes.filter(|quota| *quota > 0),
         max_session: *keys.max_session,
         disabled: *keys.disabled,
         stamp: None,

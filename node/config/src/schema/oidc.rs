@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_types::records::AdminRole;
 
-use super::{Form, hours, key, seconds};
+use super::{ANY_SIZE, Form, hours, key, seconds};
 use crate::Secret;
 use crate::field::{FieldType, List};
 
@@ -63,6 +63,10 @@ section! {
         scopes: Option<Vec<String>> = key(Form::Texts).filter();
         /// Its admin role. Cannot be combined with `actions` or `scopes`.
         admin_role: Option<AdminRole> = key(Form::Choice(AdminRole::WORDS));
+        /// Requests per second on each node, shared by all its sessions; 0 means no limit.
+        request_rate: Option<u32> = key(Form::Count(0, 1_000_000));
+        /// The total size of the buckets that each of its subjects owns; 0 means no limit.
+        quota_bytes: Option<u64> = key(ANY_SIZE);
         /// The maximum length of a new session.
         max_session: Duration = key(Form::Time(seconds(900), hours(12))).default("1h");
         /// Refuse new sessions, and end the current ones.

@@ -87,3 +87,11 @@ fn guide_example_loads() {
     let loaded = minimal(&yaml.replace("${OIDC_CLIENT_SECRET}", "secret"));
     assert_eq!(loaded.config.cluster.oidc.enabled_roles().count(), 2);
 }
+
+#[test]
+fn redacted_secret_does_not_follow_the_url() {
+    let settings = minimal(OIDC).config.cluster;
+    let moved = settings.shown().unwrap().replace("id.test", "other.test");
+    let error = settings.revised(&moved, false).unwrap_err();
+    assert!(error.to_string().contains("client_secret"), "{error}");
+}

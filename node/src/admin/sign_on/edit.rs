@@ -109,6 +109,7 @@ impl Edit {
                 "role {} uses issuer {name}; remove the role first, or disable the issuer",
                 role.name
             ))),
+            (Self::Update(keys), _) if kind == Kind::Issuer => check_new_url(oidc, name, keys),
             _ => Ok(()),
         }
     }
@@ -146,6 +147,24 @@ impl Edit {
         }
         format!("{verb} {}", Json::Object(keys))
     }
+}
+
+/// Keeps one provider's client secret from being sent to another.
+fn check_new_url(oidc: &OidcSettings, name: &str, keys: &Keys) -> Result<(), Error> {
+    let Some(url) = keys.get("url").and_then(Json::as_str) else {
+        return Ok(());
+    };
+    let moves_secret = oidc
+        .issuers
+        .iter()
+        .any(|issuer| issuer.name == name && issuer.url != url && issuer.client_secret.is_some());
+    if moves_secret && !keys.contains_key("client_secret") {
+        return Err(Error::Invalid(format!(
+            "the client secret of issuer {name} would be sent to the new URL; give the secret again with \
+             --client-secret-file, or remove it with --unset client_secret"
+        )));
+    }
+    Ok(())
 }
 
 /// The settings document writes `$` as `$$`.

@@ -43,6 +43,8 @@ fn role(oidc: &OidcSettings, role: &RoleSettings) -> SignOnRole {
     message.scopes = role.scope.scopes.clone();
     message.admin_role = role.admin_role.map(|role| role.name().to_owned());
     message.max_session_ms = role.max_session.as_millis() as u64;
+    message.request_rate = role.request_rate.unwrap_or(0);
+    message.quota_bytes = role.quota_bytes.unwrap_or(0);
     message.status = status(oidc, role).to_owned();
     message
 }

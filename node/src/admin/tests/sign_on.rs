@@ -115,6 +115,8 @@ async fn other_changes_keep_sessions() {
     let stamp = node.stamp().unwrap();
     node.set_role(json!({"allowed_buckets": ["photos"], "actions": null}))
         .await;
+    node.set_role(json!({"request_rate": 5, "quota_bytes": 700}))
+        .await;
     node.set_issuer(json!({"client_secret": "a$$b${C}"})).await;
     assert_eq!(node.stamp(), Some(stamp));
     let secret = node.settings().oidc.issuers.remove(0).client_secret;
@@ -124,6 +126,7 @@ async fn other_changes_keep_sessions() {
     let role = listed.unwrap().into_inner().roles.remove(0);
     assert_eq!(role.buckets, ["photos"]);
     assert!(role.actions.is_empty());
+    assert_eq!((role.request_rate, role.quota_bytes), (5, 700));
     node.world.finish().await;
 }
 
@@ -163,5 +166,21 @@ async fn invalid_changes_are_refused() {
         let refused = node.admin.update_role(change("staff", &keys)).await;
         assert_eq!(refused.unwrap_err().code(), Code::InvalidArgument, "{keys}");
     }
+    node.world.finish().await;
+}
+
+#[tokio::test]
+async fn new_url_needs_the_secret_again() {
+    let node = Fixture::new().await;
+    node.set_issuer(json!({"client_secret": "first"})).await;
+    node.set_issuer(json!({"url": "https://id.test"})).await;
+    let moved = change("corp", &json!({"url": "https://other.test"}));
+    let refused = node.admin.update_issuer(moved).await.unwrap_err();
+    assert!(refused.message().contains("secret again"), "{refused}");
+    node.set_issuer(json!({"url": "https://other.test", "client_secret": "second"}))
+        .await;
+    node.set_issuer(json!({"url": "https://id.test", "client_secret": null}))
+        .await;
+    assert!(node.settings().oidc.issuers[0].client_secret.is_none());
     node.world.finish().await;
 }

@@ -9,7 +9,7 @@ use api::port::{
 use raft_types::records::BucketLock;
 use serde_json::json;
 
-use super::tests::{key_caller, node, of_key, of_roles};
+use super::tests::{key_caller, member, node, of_key, of_roles};
 use crate::testing::{Options, World};
 
 /// A node on which ann owns `music` and `photos`.
@@ -121,4 +121,22 @@ async fn roles_do_not_mix_actions_and_buckets() {
     assert!(!may_read(&world, &caller, "music", "a").await);
     assert_eq!(listed(&world, &caller).await.unwrap(), ["music", "photos"]);
     world.shutdown().await;
+}
+
+#[tokio::test]
+async fn deleted_name_stays_with_the_role() {
+    for (role, may_recreate) in [("team", true), ("maker", false)] {
+        let world = world().await;
+        let owner = member("ann", role);
+        create(&world, &owner, "shared").await.unwrap();
+        let name = BucketName::new("shared").unwrap();
+        let view = world.view().await;
+        Box::pin(world.gateway.delete_bucket(view, owner, name))
+            .await
+            .unwrap();
+        assert!(create(&world, &member("eve", "maker"), "shared").await.is_err());
+        let created = create(&world, &member("bob", "team"), "shared").await;
+        assert_eq!(created.is_ok(), may_recreate, "{role}: {created:?}");
+        world.shutdown().await;
+    }
 }

@@ -23,6 +23,9 @@ oidc:
     - {name: reader, issuer: corp, conditions: [{claim: groups, values: [staff]}], allowed_buckets: [photos], actions: [read]}
     - {name: writer, issuer: corp, conditions: [{claim: groups, values: [staff]}], allowed_buckets: [music], actions: [write]}
     - {name: chief, issuer: corp, conditions: [{claim: groups, values: [staff]}], admin_role: admin, max_session: 15m}
+    - {name: team, issuer: corp, conditions: [{claim: groups, values: [staff]}], allowed_buckets: [shared], create_buckets: true, quota_bytes: 100}
+    - {name: maker, issuer: corp, conditions: [{claim: groups, values: [staff]}], create_buckets: true, quota_bytes: 900}
+    - {name: slow, issuer: corp, conditions: [{claim: groups, values: [staff]}], request_rate: 1}
 ";
 
 fn settings(text: &str) -> ClusterSettings {
@@ -79,6 +82,16 @@ pub(super) fn of_roles(
         roles: &roles,
     };
     grants.assume_roles(&identity, &request(policy))
+}
+
+pub(super) fn member(subject: &str, role: &str) -> Caller {
+    let roles = [(role.to_owned(), 1)];
+    let identity = WebIdentity {
+        issuer_url: ISSUER,
+        subject,
+        roles: &roles,
+    };
+    Caller::of_session(node().assume_roles(&identity, &request(None)).unwrap())
 }
 
 fn open(grants: &Grants, session: &Session) -> Result<Arc<Session>, SessionError> {
@@ -221,4 +234,28 @@ fn cache_is_bounded() {
         grants.opened.insert(&of_key(&grants, "ann-key", None));
     }
     assert!(grants.opened.0.read().unwrap().len() <= MAX_CACHED);
+}
+
+#[test]
+fn role_limits_the_request_rate() {
+    let policy: Arc<dyn AccessPolicy> = Arc::new(node());
+    for (role, is_limited) in [("slow", true), ("reader", false)] {
+        let caller = member("ann", role);
+        let own = policy_for(&policy, &caller);
+        assert_eq!(
+            (0..1_000).any(|_| own.admit(caller.access_key()).is_err()),
+            is_limited
+        );
+    }
+}
+
+#[test]
+fn role_quota_covers_owned_buckets() {
+    let policy: Arc<dyn AccessPolicy> = Arc::new(node());
+    let ann = member("ann", "team");
+    assert_eq!(policy.owner_quota(&ann, ann.user()), Some(100));
+    assert_eq!(policy.owner_quota(&ann, "bob"), None);
+    for other in [Caller::anonymous(), member("ann", "writer")] {
+        assert_eq!(policy.owner_quota(&other, ann.user()), Some(900));
+    }
 }

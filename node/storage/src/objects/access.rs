@@ -84,6 +84,11 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
         None
     }
 
+    /// The limit on the bytes in the buckets that each subject of a role owns.
+    fn role_quota(&self, _role: &str) -> Option<u64> {
+        None
+    }
+
     /// Charges a request to the rate limit of the access key's user.
     ///
     /// # Errors

@@ -4,14 +4,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::port::Error;
+use api::port::{Caller, Error};
 use parking_lot::Mutex;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::keys::Table;
 use raft_types::records::Versioning;
 use raft_types::{BucketId, ObjectKey, PrincipalName};
 
-use super::access::UsableBucket;
+use super::access::{AccessPolicy, UsableBucket};
 use super::errors::{limit_reached, state_fault};
 use super::gateway::Gateway;
 
@@ -55,19 +55,34 @@ fn used_bytes(tables: &impl ReadTables, bucket: BucketId) -> Result<u64, Fault> 
     Ok(counters.bytes + counters.part_bytes)
 }
 
+impl dyn AccessPolicy {
+    /// The quota for the caller's writes to the buckets of `owner`. Only the owner's own session reveals its roles.
+    pub fn owner_quota(&self, caller: &Caller, owner: &str) -> Option<u64> {
+        let of_roles = caller
+            .roles()
+            .iter()
+            .filter_map(|role| self.role_quota(role))
+            .min();
+        of_roles
+            .filter(|_| owner == &**caller.user())
+            .or_else(|| self.quota(owner))
+    }
+}
+
 impl Gateway {
     /// Checks that the bucket and its owner have room for `bytes` more, as a new part or as the new content of the key `replaces`.
     /// Writes in flight are not counted, so together they can exceed the quota.
     pub(super) fn check_bucket_quota(
         &self,
         tables: &impl ReadTables,
+        caller: &Caller,
         bucket: &UsableBucket,
         replaces: Option<&ObjectKey>,
         bytes: u64,
     ) -> Result<(), Error> {
         let policy = self.parts.backends.policy();
         let of_bucket = policy.buckets.get(&bucket.record.name).and_then(|own| own.quota);
-        let of_owner = self.policy().quota(bucket.record.owner.as_str());
+        let of_owner = self.policy().owner_quota(caller, bucket.record.owner.as_str());
         let quotas = [
             of_bucket.map(|quota| (quota, used_bytes(tables, bucket.id), BUCKET_QUOTA)),
             of_owner.map(|quota| {

@@ -1,6 +1,6 @@
 //! Keeps the grants on a bucket's name from opening another tenant's new bucket.
 
-use api::port::{Caller, Error};
+use api::port::{Caller, Error, Session};
 use api::s3::ErrorCode;
 use raft_machine::queries;
 use raft_types::commands::PutFormerName;
@@ -10,6 +10,16 @@ use raft_types::{BucketName, Command, FeatureV2};
 use super::errors::state_fault;
 use super::gateway::Gateway;
 use crate::metadata::RequestView;
+
+/// Separates a former owner from its roles in the record. No name contains it.
+const SEPARATOR: &str = "\n";
+
+/// The names under which the caller can be a grantee: its user, then its roles.
+fn grantee_names(caller: &Caller) -> Vec<String> {
+    let mut names = vec![caller.user().to_string()];
+    names.extend(caller.roles().iter().map(|role| Session::role_grant_id(role)));
+    names
+}
 
 impl Gateway {
     /// Grants on a deleted bucket stay with its last owner, or with a group of grantees that included that owner.
@@ -31,8 +41,10 @@ impl Gateway {
         });
         let may_take = match former.await?.1 {
             Some(former) => {
-                former.holder == user
-                    || grantees.contains(&former.holder) && grantees.iter().any(|grantee| grantee == user)
+                let holders: Vec<_> = former.holder.split(SEPARATOR).collect();
+                let owner_is_grantee = grantees.iter().any(|grantee| holders.contains(&grantee.as_str()));
+                let caller_is_grantee = grantee_names(caller).iter().any(|own| grantees.contains(own));
+                holders.first() == Some(&user) || owner_is_grantee && caller_is_grantee
             }
             None => true,
         };
@@ -50,6 +62,7 @@ impl Gateway {
     pub(super) async fn remember_bucket_name(
         &self,
         view: &RequestView,
+        caller: &Caller,
         bucket: &BucketRecord,
     ) -> Result<(), Error> {
         let has_level = view.decide((), |view, ()| {
@@ -58,7 +71,11 @@ impl Gateway {
         if !has_level.await?.1 || self.policy().grantees(bucket.name.as_str()).is_empty() {
             return Ok(());
         }
-        let record = FormerNameRecord::held_by(bucket.owner.as_str());
+        let record = if bucket.owner.as_str() == &**caller.user() {
+            FormerNameRecord::held_by(&grantee_names(caller).join(SEPARATOR))
+        } else {
+            FormerNameRecord::held_by(bucket.owner.as_str())
+        };
         self.execute(Command::PutFormerName(PutFormerName::new(
             NameKind::Bucket,
             bucket.name.as_str(),

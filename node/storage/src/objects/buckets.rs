@@ -184,7 +184,7 @@ impl Gateway {
             ));
         }
         let UsableBucket { id, record } = owned_bucket(&*self.policy(), &caller, usable)?;
-        self.remember_bucket_name(&view, &record).await?;
+        self.remember_bucket_name(&view, &caller, &record).await?;
         drop(view);
         self.execute(Command::DeleteBucket(DeleteBucket { bucket: id }))
             .await

@@ -82,7 +82,7 @@ impl Gateway {
                     .map(Some)
             } else {
                 let key = translate::object_key(&request.key);
-                self.check_bucket_quota(view.tables(), &bucket, key.as_ref(), source.info.size)?;
+                self.check_bucket_quota(view.tables(), &caller, &bucket, key.as_ref(), source.info.size)?;
                 drop(view);
 
                 self.copy_reference(&caller, &bucket, &request, source, attributes)

@@ -135,7 +135,7 @@ impl Gateway {
                 |view, (gateway, caller, request, length, algorithm)| {
                     let open = gateway.open_upload(view, caller, &request.upload, Permission::PutObject)?;
                     check_algorithm(view.tables(), *algorithm)?;
-                    gateway.check_bucket_quota(view.tables(), &open.bucket, None, *length)?;
+                    gateway.check_bucket_quota(view.tables(), caller, &open.bucket, None, *length)?;
                     let route = gateway
                         .place(view.tables(), &open.bucket, *length)?
                         .pinned_to(&open.record.backends);

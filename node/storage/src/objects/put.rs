@@ -178,7 +178,7 @@ impl Gateway {
         let bucket = guarded.bucket;
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
         decide_early(view.tables(), &bucket, &key, &request.conditions)?;
-        self.check_bucket_quota(view.tables(), &bucket, Some(&key), length)?;
+        self.check_bucket_quota(view.tables(), caller, &bucket, Some(&key), length)?;
         let route = self.place(view.tables(), &bucket, length)?;
         Ok(AcceptedPut {
             bucket,

@@ -238,6 +238,10 @@ impl AccessPolicy for SessionAccess {
         self.parent.quota(user)
     }
 
+    fn role_quota(&self, role: &str) -> Option<u64> {
+        self.parent.role_quota(role)
+    }
+
     fn admit(&self, access_key: &str) -> Result<(), Error> {
         self.ids(access_key).try_for_each(|id| self.parent.admit(id))
     }

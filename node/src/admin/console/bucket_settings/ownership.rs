@@ -71,7 +71,7 @@ pub(in crate::admin::console) fn card(view: &BucketView<'_>, settings: &BucketSe
         dl {
             dt { "Owner" } dd { (name(owner)) }
             dt { "Bucket quota" } dd { @if quota == 0 { "None" } @else { (bytes(quota)) } }
-            @if let Some(limit) = context.policy.quota(owner).filter(|_| sees_owner) {
+            @if let Some(limit) = context.policy.owner_quota(&context.caller, owner).filter(|_| sees_owner) {
                 dt { "Quota of all the owner's buckets" } dd { (bytes(limit)) }
             }
         }

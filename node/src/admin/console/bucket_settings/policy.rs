@@ -239,11 +239,10 @@ pub(super) async fn make_private(context: &ConsoleContext<'_>, bucket: &BucketNa
         .settings(bucket, Permission::GetBucketPublicAccessBlock)
         .await?;
 
-    let mut statements = Statements::parse(&POLICY.load(context, bucket).await?)?;
-    statements
-        .list
-        .retain(|statement| !is_public(statement, bucket.as_str()));
-    POLICY.save(context, bucket, statements.into_text()).await?;
+    let statements = Statements::parse(&POLICY.load(context, bucket).await?)?;
+    if let Some(text) = statements.without_public(bucket.as_str()) {
+        POLICY.save(context, bucket, text).await?;
+    }
 
     let mut block = settings.documents.block;
     block.ignore_public_acls = true;

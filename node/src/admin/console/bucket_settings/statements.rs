@@ -57,6 +57,13 @@ impl Statements {
         Value::Object(self.header).to_string()
     }
 
+    /// The text without the public statements; `None` if there are none to remove.
+    pub(super) fn without_public(mut self, bucket: &str) -> Option<String> {
+        let count = self.list.len();
+        self.list.retain(|statement| !is_public(statement, bucket));
+        (self.list.len() < count).then(|| self.into_text())
+    }
+
     pub(super) fn grant(&mut self, bucket: &str, grant: &Grant<'_>) -> Result<(), Problem> {
         let prefix = plain("prefix", grant.prefix)?;
         if prefix.contains(['*', '?']) || prefix.contains("${") {
@@ -127,12 +134,18 @@ mod tests {
         let text = granted(&shared, None, "www/").unwrap();
         assert_eq!(granted(&text, None, "www/").unwrap(), text);
 
-        let mut statements = Statements::parse(&text).unwrap();
+        let statements = Statements::parse(&text).unwrap();
         assert_eq!(statements.header["Id"], "mine");
         assert_eq!(statements.list.len(), 5);
         assert_eq!(statements.list[0]["Effect"], "Deny");
-        statements.list.retain(|statement| !is_public(statement, "files"));
-        assert_eq!(statements.into_text(), shared);
+        assert_eq!(statements.without_public("files"), Some(shared));
+    }
+
+    #[test]
+    fn private_policy_is_not_rewritten() {
+        for stored in ["", DENY] {
+            assert_eq!(Statements::parse(stored).unwrap().without_public("files"), None);
+        }
     }
 
     #[test]

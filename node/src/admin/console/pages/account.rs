@@ -12,7 +12,7 @@ use crate::admin::console::html::{
 };
 use crate::admin::users::Account;
 use crate::human::{bytes, moment};
-use crate::identity_access::CONSOLE_ADMIN;
+use crate::identity_access::{CONSOLE_ADMIN, oidc_settings};
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     context.store.admit()?;
@@ -32,7 +32,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         @if login == CONSOLE_ADMIN {
             (card("Access keys", html! { p { "This login works only in the console. For an S3 client, " a href="users" { "create a user" } " and give it a key." } }))
         } @else {
-            (usage(&account))
+            (usage(context, &account))
             @if let Some(session) = session { (sign_on(session)) } @else { (keys(&account, login)) }
         }
         (card("Connect a client", html! {
@@ -45,9 +45,20 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     Ok(Page::new("Account", content))
 }
 
-fn usage(account: &Account) -> Markup {
-    let quota = account.user.quota_bytes;
-    let rate = account.user.request_rate;
+/// The lowest request rate of the login's roles.
+fn role_rate(context: &ConsoleContext<'_>) -> Option<u32> {
+    let oidc = oidc_settings(&*context.policy)?;
+    let roles = context.caller.roles().iter();
+    roles.filter_map(|role| oidc.role(role)?.request_rate).min()
+}
+
+fn usage(context: &ConsoleContext<'_>, account: &Account) -> Markup {
+    let caller = &context.caller;
+    let quota = context.policy.owner_quota(caller, caller.user()).unwrap_or(0);
+    let (rate, rate_hint) = match role_rate(context) {
+        Some(rate) => (rate, "On each node, shared by your role"),
+        None => (account.user.request_rate, "On each node"),
+    };
     let remaining = match account.used_bytes {
         Some(used) if quota > 0 => {
             html! { (bar("Quota used", used, quota)) " " (bytes(quota.saturating_sub(used))) " left" }
@@ -58,7 +69,7 @@ fn usage(account: &Account) -> Markup {
         div.tiles {
             @if let Some(used) = account.used_bytes { (tile("Stored", bytes(used), "In the buckets that you own, with old versions")) }
             (tile("Quota", if quota > 0 { bytes(quota) } else { "No limit".to_owned() }, remaining))
-            (tile("Request rate", if rate > 0 { format!("{rate}/s") } else { "No limit".to_owned() }, "On each node"))
+            (tile("Request rate", if rate > 0 { format!("{rate}/s") } else { "No limit".to_owned() }, rate_hint))
         }
     }
 }

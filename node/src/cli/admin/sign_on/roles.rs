@@ -7,8 +7,9 @@ use clap::{Args, Subcommand};
 use serde_json::{Value as Json, json};
 
 use super::{change, named, set_disabled};
-use crate::cli::admin::table::{span, table, text};
+use crate::cli::admin::table::{bytes, span, table, text};
 use crate::cli::admin::{AdminError, OutputFormat};
+use crate::config::parse_size;
 use crate::human::list_or;
 
 #[derive(Subcommand)]
@@ -68,6 +69,12 @@ pub(in crate::cli::admin) struct RoleArgs {
     /// Its admin role. Cannot be combined with --allow or --scope.
     #[arg(long, value_name = "ROLE", value_parser = ["viewer", "operator", "admin"])]
     admin_role: Option<String>,
+    /// Limit on the S3 requests per second of all its sessions on each node; 0 means none.
+    #[arg(long, value_name = "N")]
+    request_rate: Option<u32>,
+    /// Limit on the total size of the buckets that each subject owns, such as 100GiB; 0 means none.
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    quota: Option<u64>,
     /// The maximum length of a session, from 15m to 12h. Defaults to 1h.
     #[arg(long, value_name = "TIME")]
     max_session: Option<String>,
@@ -98,6 +105,8 @@ impl RoleArgs {
             "actions": self.allow,
             "scopes": self.scope,
             "admin_role": self.admin_role,
+            "request_rate": self.request_rate,
+            "quota_bytes": self.quota,
             "max_session": self.max_session,
         });
         change(self.name, options, &self.unset)
@@ -141,6 +150,8 @@ fn show(roles: &[SignOnRole]) -> String {
         "SCOPES",
         "ADMIN ROLE",
         "MAX SESSION",
+        "RATE",
+        "QUOTA",
     ]);
     for role in roles {
         let conditions: Vec<_> = role
@@ -159,6 +170,14 @@ fn show(roles: &[SignOnRole]) -> String {
             list_or(&role.scopes, "all"),
             role.admin_role.as_deref().unwrap_or("none").to_owned(),
             span(role.max_session_ms),
+            match role.request_rate {
+                0 => "none".to_owned(),
+                rate => format!("{rate}/s"),
+            },
+            match role.quota_bytes {
+                0 => "none".to_owned(),
+                quota => bytes(quota),
+            },
         ]);
     }
     text(&table)

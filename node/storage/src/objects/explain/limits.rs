@@ -41,7 +41,7 @@ impl Gateway {
                 let key = stored_key(decision.key);
                 denial(
                     "quota",
-                    self.check_bucket_quota(tables, bucket, key.as_ref(), size),
+                    self.check_bucket_quota(tables, decision.caller, bucket, key.as_ref(), size),
                 )
             }
             (Permission::DeleteBucket, _) => {
