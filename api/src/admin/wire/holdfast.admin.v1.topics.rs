@@ -3998,6 +3998,12 @@ pub struct SignOnRole {
     /// "active", "disabled" or "issuer disabled".
     #[prost(string, tag = "10")]
     pub status: ::prost::alloc::string::String,
+    /// Per second on each node, shared by its sessions. 0 means no limit.
+    #[prost(uint32, tag = "11")]
+    pub request_rate: u32,
+    /// For the buckets that each subject owns. 0 means no limit.
+    #[prost(uint64, tag = "12")]
+    pub quota_bytes: u64,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

@@ -90,7 +90,7 @@ pub(super) async fn save_owner(context: &ConsoleContext<'_>, bucket: &BucketName
     context.authorize("SetBucketOwner")?;
     let current = owner(context, bucket).await?;
     check_unchanged(&context.params, &current)?;
-        let mut request = BucketOwner::default();
+    let mut request = BucketOwner::default();
     request.bucket = bucket.to_string();
     context.params.get("owner").trim().clone_into(&mut request.owner);
     context
