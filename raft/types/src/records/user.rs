@@ -128,7 +128,8 @@ record! {
     #[derive(Default)]
     #[non_exhaustive]
     pub struct FormerNameRecord {
-        /// Who may take the name again: a bucket's last owner, or the access key of a user of the settings.
+        /// Who may take the name again: a bucket's last owner and its roles, one per line, or the access key of a user of
+        /// the settings.
         1 => holder: String,
         /// Whether an admin lets the next user of this name inherit its rights.
         2 => is_released: bool,
