@@ -255,7 +255,7 @@ impl From<OidcError> for Problem {
             OidcError::Unavailable(_) => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 format!(
-                    "Your identity provider is unavailable. Try again later, or log in another way. Cause: {error}"
+                    "Your identity provider is unavailable. You can log in another way.\n{error}"
                 ),
             ),
             _ => refused(format!("The login could not be verified: {error}")),

@@ -132,7 +132,8 @@ async function submit(form, button) {
     const done = await send(form, button);
     if (button.dataset.previews) {
       find(".result", form).innerHTML = done.details ?? "";
-      return prepare(form);
+      prepare(form);
+      return find(".result", form).scrollIntoView({ block: "nearest" });
     }
     form.closest("dialog")?.close();
     if (done.location) {

@@ -18,7 +18,7 @@ use crate::admin::console::html::{
 use crate::admin::console::tags;
 
 const MODES: [(&str, &str, &str); 3] = [
-    ("none", "No default", "Clients lock single versions."),
+    ("none", "No default", "Clients can lock individual versions."),
     (
         "GOVERNANCE",
         "Governance",
@@ -27,7 +27,7 @@ const MODES: [(&str, &str, &str); 3] = [
     (
         "COMPLIANCE",
         "Compliance",
-        "No user or admin can delete a version before its time.",
+        "No user or admin can delete a version until the period ends.",
     ),
 ];
 

@@ -50,7 +50,7 @@ pub(in crate::admin::console) fn card(view: &BucketView<'_>, settings: &BucketSe
         @if editor.is_allowed {
             details {
                 summary { "Edit as JSON" }
-                (form("Save policy", &editor.target("bucket-policy"), textarea("Policy document", "policy", &readable(stored), "At most 20 KiB. An empty text deletes the policy.")))
+                (form("Save policy", &editor.target("bucket-policy"), textarea("Policy document", "policy", &readable(stored), "At most 20 KiB. Leave it empty to delete the policy.")))
             }
         } @else if !stored.is_empty() {
             details { summary { "Show as JSON" } pre tabindex="0" { (printable(&readable(stored))) } }

@@ -53,7 +53,7 @@ impl ExpiryPreview {
             @if self.is_partial { p { "Only the first 100,000 entries were checked." } }
             ul {
                 @for item in &self.examples {
-                    li { (name(item.key.as_str())) " " small { (kind(&item.what)) ", by " (name(&item.rule)) } }
+                    li { (name(item.key.as_str())) " " small { (kind(&item.what)) ", by the rule " (name(&item.rule)) } }
                 }
                 @if more > 0 { li { "and " (count(more)) " more" } }
             }

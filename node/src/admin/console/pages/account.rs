@@ -80,8 +80,8 @@ fn sign_on(session: &Session) -> Markup {
             (facts(&[
                 ("Identity provider", &name(issuer)),
                 ("Roles", &name(&roles.join(", "))),
-                ("User name, for sharing", &name(&session.credential.user)),
             ]))
+            (copyable("User name, for sharing", &session.credential.user))
         }
     };
     let controls = action("Get temporary credentials", "temporary-credentials");

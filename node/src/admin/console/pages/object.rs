@@ -69,7 +69,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                     ("Modified", &moment(info.last_modified.0)),
                     ("Type", &name(if kind.is_empty() { "not set" } else { kind })),
                     ("ETag", &html! { code { (info.etag.as_str()) } }),
-                    ("Version", &info.version.as_ref().map_or("not versioned", |version| version.as_str())),
+                    ("Version", &html! { @if let Some(version) = &info.version { code { (version.as_str()) } } @else { "not versioned" } }),
                     ("Encrypted", &if info.encryption == Encryption::None { "no" } else { "yes, AES-256-GCM" }),
                     ("Storage class", &storage_class.as_deref().unwrap_or("STANDARD")),
                 ]))

@@ -61,7 +61,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let survivable =
         |failures: Option<u32>| failures.map_or_else(|| "Unknown".to_owned(), |count| count.to_string());
     let content = html! {
-        (heading("Overview", html! { "Seen from " (status.answered_by) }, html! {}))
+        (heading("Overview", html! { "Reported by node " (status.answered_by) }, html! {}))
         (health(&status))
         div.tiles {
             (tile("Leader", status.leader.as_deref().unwrap_or("None"), format!("Term {}", status.term)))

@@ -11,7 +11,7 @@ use crate::admin::console::bucket_settings::{
     BucketView, access, cors, emptying, general, lifecycle, ownership, policy,
 };
 use crate::admin::console::context::{ConsoleContext, Problem};
-use crate::admin::console::html::Page;
+use crate::admin::console::html::{Page, url};
 use crate::admin::service::fault;
 
 type Card = (Permission, fn(&BucketView<'_>, &BucketSettings) -> Markup);
@@ -23,14 +23,14 @@ const WIDE: &[Card] = &[
 ];
 
 const NARROW: &[Card] = &[
-    (Permission::GetBucketObjectLockConfiguration, general::lock_card),
     (Permission::GetBucketVersioning, general::versioning_card),
+    (Permission::GetBucketObjectLockConfiguration, general::lock_card),
     (Permission::GetBucketLocation, ownership::card),
     (Permission::GetBucketTagging, general::tags_card),
     (Permission::GetBucketPublicAccessBlock, access::block_card),
     (Permission::GetBucketAcl, access::acl_card),
-    (Permission::GetBucketVersioning, emptying::card),
     (Permission::GetBucketOwnershipControls, access::controls_card),
+    (Permission::GetBucketVersioning, emptying::card),
 ];
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
@@ -50,7 +50,14 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     if wide.0.is_empty() && narrow.0.is_empty() {
         return Err(Error::AccessDenied.into());
     }
-    let content = html! { header.heading { (browser.breadcrumbs("")) } (wide) div.columns { (narrow) } };
+    let content = html! {
+        header.heading {
+            (browser.breadcrumbs("Properties"))
+            a.button href=(url("browse", &[("bucket", bucket.as_str())])) { "Browse objects" }
+        }
+        (wide)
+        div.columns.even { (narrow) }
+    };
     Ok(Page::new(format!("{bucket} properties"), content))
 }
 

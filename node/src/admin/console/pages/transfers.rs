@@ -28,10 +28,10 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let public = PublicBuckets::named(context, names).await;
     let hint = "Add the source under `remotes` on every node, and run `holdfast admin migrate`. Its progress appears here.";
     let content = html! {
-        (heading("Migrations", "Imports and exports too. Counts are those of the current or last run.", html! {}))
+        (heading("Migrations", "The current or last run of each migration, import and export.", html! {}))
         @if runs.is_empty() { section.card { (empty("No migrations yet", prose(hint))) } }
         @for run in &runs { @if let Some(transfer) = &run.transfer {
-            section.card { (summary(context, run, transfer, &public)) (progress(run, transfer)) }
+            section.card.counts { (summary(context, run, transfer, &public)) (progress(run, transfer)) }
         } }
     };
     Ok(Page::new("Migrations", content).live())
