@@ -254,9 +254,7 @@ impl From<OidcError> for Problem {
         match error {
             OidcError::Unavailable(_) => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
-                format!(
-                    "Your identity provider is unavailable. You can log in another way.\n{error}"
-                ),
+                format!("Your identity provider is unavailable. You can log in another way.\n{error}"),
             ),
             _ => refused(format!("The login could not be verified: {error}")),
         }

@@ -28,6 +28,8 @@ pub(super) fn launcher(binary: &Path, folder: &Path) -> Command {
     let mut command = Command::new("valgrind");
     command.env("GLIBC_TUNABLES", TUNABLES);
     command.args(["--tool=callgrind", "--instr-atstart=no", "--compress-strings=no"]);
+    // Smaller dumps stall the nodes for less time.
+    command.arg("--dump-line=no");
     // Valgrind runs one thread at a time. Requests must not starve the Raft heartbeats.
     command.arg("--fair-sched=yes");
     command.arg(format!("--callgrind-out-file={}/profile", folder.display()));
@@ -53,8 +55,9 @@ impl Callgrind {
 }
 
 impl Probe for Callgrind {
-    /// Long, because periodic jobs take a large and uneven share of what the nodes execute under Callgrind.
-    const WINDOW: Duration = Duration::from_secs(5);
+    const WINDOW: Duration = Duration::from_secs(1);
+    /// Periodic jobs take a large and uneven share of what the nodes execute under Callgrind.
+    const WINDOWS: usize = 3;
 
     fn start(&mut self, cluster: &InitCluster) -> Result<(), SuiteError> {
         control(cluster, &["zero"])

@@ -49,6 +49,10 @@ enum Column {
 }
 
 impl Column {
+    fn is_write(self) -> bool {
+        matches!(self, Self::Key(workload) if workload.method == "PUT")
+    }
+
     fn title(self) -> String {
         match self {
             Self::Key(workload) => workload.to_string(),
@@ -63,8 +67,10 @@ type Counts = BTreeMap<&'static str, f64>;
 
 /// A source of counts, summed over the nodes.
 trait Probe {
-    /// How long each workload runs.
+    /// How long each window lasts.
     const WINDOW: Duration;
+    /// The number of windows in a run.
+    const WINDOWS: usize = 1;
 
     fn start(&mut self, cluster: &InitCluster) -> Result<(), SuiteError>;
 
@@ -111,21 +117,19 @@ impl Runs {
         probe: &mut P,
         columns: &[Column],
     ) -> Result<(), SuiteError> {
-        for &column in columns {
+        client.warm_up(columns[0])?;
+        let idle = median_of(P::WINDOWS, || client.observe_idle(probe))?;
+        // Reads come first, because writes leave background work behind.
+        let mut ordered: Vec<_> = columns.iter().copied().enumerate().collect();
+        ordered.sort_by_key(|(_, column)| column.is_write());
+        for (index, column) in ordered {
             client.warm_up(column)?;
-        }
-        for _ in 0..2 {
-            probe.start(&client.cluster)?;
-            let begun = Instant::now();
-            std::thread::sleep(P::WINDOW);
-            let idle = Window {
-                seconds: begun.elapsed().as_secs_f64(),
-                counts: probe.stop(&client.cluster)?,
-            };
-            for (index, &column) in columns.iter().enumerate() {
-                let (busy, requests) = client.observe(column, probe)?;
-                for (row, count) in busy.without(&idle) {
-                    self.0.entry(row).or_default()[index].push(count / requests as f64);
+            for _ in 0..2 {
+                let run = median_of(P::WINDOWS, || {
+                    Ok(client.observe(column, probe)?.per_request(&idle))
+                })?;
+                for (row, count) in run {
+                    self.0.entry(row).or_default()[index].push(count);
                 }
             }
         }
@@ -162,18 +166,38 @@ fn cell(runs: &[f64]) -> String {
     format!("{mean:.decimals$} ({difference:.0} %)")
 }
 
-/// The counts of one period.
+/// The median of each row, which leaves out a window that a periodic job falls into.
+fn median_of(
+    windows: usize,
+    mut measure: impl FnMut() -> Result<Counts, SuiteError>,
+) -> Result<Counts, SuiteError> {
+    let mut rows: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
+    for _ in 0..windows {
+        for (row, count) in measure()? {
+            rows.entry(row).or_default().push(count);
+        }
+    }
+    let mut medians = Counts::new();
+    for (row, mut counts) in rows {
+        counts.sort_by(f64::total_cmp);
+        medians.insert(row, counts[counts.len() / 2]);
+    }
+    Ok(medians)
+}
+
+/// The counts of one period under load.
 struct Window {
     seconds: f64,
+    requests: u64,
     counts: Counts,
 }
 
 impl Window {
     /// Subtracts what idle nodes would have counted in the same time.
-    fn without(mut self, idle: &Self) -> Counts {
-        let scale = self.seconds / idle.seconds;
+    fn per_request(mut self, idle_per_second: &Counts) -> Counts {
         for (row, count) in &mut self.counts {
-            *count -= scale * idle.counts.get(row).copied().unwrap_or_default();
+            let idle = self.seconds * idle_per_second.get(row).copied().unwrap_or_default();
+            *count = (*count - idle) / self.requests as f64;
         }
         self.counts
     }
@@ -209,19 +233,34 @@ impl Client {
         checked("warm up", self.prepare(column, WARM_UP)?.run()?).map(drop)
     }
 
-    /// Returns a window without an election, and the number of its requests.
-    fn observe<P: Probe>(&mut self, column: Column, probe: &mut P) -> Result<(Window, u64), SuiteError> {
+    /// The counts per second without requests.
+    fn observe_idle<P: Probe>(&self, probe: &mut P) -> Result<Counts, SuiteError> {
+        probe.start(&self.cluster)?;
+        let begun = Instant::now();
+        std::thread::sleep(P::WINDOW);
+        let seconds = begun.elapsed().as_secs_f64();
+        let counts = probe.stop(&self.cluster)?;
+        Ok(counts
+            .into_iter()
+            .map(|(row, count)| (row, count / seconds))
+            .collect())
+    }
+
+    /// Returns a window without an election.
+    fn observe<P: Probe>(&mut self, column: Column, probe: &mut P) -> Result<Window, SuiteError> {
         for _ in 0..ATTEMPTS {
             let leader = self.cluster.leader()?;
             let load = self.prepare(column, P::WINDOW)?;
             probe.start(&self.cluster)?;
             let outcome = load.run()?;
-            let window = Window {
-                seconds: outcome.seconds,
-                counts: probe.stop(&self.cluster)?,
-            };
+            let counts = probe.stop(&self.cluster)?;
             if self.cluster.leader()? == leader {
-                return Ok((window, checked("count", outcome)?.ok));
+                let outcome = checked("count", outcome)?;
+                return Ok(Window {
+                    seconds: outcome.seconds,
+                    requests: outcome.ok,
+                    counts,
+                });
             }
         }
         Err(SuiteError::Restless(ATTEMPTS))
@@ -262,11 +301,19 @@ mod tests {
 
     #[test]
     fn idle_cost_is_scaled_to_the_window() {
-        let window = |seconds, count| Window {
-            seconds,
-            counts: Counts::from([("calls", count)]),
+        let window = Window {
+            seconds: 3.0,
+            requests: 5,
+            counts: Counts::from([("calls", 100.0)]),
         };
-        assert_eq!(window(3.0, 100.0).without(&window(2.0, 10.0))["calls"], 85.0);
+        assert_eq!(window.per_request(&Counts::from([("calls", 5.0)]))["calls"], 17.0);
+    }
+
+    #[test]
+    fn a_burst_does_not_count() {
+        let mut calls = vec![11.0, 900.0, 10.0];
+        let median = median_of(3, || Ok(Counts::from([("calls", calls.remove(0))])));
+        assert_eq!(median.unwrap()["calls"], 11.0);
     }
 
     #[test]
