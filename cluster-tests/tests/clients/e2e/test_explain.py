@@ -9,14 +9,18 @@ from cluster import error_code, unique
 from processes import LIMIT_SECONDS
 
 
-def cause(cluster, *arguments):
-    """The cause of the only decision of `holdfast admin explain`."""
+def explain(cluster, *arguments):
+    """The only decision of `holdfast admin explain`."""
     command = [cluster.binary, "admin", f"--data-dir={cluster.folder / 'data/node-1'}", "--json", "explain", *arguments]
     done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
     assert done.stdout, done.stderr
     [decision] = json.loads(done.stdout)["decisions"]
     assert done.returncode == (0 if decision["allowed"] else 1)
-    return decision["cause"]
+    return decision
+
+
+def cause(cluster, *arguments):
+    return explain(cluster, *arguments)["cause"]
 
 
 def submit(ui, action, **fields):
@@ -81,6 +85,13 @@ def test_role(cluster, provider, bucket):
     assert cause(cluster, "--role", role, "ListBucket", bucket) == "member"
     cluster.admin("roles", "disable", role)
     assert cause(cluster, "--role", role, "ListBucket", bucket) == "role_unusable"
+
+
+def test_role_denial_mentions_personal_access(cluster, provider, bucket):
+    role = unique("makers")
+    provider.role(role, options=["--create-buckets"])
+    assert "checks only the role" in explain(cluster, "--role", role, "ListBucket", bucket)["reason"]
+    assert "checks only the role" not in explain(cluster, "--anonymous", "ListBucket", bucket)["reason"]
 
 
 def test_quota(cluster, bucket):

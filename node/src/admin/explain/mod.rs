@@ -14,6 +14,10 @@ use crate::objects::Explanation;
 
 pub(super) const CREATE_BUCKET: &str = "s3:CreateBucket";
 
+/// A role is checked without a subject, so one of its sessions may have more access.
+const PERSONAL_ACCESS: &str = " This checks only the role. A person or workload with the role can still have access \
+                               as the bucket's owner, or if a policy or ACL names them.";
+
 #[tonic::async_trait]
 impl Explain for Administrator {
     async fn explain_access(
@@ -50,6 +54,9 @@ impl AdminService {
             };
             if explanation.cause == Explanation::KEY_LIMITS {
                 explanation.reason = format!("{} {}", explanation.reason, candidate.limits);
+            }
+            if request.role.is_some() && explanation.cause == "no_grant" {
+                explanation.reason.push_str(PERSONAL_ACCESS);
             }
             response.allowed |= explanation.is_allowed;
             response.decisions.push(decision(candidate.label, explanation));
