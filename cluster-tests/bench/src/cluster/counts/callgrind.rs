@@ -14,10 +14,22 @@ use crate::suite::SuiteError;
 const LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
 
-const INSTRUCTIONS: &str = "Instructions";
+pub(super) const INSTRUCTIONS: &str = "Instructions";
+pub(super) const CONNECTION_INSTRUCTIONS: &str = "Instructions in the S3 connection";
 const ALLOCATIONS: &str = "Allocations";
 const ROCKSDB_READS: &str = "RocksDB gets and seeks";
 const ROCKSDB_WRITES: &str = "RocksDB writes";
+
+/// The task that serves a client's connection. An idle node never runs it.
+const CONNECTION_TASK: &str = "node_server::http::connection::serve::{{closure}}";
+
+/// Tasks that execute most of an idle node's instructions. None of them calls another.
+const PERIODIC_TASKS: [&str; 4] = [
+    "node_storage::jobs::runner::run::{{closure}}",
+    "node::assembly::gauges::Gauges::start::{{closure}}",
+    "node::backup::shipper::Shipper::run::{{closure}}",
+    "node::admin::health::monitor::<impl node::admin::gateway::Administrator>::monitor::{{closure}}",
+];
 
 /// Turns off `rep movsb` and `rep stosb`, for which Callgrind counts an instruction per byte.
 const TUNABLES: &str =
@@ -110,18 +122,34 @@ fn control(cluster: &InitCluster, arguments: &[&str]) -> Result<(), SuiteError> 
 /// `None` if the profile is truncated or lacks the binary's symbols.
 fn parse(profile: &str) -> Option<Counts> {
     let mut counts = Counts::from([(ALLOCATIONS, 0.0), (ROCKSDB_READS, 0.0), (ROCKSDB_WRITES, 0.0)]);
-    let mut callee_row = None;
-    for line in profile.lines() {
-        if let Some(callee) = line.strip_prefix("cfn=") {
-            callee_row = row_of(callee);
-        } else if let Some((calls, row)) = line.strip_prefix("calls=").zip(callee_row) {
-            *counts.entry(row).or_default() += first_number(calls)?;
+    let mut connection = 0.0;
+    let mut periodic = 0.0;
+    let mut function = "";
+    let mut lines = profile.lines();
+    while let Some(line) = lines.next() {
+        if let Some(name) = line.strip_prefix("cfn=") {
+            function = name;
+        } else if let Some(calls) = line.strip_prefix("calls=") {
+            // Task names must match exactly: a nested call has a suffix, and the outer call includes its cost.
+            if function == CONNECTION_TASK {
+                connection += inclusive_cost(lines.next()?)?;
+            } else if PERIODIC_TASKS.contains(&function) {
+                periodic += inclusive_cost(lines.next()?)?;
+            } else if let Some(row) = row_of(function) {
+                *counts.entry(row).or_default() += first_number(calls)?;
+            }
         } else if let Some(totals) = line.strip_prefix("totals:") {
-            counts.insert(INSTRUCTIONS, first_number(totals)?);
+            counts.insert(INSTRUCTIONS, first_number(totals)? - periodic);
+            counts.insert(CONNECTION_INSTRUCTIONS, connection);
             return profile.contains("tokio::").then_some(counts);
         }
     }
     None
+}
+
+/// Reads the line after `calls=`: a position, then the instructions of those calls unless there were none.
+fn inclusive_cost(line: &str) -> Option<f64> {
+    line.split_whitespace().nth(1).unwrap_or("0").parse().ok()
 }
 
 fn first_number(text: &str) -> Option<f64> {
@@ -159,11 +187,28 @@ mod tests {
     fn counts_only_the_entry_points() {
         let expected = [
             (INSTRUCTIONS, 900.0),
+            (CONNECTION_INSTRUCTIONS, 0.0),
             (ALLOCATIONS, 7.0),
             (ROCKSDB_READS, 3.0),
             (ROCKSDB_WRITES, 1.0),
         ];
         assert_eq!(parse(PROFILE), Some(Counts::from(expected)));
+    }
+
+    #[test]
+    fn attributes_instructions_to_tasks() {
+        let job = PERIODIC_TASKS[0];
+        let profile = format!(
+            "fn=tokio::poll\n\
+             cfn={CONNECTION_TASK}\ncalls=108 52 \n* 300\n+1 7\n\
+             cfn={CONNECTION_TASK}\ncalls=0 52 \n-4 20\n\
+             cfn={job}\ncalls=9 0 \n0 400\n\
+             fn={job}\n0 250\n\
+             cfn={job}'2\ncalls=1 0 \n0 150\n\ntotals: 900\n"
+        );
+        let counts = parse(&profile).unwrap();
+        assert_eq!(counts[CONNECTION_INSTRUCTIONS], 320.0);
+        assert_eq!(counts[INSTRUCTIONS], 500.0);
     }
 
     #[test]

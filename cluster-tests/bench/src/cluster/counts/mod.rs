@@ -13,12 +13,13 @@ use std::time::{Duration, Instant};
 use cluster_tests_provider::BUCKET;
 use serde_json::json;
 
+use self::callgrind::{CONNECTION_INSTRUCTIONS, INSTRUCTIONS};
 use super::init_cluster::InitCluster;
 use super::workloads::{CONCURRENT_PUTS, Workload};
 use super::{head, load, send_all};
 use crate::load::{Load, Until};
 use crate::presign::Presigner;
-use crate::report::{Report, Table};
+use crate::report::{Figure, Goal, Report, Table};
 use crate::suite::{KIB_4, MIB, Plan, SuiteError, checked, noise};
 
 const SMALL_GET: Workload = Workload::new("GET", KIB_4, 1);
@@ -90,6 +91,12 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
         let result = runs.measure(binary, &plan.disk, columns);
         report.tables.push(runs.table(title));
         result?;
+        if let Some(session) = columns
+            .iter()
+            .position(|column| matches!(column, Column::SessionGet))
+        {
+            report.add(runs.token_overhead(session)?);
+        }
     }
     Ok(())
 }
@@ -134,6 +141,32 @@ impl Runs {
             }
         }
         Ok(())
+    }
+
+    /// The instructions that the column `session` adds to the first column, in percent of the latter's total.
+    ///
+    /// The token is handled in the connection task, whose count varies far less than the total.
+    fn token_overhead(&self, session: usize) -> Result<Figure, SuiteError> {
+        let with_key = self.positive_mean(CONNECTION_INSTRUCTIONS, 0)?;
+        let with_token = self.positive_mean(CONNECTION_INSTRUCTIONS, session)?;
+        let total = self.positive_mean(INSTRUCTIONS, 0)?;
+        Ok(Figure {
+            name: "GET 4 KiB, instructions added by a session token".to_owned(),
+            value: 100.0 * (with_token - with_key) / total,
+            unit: "%",
+            goal: Goal::Under(5.0),
+            detail: json!({ "with_key": with_key, "with_token": with_token, "total": total }),
+        })
+    }
+
+    /// Fails on zero, so that a renamed task cannot make a goal pass.
+    fn positive_mean(&self, row: &str, column: usize) -> Result<f64, SuiteError> {
+        match self.0.get(row).map(|columns| columns[column].as_slice()) {
+            Some(&[first, second]) if first > 0.0 && second > 0.0 => Ok(first.midpoint(second)),
+            _ => Err(SuiteError::Count(format!(
+                "the row `{row}` has no count; compare the task names in callgrind.rs with the binary's symbols"
+            ))),
+        }
     }
 
     fn table(&self, title: &str) -> Table {
@@ -314,6 +347,30 @@ mod tests {
         let mut calls = vec![11.0, 900.0, 10.0];
         let median = median_of(3, || Ok(Counts::from([("calls", calls.remove(0))])));
         assert_eq!(median.unwrap()["calls"], 11.0);
+    }
+
+    fn runs_with(connection: [f64; 2], total: [f64; 2]) -> Runs {
+        let mut runs = Runs::default();
+        for (row, counts) in [(CONNECTION_INSTRUCTIONS, connection), (INSTRUCTIONS, total)] {
+            for (column, count) in counts.into_iter().enumerate() {
+                runs.0.entry(row).or_default()[column] = vec![count; 2];
+            }
+        }
+        runs
+    }
+
+    #[test]
+    fn token_overhead_comes_from_the_connection() {
+        let runs = runs_with([170.0, 184.0], [400.0, 450.0]);
+        let figure = runs.token_overhead(1).unwrap();
+        assert_eq!(figure.value, 3.5);
+        assert_eq!(figure.reached(), Some(true));
+    }
+
+    #[test]
+    fn a_missing_connection_task_is_an_error() {
+        let runs = runs_with([0.0, 0.0], [400.0, 450.0]);
+        assert!(matches!(runs.token_overhead(1), Err(SuiteError::Count(_))));
     }
 
     #[test]
