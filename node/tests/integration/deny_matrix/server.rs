@@ -279,7 +279,7 @@ impl Server {
                 headers.extend(sigv4::headers(&[(name.as_str(), value.as_str())]));
             }
         }
-        if target.ends_with("?delete") {
+        if target.contains("?delete") {
             let checksum = BASE64_STANDARD.encode(Sha256::digest(&body));
             headers.insert("x-amz-checksum-sha256", checksum.parse().unwrap());
         }

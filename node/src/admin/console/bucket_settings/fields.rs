@@ -21,7 +21,7 @@ pub(super) fn number(form: &Params, name: &str) -> Result<Option<u32>, Problem> 
             .parse::<i32>()
             .ok()
             .and_then(|number| u32::try_from(number).ok());
-        number.ok_or("enter a whole number from 0 to 2,147,483,647.")
+        number.ok_or("enter a whole number without a sign, up to 2,147,483,647.")
     })
 }
 

@@ -232,8 +232,10 @@ pub(super) async fn remove(context: &ConsoleContext<'_>, bucket: &BucketName) ->
 }
 
 pub(super) async fn make_private(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    // Authorize the second change before making the first.
+    // Authorize both changes before making the first.
     let store = &context.store;
+    store.settings(bucket, POLICY.put.permission).await?;
+
     store.settings(bucket, BLOCK.put.permission).await?;
     let settings = store
         .settings(bucket, Permission::GetBucketPublicAccessBlock)
