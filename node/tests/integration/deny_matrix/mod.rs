@@ -20,7 +20,7 @@ use futures_util::{StreamExt, stream};
 use bucket::Bucket;
 use cells::Cell;
 use server::Server;
-use table::{Case, Table};
+use table::{Case, Entry, Table};
 
 const PARALLEL_CASES: usize = 8;
 /// Further failing cases are reported as a whole, so that a fault in every case does not end in a timeout.
@@ -118,9 +118,24 @@ async fn failing_cells(server: &Server, case: &Case, cells: &[Cell]) -> Vec<Stri
 }
 
 #[tokio::test]
-async fn a_deny_holds_on_every_path() {
+async fn a_deny_holds_with_header_signatures() {
+    check_entries(is_signed_in_header).await;
+}
+
+#[tokio::test]
+async fn a_deny_holds_on_every_other_path() {
+    check_entries(|entry| !is_signed_in_header(entry)).await;
+}
+
+fn is_signed_in_header(entry: Entry) -> bool {
+    matches!(entry, Entry::Signed | Entry::SignedV2)
+}
+
+async fn check_entries(is_selected: fn(Entry) -> bool) {
     let table = Table::load();
-    let cases = table.cases();
+    let mut cases = table.cases();
+    cases.retain(|case| is_selected(case.entry));
+
     assert_denies_hold(&Server::start().await, &table, &cases).await;
 }
 
