@@ -1,6 +1,7 @@
 //! The forms for an object's tags, retention and legal hold.
 
 use api::documents::{mode_name, parse_tag_header};
+use api::port::Error;
 use jiff::Timestamp;
 use maud::{Markup, html};
 use raft::{Clock, SystemClock};
@@ -11,7 +12,7 @@ use raft_types::records::{MetadataPair, Retention, RetentionMode};
 use super::actions::Done;
 use super::context::{ConsoleContext, Params, Problem};
 use super::html::{checkbox, radios, typed_input, when};
-use super::tags;
+use super::{tags, wording};
 
 const MINUTE_MILLIS: u64 = 60_000;
 
@@ -102,11 +103,17 @@ pub(super) async fn save_retention(context: &ConsoleContext<'_>) -> Result<Done,
         Some(retention) => (ObjectChange::Retention(retention), "Retention saved."),
         None => (ObjectChange::NoRetention, "Retention removed."),
     };
-    context
+    let overrides = form.has("bypass");
+    match context
         .store
-        .change_object(form.object()?, change, form.has("bypass"))
-        .await?;
-    Ok(Done::message(message))
+        .change_object(form.object()?, change, overrides)
+        .await
+    {
+        Ok(()) => Ok(Done::message(message)),
+        // The lock's own message recommends the override that has just been denied.
+        Err(error) if overrides && wording::is_locked(&error) => Err(Error::AccessDenied.into()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 pub(super) async fn save_legal_hold(context: &ConsoleContext<'_>) -> Result<Done, Problem> {

@@ -18,6 +18,11 @@ pub(super) fn title(status: StatusCode) -> &'static str {
     }
 }
 
+/// Whether Object Lock caused the error. S3 has no error code of its own for that.
+pub(super) fn is_locked(error: &Error) -> bool {
+    matches!(error, Error::Refused(refusal) if refusal.message.starts_with("Object Lock protects"))
+}
+
 /// The cause and remedy of a request that conflicts with the state of a bucket, an object or the cluster.
 pub(super) fn conflict(error: &Error) -> String {
     let message = match error {
@@ -48,8 +53,7 @@ pub(super) fn conflict(error: &Error) -> String {
                 Problem::from(Error::clone(cause)).message
             );
         }
-        // S3 has no error code of its own for a locked version.
-        Error::Refused(refusal) if refusal.message.starts_with("Object Lock protects") => {
+        _ if is_locked(error) => {
             "Object Lock protects this version. Its page shows the retention or legal hold. To shorten or remove a \
              governance retention, choose to override it under “Edit retention”."
         }

@@ -116,7 +116,7 @@ async fn bad_input_names_the_remedy() {
         request
     };
     for (request, expected) in [
-        (request("nobody", "GetObject", "bucket/a"), "no user nobody"),
+        (request("missing", "GetObject", "bucket/a"), "no user missing"),
         (request("member", "Fly", "bucket/a"), "such as GetObject"),
         (request("member", "GetObject", "bucket"), "name its key"),
         (request("member", "GetBucketAcl", "bucket/a"), "leave the key out"),

@@ -124,10 +124,7 @@ impl<'a> Bucket<'a> {
         let response = self.send_case(caller).await?;
         let is_stopped = match self.is_shown(&response) {
             Some(is_shown) => !is_shown && [200, 403].contains(&response.status().as_u16()),
-            None if self.entry == Entry::Console && response.status() == 409 => {
-                // Without the right to bypass a retention, the console reports the lock.
-                self.row.fixture == Fixture::Retained && response.body().starts_with("Object Lock protects")
-            }
+
             None => response.status() == 403 || response.body().contains("<Code>AccessDenied</Code>"),
         };
         if !is_stopped {
